@@ -148,7 +148,7 @@ app = typer.Typer(
 
 def _show_version(requested: bool) -> None:
     if requested:
-        output.emit(f"raftfs {raftfs.__version__}")
+        output.print_lines(f"raftfs {raftfs.__version__}")
         raise typer.Exit
 
 
@@ -179,7 +179,7 @@ def shell() -> None:
 
 def run(arguments: list[str]) -> int:
     """Run one command line and return its exit code. Errors are printed on standard error."""
-    connection.reset_options()
+    connection.clear_recorded_options()
     output.set_json_mode(False)
     output.set_command_name("")
     if arguments and ("://" in arguments[0] or arguments[0].startswith(":/")):

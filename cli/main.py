@@ -14,7 +14,7 @@ from raftfs import paths
 from raftfs.client.http import one_shot
 from raftfs.errors import InvalidPath
 from raftfs_cli.process.startup import mark_cli_process
-from raftfs_cli.terminal.file_names import display_name, printable, to_store_path
+from raftfs_cli.terminal.file_names import display_name, parse_prefixed_store_path, printable
 
 
 def main() -> None:
@@ -50,17 +50,17 @@ def _try_fast_path(arguments: list[str]) -> int | None:
     match arguments:
         case ["node" | "frontend" as server, "run", "-c" | "--config", config, *more]:
             return _run_server(server, config, bool(more)) if more in ([], ["--exit-with-stdin"]) else None
-    words, endpoints = _extract_endpoint(arguments)
+    words, endpoints = _extract_endpoint_option(arguments)
     if any(word.startswith("-") for word in words):
         return None
     try:
         match words:
             case ["cat", path]:
-                done = _try_fast_cat(to_store_path(path) or path, endpoints)
+                done = _try_fast_cat(parse_prefixed_store_path(path) or path, endpoints)
             case ["ls"]:
                 done = _try_fast_ls(paths.ROOT, endpoints)
             case ["ls", path]:
-                done = _try_fast_ls(to_store_path(path) or path, endpoints)
+                done = _try_fast_ls(parse_prefixed_store_path(path) or path, endpoints)
             case _:
                 return None
     except (OSError, InvalidPath, KeyboardInterrupt) as error:
@@ -79,7 +79,7 @@ def _run_server(server: str, config: str, exit_with_stdin: bool) -> int:
     return 0
 
 
-def _extract_endpoint(arguments: list[str]) -> tuple[list[str], str | None]:
+def _extract_endpoint_option(arguments: list[str]) -> tuple[list[str], str | None]:
     """Return the arguments without ``--endpoint``, which may appear anywhere, and the value of that option."""
     for index, word in enumerate(arguments[:-1]):
         if word in ("-e", "--endpoint"):

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from raftfs.disk import portability
-from raftfs_cli.arguments.completion import complete_local, complete_remote
+from raftfs_cli.arguments.completion import complete_local_path, complete_store_path
 
 assert sys.platform != "win32"  # the Windows console has its own line editing
 
@@ -20,7 +20,7 @@ _LOCAL_PATH_COMMANDS: Final = ("put", "append", "upld", "upld+")
 
 
 @contextlib.contextmanager
-def line_editing(words: Sequence[str], connect: Callable[[], None]) -> Iterator[None]:
+def enable_line_editing(words: Sequence[str], connect: Callable[[], None]) -> Iterator[None]:
     """Enable TAB completion of commands (``words``) and paths. ``connect`` is called before querying a server."""
     found: list[str] = []
 
@@ -48,10 +48,10 @@ def _find_completions(before: Sequence[str], text: str, words: Sequence[str], co
     if not before:
         shown = [word.upper() for word in words] if text.isupper() else words
         return [f"{word} " for word in shown if word.startswith(text)]
-    found = complete_local(text) if before[0].lower() in _LOCAL_PATH_COMMANDS else []
+    found = complete_local_path(text) if before[0].lower() in _LOCAL_PATH_COMMANDS else []
     if not found:
         connect()
-        found = complete_remote(text)
+        found = complete_store_path(text)
     return [path if path.endswith("/") else f"{path} " for path in found]
 
 

@@ -67,14 +67,14 @@ class Shell:
                 problem = InvalidRequest(
                     f"{error} in {line.strip()!r}: check for an unmatched quote or a trailing backslash"
                 )
-                self._record_exit_code(output.report_error(problem))
+                self._record_first_failure_code(output.report_error(problem))
                 continue
             if not words:
                 continue
             if words[0].lower() in ("quit", "exit"):
                 break
             code = self.execute(words)
-            self._record_exit_code(code)
+            self._record_first_failure_code(code)
             if code == exit_codes.INTERRUPTED and not prompt:
                 break  # Ctrl-C aborts a whole script, but only the current command on a terminal
         return self.exit_code
@@ -94,7 +94,7 @@ class Shell:
         except InvalidRequest as error:
             return output.report_error(error)
 
-    def _record_exit_code(self, code: int) -> None:
+    def _record_first_failure_code(self, code: int) -> None:
         if self.exit_code == exit_codes.OK:
             self.exit_code = code
 
@@ -137,19 +137,19 @@ class Shell:
         if reply in ("yes", "y"):
             return self._run_command(["rm", "--", name])
         if reply in ("no", "n"):
-            output.emit(f"{name} was not deleted")
+            output.print_lines(f"{name} was not deleted")
             return exit_codes.OK
         raise InvalidRequest(f"DELF expects Yes or No on the next line, not {reply!r}; {name} was not deleted")
 
     def _do_help(self, arguments: list[str]) -> int:
-        output.emit(*HELP.splitlines(), " ".join(self._commands))
+        output.print_lines(*HELP.splitlines(), " ".join(self._commands))
         return exit_codes.OK
 
     @property
     def command_names(self) -> list[str]:
         return sorted({*self._builtins, *self._commands, "quit"})
 
-    def select_endpoints(self) -> None:
+    def activate_session_endpoints(self) -> None:
         """Use this session's endpoints for requests made outside a command, such as for completion."""
         connection.set_endpoints(self._endpoints)
 
@@ -187,9 +187,9 @@ def run_shell(run: Runner, commands: Collection[str], endpoints: list[str], opti
     shell = Shell(run, read_terminal_line, commands, endpoints, options)
     if sys.platform == "win32":
         output.say("HELP lists the commands, QUIT exits.")
-        return shell.loop(PROMPT)
+        return shell.run_session(PROMPT)
     from raftfs_cli import prompt  # importing readline immediately writes to some terminals
 
     output.say("HELP lists the commands, QUIT exits, and TAB completes names.")
-    with prompt.line_editing(shell.command_names, shell.select_endpoints):
+    with prompt.enable_line_editing(shell.command_names, shell.activate_session_endpoints):
         return shell.run_session(PROMPT)

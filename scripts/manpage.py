@@ -29,7 +29,7 @@ def render_page() -> str:
         ".SH NAME",
         r"raftfs \- replicated, strongly consistent file store",
         ".SH SYNOPSIS",
-        _roff_line(f"`raftfs` {' '.join(help_text.usage_words(program))}"),
+        _roff_line(f"`raftfs` {' '.join(help_text.usage_line_words(program))}"),
         ".SH DESCRIPTION",
         *_render_paragraphs(inspect.cleandoc(program.help or "")),
         *_render_paragraphs(program.epilog or ""),
@@ -55,7 +55,7 @@ def _render_commands(group: Any, parent_name: str) -> Iterator[str]:
             continue
         name = f"{parent_name} {word}"
         yield f".SS {_escape(name)}"
-        yield _roff_line(f"`{name}` {' '.join(help_text.usage_words(command))}")
+        yield _roff_line(f"`{name}` {' '.join(help_text.usage_line_words(command))}")
         yield from _render_paragraphs(inspect.cleandoc(command.help or ""))
         yield from _render_parameters(command, hidden=connection.HEADING)
         yield from _render_paragraphs(command.epilog or "")
@@ -63,7 +63,7 @@ def _render_commands(group: Any, parent_name: str) -> Iterator[str]:
 
 
 def _render_parameters(command: Any, *, hidden: str) -> Iterator[str]:
-    for part in help_text.param_rows(command):
+    for part in help_text.parameter_help_rows(command):
         if part.help and part.heading != hidden:
             yield from (".TP", _roff_line(f"`{part.name}`"), _roff_line(part.help))
 

@@ -21,16 +21,16 @@ _NEEDS_QUOTING: Final = re.compile(r"[^\w%+,./-]")
 _has_store_prefix = False  # True if ``raftfs:`` precedes the word being completed
 
 
-def complete_remote(incomplete: str) -> list[str]:
+def complete_store_path(incomplete: str) -> list[str]:
     """Return the store paths with this prefix, or none if no server responds. Directories end with a slash."""
     if incomplete.startswith(URI_PREFIX):
-        return [URI_PREFIX + path for path in complete_remote(incomplete.removeprefix(URI_PREFIX))]
+        return [URI_PREFIX + path for path in complete_store_path(incomplete.removeprefix(URI_PREFIX))]
 
     async def list_completions(client: AsyncClient) -> list[str]:
-        found = await _list_matches(client, incomplete)
+        found = await _list_paths_with_prefix(client, incomplete)
         if len(found) == 1 and found[0].endswith("/"):
             # Offering the directory's entries as well stops the shell from appending a space.
-            found += await _list_matches(client, found[0])
+            found += await _list_paths_with_prefix(client, found[0])
         return found
 
     try:
@@ -41,7 +41,9 @@ def complete_remote(incomplete: str) -> list[str]:
 
 def complete_local_or_remote(incomplete: str) -> list[str]:
     """Complete a store path if the text starts with ``raftfs:``, otherwise a local path."""
-    return (complete_remote if _has_store_prefix or incomplete.startswith(URI_PREFIX) else complete_local)(incomplete)
+    return (complete_store_path if _has_store_prefix or incomplete.startswith(URI_PREFIX) else complete_local_path)(
+        incomplete
+    )
 
 
 def fix_bash_word_split() -> None:
@@ -54,12 +56,12 @@ def fix_bash_word_split() -> None:
         _has_store_prefix = True
 
 
-def complete_local(incomplete: str) -> list[str]:
+def complete_local_path(incomplete: str) -> list[str]:
     found = sorted(glob.iglob(f"{glob.escape(incomplete)}*"))[:_MATCHES_MAX]
     return [f"{name}/" if os.path.isdir(name) else name for name in found if not _NEEDS_QUOTING.search(name)]
 
 
-async def _list_matches(client: AsyncClient, prefix: str) -> list[str]:
+async def _list_paths_with_prefix(client: AsyncClient, prefix: str) -> list[str]:
     parent, slash, start = prefix.rpartition("/")
     page = await client.list_page(parent or "/", glob=f"{glob.escape(start)}*", limit=_MATCHES_MAX, timeout=_TIMEOUT_S)
     names = [f"{parent}{slash}{entry.name}{'/' if entry.type == 'directory' else ''}" for entry in page.entries]

@@ -34,7 +34,7 @@ _values: dict[str, Any] = {}
 """The values of the shared options on the current command line, by option name."""
 
 
-def reset_options() -> None:
+def clear_recorded_options() -> None:
     _values.clear()
 
 
@@ -55,7 +55,7 @@ def _recorded_option(*names: str, help: str, metavar: str | None = None, group: 
     return typer.Option(*names, metavar=metavar, callback=_record_option, help=help, rich_help_panel=group)
 
 
-def _connection_options(
+def _declare_connection_options(
     endpoint: Annotated[
         list[str] | None,
         _recorded_option(
@@ -108,10 +108,10 @@ def _connection_options(
 ) -> None: ...  # fmt: skip
 
 
-def _json_option(json: Json = False) -> None: ...
+def _declare_json_option(json: Json = False) -> None: ...
 
 
-def _read_options(
+def _declare_read_options(
     consistency: Annotated[
         ConsistencyLevel,
         _recorded_option(
@@ -137,25 +137,27 @@ def _read_options(
 
 def with_client_options(command: Callable[..., None]) -> Callable[..., None]:
     """Add --json and the connection options to a command."""
-    return _add_options(command, _json_option, _connection_options, change=_shorten_help)
+    return _add_options_to_command(command, _declare_json_option, _declare_connection_options, change=_shorten_help)
 
 
 def with_read_options(command: Callable[..., None]) -> Callable[..., None]:
     """Like ``with_client_options``, plus the consistency and revision options that ``read_options`` returns."""
-    return _add_options(command, _read_options, _json_option, _connection_options, change=_shorten_help)
+    return _add_options_to_command(
+        command, _declare_read_options, _declare_json_option, _declare_connection_options, change=_shorten_help
+    )
 
 
 def with_connection_options(command: Callable[..., None]) -> Callable[..., None]:
     """Add the connection options with their full help text, as ``raftfs --help`` shows them."""
-    return _add_options(command, _connection_options)
+    return _add_options_to_command(command, _declare_connection_options)
 
 
 def with_hidden_options(command: Any) -> Callable[..., None]:
     """Make any command accept --json and the connection options, without listing them in its --help."""
-    return _add_options(command, _json_option, _connection_options, change=_hide_from_help)
+    return _add_options_to_command(command, _declare_json_option, _declare_connection_options, change=_hide_from_help)
 
 
-def _add_options(
+def _add_options_to_command(
     command: Callable[..., None], *declared: Callable[..., None], change: Callable[[Any], None] | None = None
 ) -> Callable[..., None]:
     own = inspect.signature(command, eval_str=True).parameters
@@ -198,7 +200,7 @@ def group_callback() -> None:
     """Accept the connection options between a command group's name and its subcommand."""
 
 
-def read_options() -> dict[str, Any]:
+def read_option_kwargs() -> dict[str, Any]:
     """Return the consistency and revision options as keyword arguments for the client's read methods."""
     return {name: value for name, value in _values.items() if name in _READ_OPTIONS}
 

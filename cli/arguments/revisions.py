@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from raftfs.client.time_parsing import TIME_EXAMPLES, is_time
+from raftfs.client.time_parsing import TIME_EXAMPLES, parses_as_time
 from raftfs.errors import InvalidRequest
 
 if TYPE_CHECKING:
@@ -44,4 +44,4 @@ def is_snapshot_name(revision: int | str | None, at: str | None) -> bool:
         int(0 if revision is None else revision)
     except ValueError:
         return True
-    return at is not None and not is_time(at)
+    return at is not None and not parses_as_time(at)

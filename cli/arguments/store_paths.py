@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import typer
 
 from raftfs.errors import NotADirectory, NotFound
-from raftfs_cli.arguments.completion import complete_remote
-from raftfs_cli.terminal.file_names import to_store_path
+from raftfs_cli.arguments.completion import complete_store_path
+from raftfs_cli.terminal.file_names import parse_prefixed_store_path
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -24,14 +24,14 @@ _WILDCARD: Final = re.compile(r"[*?]")
 
 
 def path_argument(*, metavar: str | None = None, help: str | None = None) -> Any:
-    return typer.Argument(metavar=metavar, help=help, autocompletion=complete_remote, callback=strip_store_prefix)
+    return typer.Argument(metavar=metavar, help=help, autocompletion=complete_store_path, callback=strip_store_prefix)
 
 
 def strip_store_prefix(given: PathsT) -> PathsT:
     """Return the paths without their ``raftfs:`` prefix. Raises InvalidPath."""
     if given is None or isinstance(given, str):
-        return given if given is None else to_store_path(given) or given
-    return [to_store_path(word) or word for word in given]
+        return given if given is None else parse_prefixed_store_path(given) or given
+    return [parse_prefixed_store_path(word) or word for word in given]
 
 
 async def expand_globs(client: AsyncClient, words: Iterable[str], **freshness: Any) -> list[str]:
@@ -40,7 +40,7 @@ async def expand_globs(client: AsyncClient, words: Iterable[str], **freshness: A
     found: list[str] = []
     options = {name: value for name, value in freshness.items() if name == "revision" or value == "stale"}
     for word in words:
-        pattern = await _to_glob(client, word, options) if _WILDCARD.search(word) else None
+        pattern = await _to_glob_unless_existing(client, word, options) if _WILDCARD.search(word) else None
         if pattern is None:
             found.append(word)
             continue
@@ -51,7 +51,7 @@ async def expand_globs(client: AsyncClient, words: Iterable[str], **freshness: A
     return found
 
 
-async def _to_glob(client: AsyncClient, word: str, options: dict[str, Any]) -> str | None:
+async def _to_glob_unless_existing(client: AsyncClient, word: str, options: dict[str, Any]) -> str | None:
     """Return ``word`` as a glob with existing path components escaped, or None if it names an existing file."""
     parts = word.split("/")
     for number, part in enumerate(parts):

@@ -15,9 +15,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from raftfs import paths
-from raftfs.client.local.names import local_path
+from raftfs.client.local.names import safe_local_path
 from raftfs.errors import InvalidPath, InvalidRequest, IsADirectory
-from raftfs_cli.terminal.file_names import to_store_path
+from raftfs_cli.terminal.file_names import parse_prefixed_store_path
 
 STDIO = "-"
 
@@ -31,7 +31,7 @@ class PlannedUpload:
     is_directory: bool
 
 
-def split_off_target(arguments: list[str], default_target: str) -> tuple[list[str], str]:
+def split_sources_and_target(arguments: list[str], default_target: str) -> tuple[list[str], str]:
     return (arguments[:-1], arguments[-1]) if len(arguments) > 1 else (arguments, default_target)
 
 
@@ -113,10 +113,10 @@ def reject_local_paths(arguments: Iterable[str]) -> None:
             )
 
 
-def as_store_paths(arguments: list[str]) -> list[str] | None:
+def store_paths_unless_mixed(arguments: list[str]) -> list[str] | None:
     """Return the store paths for ``mv`` or ``cp`` if all or none of the arguments have the ``raftfs:`` prefix,
     otherwise None. Raises InvalidRequest for a local file, and InvalidPath."""
-    named = [to_store_path(word) for word in arguments]
+    named = [parse_prefixed_store_path(word) for word in arguments]
     if None not in named:
         return [path for path in named if path is not None]
     if any(path is not None for path in named):
@@ -128,27 +128,27 @@ def as_store_paths(arguments: list[str]) -> list[str] | None:
 def is_upload(arguments: list[str]) -> bool:
     """Return True if only the target has the ``raftfs:`` prefix, and False if only the sources have it. Raises
     InvalidRequest for any other mixture."""
-    *sources, target = (to_store_path(word) is not None for word in arguments)
+    *sources, target = (parse_prefixed_store_path(word) is not None for word in arguments)
     if target in sources:
         raise InvalidRequest("cannot mix local sources and sources in the store: copy them with separate commands")
     return target
 
 
-def strip_slash_dot(source: str) -> str | None:
+def directory_of_slash_dot(source: str) -> str | None:
     """Return ``/a`` for ``/a/.``, which means the contents of that directory, or None for any other source."""
     return source[:-2] or paths.ROOT if source.endswith("/.") else None
 
 
-def remote_target(source: str, target: str, *, into: bool) -> str:
+def resolve_store_target(source: str, target: str, *, into: bool) -> str:
     name = paths.split(paths.normalize(source))[1]
     if not name:
         raise InvalidRequest("the root directory cannot be moved or copied: specify its entries instead")
     return paths.join(paths.normalize(target), name) if into else paths.normalize(target)
 
 
-def local_target(source: str, target: str, *, into: bool) -> Path:
+def resolve_local_target(source: str, target: str, *, into: bool) -> Path:
     """Return the local path that ``get`` writes. The contents of the root or of ``dir/.`` go directly in ``target``."""
-    if strip_slash_dot(source) is not None:
+    if directory_of_slash_dot(source) is not None:
         return Path(target)
     name = paths.split(paths.normalize(source))[1]
-    return local_path(Path(target), name) if into and name else Path(target)
+    return safe_local_path(Path(target), name) if into and name else Path(target)

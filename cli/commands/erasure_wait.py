@@ -25,7 +25,7 @@ async def wait_until_erased(client: AsyncClient, *, ignores_snapshots: bool = Fa
     while True:
         with contextlib.suppress(Unavailable, DeadlineExceeded):
             status = await client.cluster_status()
-            previous, lines = lines, watch.describe_pending(status)
+            previous, lines = lines, watch.describe_pending_members(status)
             if not lines:
                 break
             for line in lines:

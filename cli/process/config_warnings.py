@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 _SHELL_EXPANSION: Final = re.compile(r"^~|\$\{?[A-Za-z_]")
 
 
-def for_node(config: NodeConfig) -> list[str]:
+def find_node_warnings(config: NodeConfig) -> list[str]:
     found = [*_path_warnings(config)]
     for member in config.members:
         found += _address_warnings(f"peer of {member.id}", member.peer)
@@ -33,7 +33,7 @@ def for_node(config: NodeConfig) -> list[str]:
     return found + _address_warnings(setting, config.client_address)
 
 
-def for_frontend(config: FrontendConfig) -> list[str]:
+def find_frontend_warnings(config: FrontendConfig) -> list[str]:
     urls = [problem for url in config.nodes for problem in _url_warnings("nodes", url)]
     return [*_path_warnings(config), *_address_warnings("listen", config.listen), *urls]
 

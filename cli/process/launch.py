@@ -27,7 +27,7 @@ def run_node(config: Path, log_format: str = "plain", exit_with_stdin: bool = Fa
         from raftfs_cli.process.serving import serve, set_up_logging
 
     set_up_logging(values.log_level, log_format, values.id)
-    _log_config_warnings(config_warnings.for_node(values))
+    _log_config_warnings(config_warnings.find_node_warnings(values))
     serve(Node(values), Node.wait, exit_with_stdin)
 
 
@@ -46,7 +46,7 @@ def run_frontend(config: Path | Mapping[str, Any], log_format: str = "plain", ex
     else:
         values = FrontendConfig.from_keys(config, InvalidRequest)
     set_up_logging(values.log_level, log_format, "frontend")
-    _log_config_warnings(config_warnings.for_frontend(values))
+    _log_config_warnings(config_warnings.find_frontend_warnings(values))
 
     async def wait_forever(frontend: Frontend) -> None:
         logging.getLogger("raftfs.frontend").info(

@@ -30,7 +30,7 @@ def speed_up_client_imports() -> Iterator[None]:
         yield
         return
     with gc_paused():
-        _import_aiohttp_skip_ca_certs()
+        _import_aiohttp_without_cas()
         yield
 
 
@@ -42,7 +42,7 @@ def speed_up_server_imports() -> Iterator[None]:
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
     mimetypes.knownfiles.clear()  # aiohttp would read these MIME type tables, which servers do not use
     with gc_paused():
-        _import_aiohttp_skip_ca_certs()
+        _import_aiohttp_without_cas()
         yield
 
 
@@ -70,7 +70,7 @@ def block_cryptography_import() -> Iterator[None]:
         del sys.modules["cryptography"]
 
 
-def _import_aiohttp_skip_ca_certs() -> None:
+def _import_aiohttp_without_cas() -> None:
     """Import aiohttp without loading the system CAs, which it would do for each of the two TLS contexts that it
     creates. raftfs uses its own (``raftfs.server.frontend.upstream``, ``raftfs.client.http.transport``)."""
     saved = {name: os.environ.get(name) for name in _CA_ENV_VARIABLES}

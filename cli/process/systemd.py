@@ -33,7 +33,7 @@ class SystemdNotifier:
         self.watchdog_s = _watchdog_timeout_s(environment)
         """The service manager kills the process after this long without a ping. None if there is no watchdog."""
         if name := environment.get("NOTIFY_SOCKET"):
-            self._socket = _connect(name)
+            self._socket = _connect_notify_socket(name)
 
     def notify_ready(self) -> None:
         self._send("READY=1")
@@ -93,7 +93,7 @@ def _describe_safely(describe: Callable[[], str]) -> str:
         return "serving; status unavailable, see the log"
 
 
-def _connect(name: str) -> socket.socket:
+def _connect_notify_socket(name: str) -> socket.socket:
     """Connect to ``name``, a socket path or an abstract name that starts with ``@``. Raises ConfigError."""
     if name[0] not in "/@":
         raise ConfigError(f"NOTIFY_SOCKET={name} is neither a path nor an abstract name (@...)")

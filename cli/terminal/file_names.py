@@ -15,7 +15,7 @@ _UNPRINTABLE: Final = r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udf
 URI_PREFIX: Final = "raftfs:"
 
 
-def to_store_path(word: str) -> str | None:
+def parse_prefixed_store_path(word: str) -> str | None:
     """Return ``/a`` for ``raftfs:/a`` or the fsspec form ``raftfs:///a``, or None if ``word`` lacks the prefix. Raises
     InvalidPath if ``word`` includes a server name."""
     if not word.startswith(URI_PREFIX):

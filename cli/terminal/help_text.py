@@ -31,11 +31,11 @@ class _CompactHelpMixin:
     def format_help(self, ctx: Any, formatter: Any) -> None:
         command: Any = self
         blocks = [
-            _wrap(" ".join([ctx.command_path, *usage_words(command)]), formatter.width, "Usage: "),
+            _wrap(" ".join([ctx.command_path, *usage_line_words(command)]), formatter.width, "Usage: "),
             *_wrap_paragraphs(inspect.cleandoc(command.help or ""), formatter.width),
-            *_format_help_tables(_command_rows(command), formatter.width),
+            *_format_help_tables(_subcommand_help_rows(command), formatter.width),
             *_format_help_tables(
-                (part for part in param_rows(command, command.get_params(ctx)) if part.help), formatter.width
+                (part for part in parameter_help_rows(command, command.get_params(ctx)) if part.help), formatter.width
             ),
             *_wrap_paragraphs(command.epilog or "", formatter.width),
         ]
@@ -57,13 +57,13 @@ class CliGroup(_CompactHelpMixin, TyperGroup):
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         if not args and not ctx.resilient_parsing:
-            output.emit(*ctx.get_help().splitlines())
+            output.print_lines(*ctx.get_help().splitlines())
             ctx.exit(exit_codes.USAGE)
         return super().parse_args(ctx, args)
 
 
-def usage_words(command: Any) -> list[str]:
-    arguments = [part.name for part in param_rows(command) if part.heading == ARGUMENTS_HEADING]
+def usage_line_words(command: Any) -> list[str]:
+    arguments = [part.name for part in parameter_help_rows(command) if part.heading == ARGUMENTS_HEADING]
     return ["[OPTIONS]", *arguments, *(["COMMAND"] if hasattr(command, "commands") else [])]
 
 
@@ -71,7 +71,7 @@ def summary(command: Any) -> str:
     return " ".join(inspect.cleandoc(command.help or "").partition("\n\n")[0].split())
 
 
-def param_rows(command: Any, parameters: Iterable[Any] | None = None) -> Iterator[HelpRow]:
+def parameter_help_rows(command: Any, parameters: Iterable[Any] | None = None) -> Iterator[HelpRow]:
     """Yield a row for each visible argument and option. By default, omit those added by typer, such as --help."""
     declared = inspect.signature(command.callback, eval_str=True).parameters if command.callback else {}
     for each in command.params if parameters is None else parameters:
@@ -79,15 +79,17 @@ def param_rows(command: Any, parameters: Iterable[Any] | None = None) -> Iterato
         if each.hidden or (known is None and parameters is None):
             continue
         if each.param_type_name == "argument":
-            yield HelpRow(ARGUMENTS_HEADING, _argument_label(each), _description(each, known))
+            yield HelpRow(ARGUMENTS_HEADING, _argument_label(each), _parameter_help_text(each, known))
         else:
-            yield HelpRow(_heading(each, "Options"), _option_label(each, known), _description(each, known))
+            yield HelpRow(
+                _help_section_heading(each, "Options"), _option_label(each, known), _parameter_help_text(each, known)
+            )
 
 
-def _command_rows(group: Any) -> Iterator[HelpRow]:
+def _subcommand_help_rows(group: Any) -> Iterator[HelpRow]:
     for command in getattr(group, "commands", {}).values():
         if not command.hidden:
-            yield HelpRow(_heading(command, "Commands"), command.name, summary(command))
+            yield HelpRow(_help_section_heading(command, "Commands"), command.name, summary(command))
 
 
 def _wrap_paragraphs(text: str, width: int) -> list[str]:
@@ -117,7 +119,7 @@ def _wrap(text: str, width: int, start: str, later: str = "    ") -> str:
     )
 
 
-def _heading(shown: Any, default: str) -> str:
+def _help_section_heading(shown: Any, default: str) -> str:
     return getattr(shown, "rich_help_panel", None) or default
 
 
@@ -146,7 +148,7 @@ def _option_metavar(declared: inspect.Parameter) -> str:
     return "|".join(get_args(kind)) if get_origin(kind) is Literal else _PLACEHOLDERS[kind]
 
 
-def _description(parameter: Any, declared: inspect.Parameter | None) -> str:
+def _parameter_help_text(parameter: Any, declared: inspect.Parameter | None) -> str:
     if declared is None:
         return str(parameter.help)
     info, default = get_args(declared.annotation)[1], declared.default

@@ -56,7 +56,7 @@ Json = Annotated[
 ]
 
 
-def emit(*lines: str) -> None:
+def print_lines(*lines: str) -> None:
     """Print result lines with line breaks escaped. Exit quietly if the reader has closed the pipe."""
     with exit_on_broken_pipe():
         for line in lines:
@@ -64,7 +64,7 @@ def emit(*lines: str) -> None:
         sys.stdout.flush()
 
 
-def emit_nul_terminated(names: Iterable[str]) -> None:
+def print_nul_terminated(names: Iterable[str]) -> None:
     """Print names unescaped, each terminated by NUL, which no name contains."""
     with exit_on_broken_pipe():
         sys.stdout.flush()
@@ -79,7 +79,7 @@ def result(value: Any, *lines: str, to_stderr: bool = False) -> None:
     if to_stderr:
         say("\n".join(shown))
     else:
-        emit(*shown)
+        print_lines(*shown)
 
 
 def is_json_mode() -> bool:
@@ -160,7 +160,7 @@ def local_time(ms: int | None) -> str:
     return "never" if ms is None else datetime.fromtimestamp(ms / 1000).strftime("%Y-%m-%d %H:%M:%S")
 
 
-def local_time_or_dash(ms: int) -> str:
+def format_local_time_or_dash(ms: int) -> str:
     """Format a timestamp from the cluster as local time, or as a dash if it is 0, as for the root directory."""
     return local_time(ms) if ms else "-"
 
@@ -218,13 +218,13 @@ def _exit_code_and_error_json(error: BaseException) -> tuple[int, dict[str, Any]
     if os.environ.get("RAFTFS_DEBUG", "").lower() not in ("", "0", "false", "no", "off"):
         traceback.print_exception(error)
     detail = (
-        f"internal error (a bug in raftfs): {_describe_bug(error)}; "
+        f"internal error (a bug in raftfs): {_describe_unexpected_error(error)}; "
         "run the command again with RAFTFS_DEBUG=1 and include the output in a bug report"
     )
     return exit_codes.FAILURE, {"title": "Internal error", "detail": detail, "code": "internal"}
 
 
-def _describe_bug(error: BaseException) -> str:
+def _describe_unexpected_error(error: BaseException) -> str:
     """Describe an unexpected error in one line, without the wording of pydantic or msgspec for validation errors."""
     if "pydantic" in sys.modules:  # otherwise pydantic cannot be the source, and importing it is slow
         from pydantic import BaseModel, ValidationError

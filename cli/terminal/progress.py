@@ -28,7 +28,7 @@ class ProgressMeter:
         self._transfers: dict[int, Progress] = {}
         self._started_s = time.monotonic()
 
-    def say(self, line: str) -> None:
+    def print_unless_quiet(self, line: str) -> None:
         if self._verbose:
             output.say(line)
 
@@ -40,11 +40,11 @@ class ProgressMeter:
             nonlocal before, resumed_bytes
             if now.resumed_bytes > resumed_bytes:
                 held = output.human_bytes(now.resumed_bytes - resumed_bytes)
-                self.say(f"resuming {now.path}: {held} already transferred")
+                self.print_unless_quiet(f"resuming {now.path}: {held} already transferred")
             resumed_bytes = now.resumed_bytes
             self._transfers[number] = now
             if self._prints_file_lines and now.done_files > before:
-                output.emit(f"{self._verb} {now.path}")
+                output.print_lines(f"{self._verb} {now.path}")
             before = now.done_files
             self._refresh_bar(now.path)
 
@@ -67,7 +67,7 @@ class ProgressMeter:
 
 
 @contextmanager
-def open_meter(verb: str, *, quiet: bool, to_stdout: bool = False) -> Iterator[ProgressMeter]:
+def open_progress_meter(verb: str, *, quiet: bool, to_stdout: bool = False) -> Iterator[ProgressMeter]:
     """Yield a ``ProgressMeter``. Pass ``to_stdout`` if standard output carries file content and must stay clean."""
     quiet = quiet or output.is_json_mode()
     lines = not quiet and not to_stdout and not sys.stdout.isatty()

@@ -29,13 +29,13 @@ def _subcommand_sections(group: Any, parent_name: str, level: str) -> Iterator[s
 
 def _command_section(command: Any, name: str, level: str, *, hidden: str) -> str:
     """Return the section for a command, without the options under the heading ``hidden``."""
-    shown = [part for part in help_text.param_rows(command) if part.heading != hidden]
+    shown = [part for part in help_text.parameter_help_rows(command) if part.heading != hidden]
     arguments = [part for part in shown if part.heading == help_text.ARGUMENTS_HEADING]
     commands = {f"{name} {word}": inner for word, inner in getattr(command, "commands", {}).items() if not inner.hidden}
     return join(
         f"{level} `{name}`",
         render_docstring(inspect.cleandoc(command.help or "")),
-        f"```text\n{' '.join([name, *help_text.usage_words(command)])}\n```",
+        f"```text\n{' '.join([name, *help_text.usage_line_words(command)])}\n```",
         table(("argument", "description"), [(f"`{part.name}`", escape(part.help)) for part in arguments if part.help]),
         table(
             ("option", "description"),

@@ -20,7 +20,7 @@ from raftfs.backup.store import BackupDirectory
 from raftfs.errors import CorruptData, NotFound
 
 
-class BundleIndex:
+class BundledChunkIndex:
     """Maps the digests of small chunks to their bundles and offsets, in a temporary database that spills to disk."""
 
     def __init__(self) -> None:
@@ -44,13 +44,13 @@ class BundleIndex:
         self._db.close()
 
 
-class BundleCatalog:
+class BundledChunkCatalog:
     """Locates the small chunks already stored in a backup directory, including those of an interrupted backup."""
 
     def __init__(self, target: BackupDirectory | None = None) -> None:
         self.revision = 0  # of the newest backup; 0 without one
         self._stack = ExitStack()
-        self.index = self._stack.enter_context(closing(BundleIndex()))
+        self.index = self._stack.enter_context(closing(BundledChunkIndex()))
         self._unindexed: tuple[BackupDirectory, str] | None = None  # the newest backup, until it is fully indexed
         self._remaining: Iterator[tuple[str, list[BackupChunk]]] = iter(())  # the rest of the newest manifest
         self._lookahead: tuple[str, list[BackupChunk]] | None = None  # the file that was read but not yet compared
@@ -59,7 +59,8 @@ class BundleCatalog:
             try:
                 with suppress(FileNotFoundError), target.unfinished_manifest.open("rb") as file:
                     self.index.add_if_bundle_exists(
-                        _intact_chunks(target, manifest.chunks_in_unfinished_manifest(file)), target.has_object
+                        _chunks_intact_in_bundles(target, manifest.chunks_in_unfinished_manifest(file)),
+                        target.has_object,
                     )
                 self._open_newest_manifest(target)
             except BaseException:  # such as DataTooNew
@@ -73,11 +74,11 @@ class BundleCatalog:
             return
         file = self._stack.enter_context(target.open_manifest(names[-1]))
         with suppress(CorruptData):
-            if manifest.is_intact(file):
+            if manifest.matches_trailer_digest(file):
                 reader = manifest.ManifestReader(file, names[-1])
                 self.revision, self._unindexed = reader.header.revision, (target, names[-1])
                 self._has_bundle = lru_cache(limits.BACKUP_BUNDLES_KNOWN_MAX)(target.has_object)
-                self._remaining = reader.chunk_lists()
+                self._remaining = reader.iter_file_chunk_lists()
                 self._lookahead = next(self._remaining, None)
 
     def scan_manifest_up_to(self, path: str, digests: Collection[str], *, more: bool) -> None:
@@ -108,7 +109,7 @@ class BundleCatalog:
         self._stack.close()
 
 
-def _intact_chunks(target: BackupDirectory, chunks: Iterable[BackupChunk]) -> Iterator[BackupChunk]:
+def _chunks_intact_in_bundles(target: BackupDirectory, chunks: Iterable[BackupChunk]) -> Iterator[BackupChunk]:
     """Yield the chunks whose bundled data matches their digest; an unfinished manifest does not guarantee that."""
     bundle, data = "", b""
     for chunk in chunks:

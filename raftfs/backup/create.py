@@ -18,7 +18,7 @@ from blake3 import blake3
 import raftfs
 from raftfs import limits
 from raftfs.backup import manifest
-from raftfs.backup.bundle_catalog import BundleCatalog
+from raftfs.backup.bundle_catalog import BundledChunkCatalog
 from raftfs.backup.lineage import find_base_backup, newest_header_per_history
 from raftfs.backup.manifest import BackupChunk, DirectoryLine, FileLine, HeaderLine, Info, ManifestWriter
 from raftfs.backup.pin import pinned_revision
@@ -27,7 +27,7 @@ from raftfs.backup.tar import TarWriter
 from raftfs.client import AsyncClient
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry, TreePage
-from raftfs.client.progress import ProgressCallback, Tally
+from raftfs.client.progress import ProgressCallback, TransferProgress
 from raftfs.disk import fsync
 from raftfs.disk.private_files import open_private
 from raftfs.errors import AlreadyExists, BadAnswer, CorruptData, Diverged, InvalidRequest, NotFound, Pruned
@@ -70,9 +70,9 @@ async def create(
     """
     cluster_id = (await client.cluster_status()).cluster_id
     target = await asyncio.to_thread(BackupDirectory.open_or_create, directory, cluster_id)
-    with closing(target), closing(await asyncio.to_thread(BundleCatalog, target)) as catalog:
+    with closing(target), closing(await asyncio.to_thread(BundledChunkCatalog, target)) as catalog:
         earlier = await asyncio.to_thread(newest_header_per_history, target)
-        await asyncio.to_thread(target.clear_unfinished)
+        await asyncio.to_thread(target.delete_temporary_files)
         # ``translate_disk_full_error`` also covers the manifest, because closing the file flushes its buffer.
         with translate_disk_full_error(directory), open_private(target.unfinished_manifest, "w+b") as file:
             done = await _BackupRun(client, target, catalog, report, concurrency).run(cluster_id, file, earlier)
@@ -95,7 +95,7 @@ async def create_tar(
     """
     cluster_id = (await client.cluster_status()).cluster_id
     target = await asyncio.to_thread(TarWriter, stream, cluster_id, Path(where))
-    with closing(target), closing(BundleCatalog()) as catalog:
+    with closing(target), closing(BundledChunkCatalog()) as catalog:
         done = await _BackupRun(client, target, catalog, report, concurrency).run(cluster_id, target.manifest, [])
         await asyncio.to_thread(target.finish, done.backup.name)
         return done
@@ -139,12 +139,12 @@ class _BackupRun:
         self,
         client: AsyncClient,
         target: BackupDirectory | TarWriter,
-        catalog: BundleCatalog,
+        catalog: BundledChunkCatalog,
         report: ProgressCallback | None,
         concurrency: int,
     ) -> None:
         self._client, self._target, self._catalog = client, target, catalog
-        self._tally, self._concurrency = Tally(report, None, 0), concurrency
+        self._tally, self._concurrency = TransferProgress(report, None, 0), concurrency
         self._revision = 0
         self._new_objects = self._new_bytes = 0
 
@@ -167,19 +167,19 @@ class _BackupRun:
             )  # fmt: skip
             writer = ManifestWriter(file, head)
             try:
-                await self._add_tree(writer, 0 if base is None else min(base.revision, self._catalog.revision))
+                await self._back_up_tree(writer, 0 if base is None else min(base.revision, self._catalog.revision))
             except (CorruptData, InvalidRequest, NotFound, Pruned):  # a rollback can look like any of these
                 await self._check_not_diverged(mark)
                 raise
             await self._check_not_diverged(mark)
             await asyncio.to_thread(writer.finish)
-        info = manifest.build_info(name, head, writer.files, writer.directories, writer.size)
+        info = manifest.build_backup_info(name, head, writer.files, writer.directories, writer.size)
         return Created(info, self._new_objects, self._new_bytes, diverged)
 
-    async def _add_tree(self, writer: ManifestWriter, data_since: int) -> None:
+    async def _back_up_tree(self, writer: ManifestWriter, data_since: int) -> None:
         async with aclosing(self._client.export_pages(revision=self._revision, data_since=data_since)) as pages:
             async for page in pages:
-                await self._add_page(page, writer)
+                await self._back_up_export_page(page, writer)
 
     async def _check_not_diverged(self, mark: Bookmark) -> None:
         """Raise Diverged if the store was rolled back or replaced since ``mark``: the backup would mix two trees."""
@@ -190,14 +190,14 @@ class _BackupRun:
                 "the store was rolled back or replaced during the backup, so no backup was added: run it again"
             ) from None
 
-    async def _add_page(self, page: TreePage, writer: ManifestWriter) -> None:
+    async def _back_up_export_page(self, page: TreePage, writer: ManifestWriter) -> None:
         """Add one export page to the backup: first its data, then its manifest lines."""
         if page.revision != self._revision:
             raise BadAnswer(f"the pages of one export have different revisions: {self._revision} and {page.revision}")
         large, small = await asyncio.to_thread(self._find_missing_chunks, page)
-        await for_each(large, self._store_chunk, self._concurrency)
+        await for_each(large, self._download_and_store_chunk, self._concurrency)
         while small:
-            await self._bundle_next_chunks(small)
+            await self._download_next_bundle(small)
         await asyncio.to_thread(self._write_manifest_lines, page, writer)
         if page.entries:
             size = sum(length for entry in page.entries for _, length in entry.chunks)
@@ -222,11 +222,11 @@ class _BackupRun:
                 offset += length
         return list(large.values()), list(reversed(small.values()))
 
-    async def _store_chunk(self, part: _MissingChunk) -> None:
+    async def _download_and_store_chunk(self, part: _MissingChunk) -> None:
         data = await self._fetch_chunk(part)
         await asyncio.to_thread(self._store_object, part.digest, data)
 
-    async def _bundle_next_chunks(self, small: list[_MissingChunk]) -> None:
+    async def _download_next_bundle(self, small: list[_MissingChunk]) -> None:
         taken: list[_MissingChunk] = []
         size = 0
         while small and size < limits.BACKUP_BUNDLE_BYTES:
@@ -277,17 +277,17 @@ class _BackupRun:
                 line = DirectoryLine(entry.path, entry.revision, entry.created_ms, entry.modified_ms, entry.metadata)
                 writer.add_directory(line)
             elif entry.offset:
-                writer.add_chunks(self._locate_chunks(entry), more=entry.more)
+                writer.continue_chunk_list(self._locate_chunks_in_backup(entry), more=entry.more)
             else:
                 writer.add_file(
                     FileLine(
                         entry.path, entry.revision, entry.created_ms, entry.modified_ms, entry.size,
-                        entry.content_type, entry.metadata, self._locate_chunks(entry), entry.more,
+                        entry.content_type, entry.metadata, self._locate_chunks_in_backup(entry), entry.more,
                     )
                 )  # fmt: skip
         writer.flush()
 
-    def _locate_chunks(self, entry: TreeEntry) -> list[BackupChunk]:
+    def _locate_chunks_in_backup(self, entry: TreeEntry) -> list[BackupChunk]:
         chunks = []
         for digest, length in entry.chunks:
             small = length <= limits.BACKUP_BUNDLED_BYTES_MAX

@@ -137,7 +137,7 @@ class Info:
     replaced; after that, it is the name of the first backup of the new history."""
 
 
-def build_info(name: str, head: HeaderLine, files: int, directories: int, size: int) -> Info:
+def build_backup_info(name: str, head: HeaderLine, files: int, directories: int, size: int) -> Info:
     return Info(name, head.cluster_id, head.revision, head.created_ms, files, directories, size, head.history)
 
 
@@ -155,7 +155,7 @@ class ManifestWriter:
         self._lines.append(line)
 
     def add_file(self, line: FileLine) -> None:
-        """Add a file with any number of chunks. If ``line.more`` is set, ``add_chunks`` must add the rest."""
+        """Add a file with any number of chunks. If ``line.more`` is set, ``continue_chunk_list`` must add the rest."""
         self.files += 1
         self.size += line.size
         step = limits.MANIFEST_LINE_CHUNKS_MAX
@@ -163,9 +163,9 @@ class ManifestWriter:
             self._lines.append(line)
         else:
             self._lines.append(msgspec.structs.replace(line, chunks=line.chunks[:step], more=True))
-            self.add_chunks(line.chunks[step:], more=line.more)
+            self.continue_chunk_list(line.chunks[step:], more=line.more)
 
-    def add_chunks(self, chunks: list[BackupChunk], *, more: bool) -> None:
+    def continue_chunk_list(self, chunks: list[BackupChunk], *, more: bool) -> None:
         step = limits.MANIFEST_LINE_CHUNKS_MAX
         for at in range(0, len(chunks), step):
             self._lines.append(ChunksLine(chunks[at : at + step], more or at + step < len(chunks)))
@@ -193,7 +193,7 @@ class ManifestReader:
         self._parent_names: list[str] = []  # path components of the current directory
         self._last_key: str | None = None  # sort key of the previous path; the next key must be greater
         self._bytes_left = 0  # bytes of the current file whose chunks have not been read yet
-        first = self._read_line()
+        first = self._read_and_hash_line()
         if not isinstance(first, HeaderLine):
             raise self._corruption_error("is not a backup header")
         if first.format < 1:
@@ -208,15 +208,15 @@ class ManifestReader:
     def info(self) -> Info:
         """Return the summary of the backup, once the whole manifest has been read."""
         head = self.header
-        return build_info(self._name, head, self._files, self._directories, self._size)
+        return build_backup_info(self._name, head, self._files, self._directories, self._size)
 
     def lines(self) -> Iterator[DirectoryLine | FileLine | ChunksLine]:
         """Yield all lines between the header and the trailer, then check the trailer against them."""
         more = False
-        while not isinstance(line := self._read_line(), TrailerLine):
+        while not isinstance(line := self._read_and_hash_line(), TrailerLine):
             if isinstance(line, HeaderLine) or isinstance(line, ChunksLine) != more:
                 raise self._corruption_error("is not expected at this position")
-            more = self._validate_line_in_sequence(line)
+            more = self._validate_and_count_line(line)
             yield line
         counted = TrailerLine(self._files, self._directories, self._size, self._hash.hexdigest())
         if more or not self._directories or self._raw != encode_line(counted):
@@ -224,9 +224,9 @@ class ManifestReader:
         if self._file.read(1):
             raise self._corruption_error("should be the last line, but is not")
 
-    def chunk_lists(self) -> Iterator[tuple[str, list[BackupChunk]]]:
+    def iter_file_chunk_lists(self) -> Iterator[tuple[str, list[BackupChunk]]]:
         """Yield (path, chunks) for each line that lists chunks, so a large file appears several times. Lines are not
-        validated, which would take most of the time: the manifest must have passed ``is_intact``."""
+        validated, which would take most of the time: the manifest must have passed ``matches_trailer_digest``."""
         path = ""
         while block := _read_block_of_lines(self._file):
             for line in _decode_chunk_lists(block):
@@ -235,8 +235,8 @@ class ManifestReader:
                     yield path, line.chunks
 
     def bundled_chunks(self) -> Iterator[BackupChunk]:
-        """Yield the chunks that are stored in bundles. The manifest must have passed ``is_intact``."""
-        for _, chunks in self.chunk_lists():
+        """Yield the chunks that are stored in bundles. The manifest must have passed ``matches_trailer_digest``."""
+        for _, chunks in self.iter_file_chunk_lists():
             yield from (chunk for chunk in chunks if chunk.bundle)
 
     def entries(self) -> Iterator[EntryLine]:
@@ -253,7 +253,7 @@ class ManifestReader:
             else:
                 yield line
 
-    def _read_line(self) -> Line:
+    def _read_and_hash_line(self) -> Line:
         self._line_number += 1
         self._raw = self._file.readline(limits.MANIFEST_LINE_BYTES_MAX)
         if not self._raw.endswith(b"\n"):
@@ -266,10 +266,10 @@ class ManifestReader:
             self._hash.update(self._raw)
         return line
 
-    def _validate_line_in_sequence(self, line: DirectoryLine | FileLine | ChunksLine) -> bool:
+    def _validate_and_count_line(self, line: DirectoryLine | FileLine | ChunksLine) -> bool:
         """Validate a line against the preceding ones. Return True if more chunks of its file must follow."""
         if isinstance(line, DirectoryLine | FileLine):
-            self._check_path(line)
+            self._check_path_and_order(line)
         if isinstance(line, DirectoryLine):
             self._directories += 1
             return False
@@ -287,7 +287,7 @@ class ManifestReader:
             raise self._corruption_error("has chunks that do not add up to its size")
         return line.more
 
-    def _check_path(self, line: EntryLine) -> None:
+    def _check_path_and_order(self, line: EntryLine) -> None:
         """Check that a path is valid, sorts after the previous path, and has its parent directory in the manifest."""
         try:
             is_valid = paths.normalize(line.path) == line.path
@@ -316,7 +316,7 @@ def _read_block_of_lines(file: BinaryIO) -> bytes:
     return file.read(limits.MANIFEST_LINE_BYTES_MAX) + file.readline(limits.MANIFEST_LINE_BYTES_MAX)
 
 
-def is_intact(file: BinaryIO) -> bool:
+def matches_trailer_digest(file: BinaryIO) -> bool:
     """Return True if the manifest matches the digest in its trailer. The file must be at offset 0, and is rewound."""
     digest, held = blake3(), b""
     while block := _read_block_of_lines(file):
@@ -330,7 +330,7 @@ def is_intact(file: BinaryIO) -> bool:
     return False
 
 
-def peek_info(file: BinaryIO, name: str) -> Info:
+def peek_backup_info(file: BinaryIO, name: str) -> Info:
     """Return the summary of a backup, reading only its manifest's header and trailer. Raises CorruptData."""
     head = ManifestReader(file, name).header
     size = file.seek(0, 2)
@@ -339,7 +339,7 @@ def peek_info(file: BinaryIO, name: str) -> Info:
         tail = msgspec.json.decode(file.read().rstrip(b"\n").rpartition(b"\n")[2], type=TrailerLine)
     except (msgspec.MsgspecError, UnicodeDecodeError):
         raise CorruptData(f"the manifest of backup {name} is truncated or corrupt") from None
-    return build_info(name, head, tail.files, tail.directories, tail.size)
+    return build_backup_info(name, head, tail.files, tail.directories, tail.size)
 
 
 def chunks_in_unfinished_manifest(file: BinaryIO) -> Iterator[BackupChunk]:

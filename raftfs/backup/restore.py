@@ -25,7 +25,7 @@ from raftfs.client import AsyncClient
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.http.body import Body, BytesBody
-from raftfs.client.progress import ProgressCallback, Tally
+from raftfs.client.progress import ProgressCallback, TransferProgress
 from raftfs.disk.file_attributes import undo_inherited
 from raftfs.errors import AlreadyExists, Conflict, CorruptData, Forbidden, InvalidRequest, NotFound, PreconditionFailed
 
@@ -135,12 +135,12 @@ class _RestoreRun:
             with suppress(Forbidden):  # without permission to read everything, continue without a pinned revision
                 pinned = await stack.enter_async_context(pinned_revision(self._client))
             revisions = [await self._check_conflicts(top, target, pinned) for top, target in roots]
-            tally = Tally(report, self._size, self._files)
+            tally = TransferProgress(report, self._size, self._files)
             for (top, target), revision in zip(roots, revisions, strict=True):
-                await self._write_tree(top, target, revision, tally, concurrency)
+                await self._restore_subtree(top, target, revision, tally, concurrency)
         reached = 0
         for top, target in roots:
-            reached = await self._verify_tree(top, target)
+            reached = await self._verify_restored_subtree(top, target)
         return Restored(self._info, reached, self._written, self._same, self._skipped, self._size)
 
     # Checking for conflicts
@@ -158,7 +158,7 @@ class _RestoreRun:
                 if isinstance(pair.in_backup, FileLine):
                     self._files += 1
                     self._size += pair.in_backup.size
-                if (fault := await self._describe_conflict(pair, cluster)) is not None:
+                if (fault := await self._describe_restore_conflict(pair, cluster)) is not None:
                     count += 1
                     if len(conflicts) < limits.BACKUP_LINES_MAX:
                         conflicts.append(f"{pair.path} {fault}")
@@ -173,7 +173,7 @@ class _RestoreRun:
         assert cluster.revision is not None
         return cluster.revision
 
-    async def _describe_conflict(self, pair: BackupClusterPair, cluster: ClusterTree) -> str | None:
+    async def _describe_restore_conflict(self, pair: BackupClusterPair, cluster: ClusterTree) -> str | None:
         item, existing = pair.in_backup, pair.in_cluster
         if existing is None:
             return None
@@ -191,7 +191,9 @@ class _RestoreRun:
 
     # Writing
 
-    async def _write_tree(self, top: str, target: str, revision: int, tally: Tally, concurrency: int) -> None:
+    async def _restore_subtree(
+        self, top: str, target: str, revision: int, tally: TransferProgress, concurrency: int
+    ) -> None:
         async with aclosing(self._iter_pairs(top, target, ClusterTree(self._client, target, revision))) as pairs:
             lock = asyncio.Lock()
 
@@ -202,26 +204,26 @@ class _RestoreRun:
                     if pair is None:
                         return
                     if (item := pair.in_backup) is not None:
-                        await self._write_entry(pair, item, revision)
+                        await self._restore_entry(pair, item, revision)
                         size, files = (item.size, 1) if isinstance(item, FileLine) else (0, 0)
                         tally.add(pair.path, size, files)
 
             workers = min(concurrency, limits.CLIENT_TRANSFERS_AT_ONCE_MAX)
             await for_each(range(workers), work, workers)
 
-    async def _write_entry(self, pair: BackupClusterPair, item: EntryLine, revision: int) -> None:
+    async def _restore_entry(self, pair: BackupClusterPair, item: EntryLine, revision: int) -> None:
         """Write one file or directory, unless it already matches the backup."""
         if pair.in_cluster is not None and await matches_backup(self._client, pair, revision):
             self._same += 1
         elif isinstance(item, DirectoryLine):
-            await self._write_directory(pair, item)
+            await self._restore_directory(pair, item)
         elif pair.in_cluster is not None and self._existing == "skip":
             self._skipped += 1
         else:
-            await self._write_file(pair, item)
+            await self._restore_file(pair, item)
             self._written += 1
 
-    async def _write_directory(self, pair: BackupClusterPair, item: DirectoryLine) -> None:
+    async def _restore_directory(self, pair: BackupClusterPair, item: DirectoryLine) -> None:
         existing = pair.in_cluster
         if existing is None:
             await self._client.mkdir(pair.path, parents=True, exist_ok=True)
@@ -233,7 +235,7 @@ class _RestoreRun:
             await self._client.set_metadata(pair.path, {**cleared, **item.metadata})
         self._written += 1
 
-    async def _write_file(self, pair: BackupClusterPair, item: FileLine) -> None:
+    async def _restore_file(self, pair: BackupClusterPair, item: FileLine) -> None:
         """Write a file from the backup. Raises Conflict if another client has changed it since ``pair`` was read."""
         existing = pair.in_cluster
         data: BackupFileBody | bytes = BackupFileBody(self._chunk_reader, item)
@@ -253,7 +255,7 @@ class _RestoreRun:
 
     # Verification
 
-    async def _verify_tree(self, top: str, target: str) -> int:
+    async def _verify_restored_subtree(self, top: str, target: str) -> int:
         """Compare the restored ``target`` with the backup's ``top``; return the revision compared. Raises Conflict."""
         cluster = ClusterTree(self._client, target)
         mismatches: list[str] = []
@@ -282,8 +284,8 @@ class _RestoreRun:
 
     async def _iter_pairs(self, top: str, target: str, cluster: ClusterTree) -> AsyncGenerator[BackupClusterPair, None]:
         with self._source.open_manifest(self._info.name) as file:
-            items = select_subtree(manifest.ManifestReader(file, self._info.name).entries(), top, target)
-            async with aclosing(pair_entries(items, cluster)) as pairs:
+            items = relocate_subtree_entries(manifest.ManifestReader(file, self._info.name).entries(), top, target)
+            async with aclosing(pair_entries_by_path(items, cluster)) as pairs:
                 async for pair in pairs:
                     yield pair
 
@@ -328,7 +330,7 @@ class ClusterTree:
                 self.revision = await self._client.revision()
 
 
-async def pair_entries(
+async def pair_entries_by_path(
     items: Iterator[tuple[str, EntryLine]], cluster: ClusterTree
 ) -> AsyncGenerator[BackupClusterPair, None]:
     """Pair the backup's entries with the cluster's by path. ``items`` are sorted (target path, entry) tuples."""
@@ -349,7 +351,7 @@ async def pair_entries(
         item = next(items, None)
 
 
-def select_subtree(items: Iterator[EntryLine], top: str, target: str) -> Iterator[tuple[str, EntryLine]]:
+def relocate_subtree_entries(items: Iterator[EntryLine], top: str, target: str) -> Iterator[tuple[str, EntryLine]]:
     """Yield the entries at or below ``top``, each with its path after ``top`` is replaced by ``target``."""
     for item in items:
         if paths.is_inside(item.path, top):

@@ -88,7 +88,7 @@ def prune(directory: Path, policy: Policy, *, dry_run: bool = False, across_hist
                 references.add_manifest(manifest.ManifestReader(file, info.name))
         if not dry_run:
             target.remove_backups(info.name for info in removed)
-            target.clear_unfinished()
+            target.delete_temporary_files()
         objects = size = 0
         for digest in target.objects():
             if not references.is_referenced(digest):

@@ -16,7 +16,7 @@ from typing import BinaryIO, Final, Protocol
 import msgspec
 
 from raftfs import limits
-from raftfs.backup.manifest import FORMAT, Info, is_digest, peek_info
+from raftfs.backup.manifest import FORMAT, Info, is_digest, peek_backup_info
 from raftfs.disk import fsync
 from raftfs.disk.space import is_out_of_space
 from raftfs.errors import Conflict, CorruptData, DataTooNew, InvalidRequest, NotFound, StorageFull
@@ -29,7 +29,7 @@ UNFINISHED_DIR: Final = "unfinished"
 MANIFEST_SUFFIX: Final = ".jsonl"
 
 
-class DirectoryMarker(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class BackupDirectoryMarker(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The content of the file that identifies a backup directory: its format and the ID of the backed-up cluster."""
 
     raftfs_backups: int
@@ -42,7 +42,7 @@ class DirectoryMarker(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class Source(Protocol):
     """A backup directory or tar file, opened for reading."""
 
-    mark: DirectoryMarker
+    mark: BackupDirectoryMarker
     """The format version of the backups, and the ID of their cluster."""
 
     def names(self) -> list[str]:
@@ -85,10 +85,10 @@ def object_path(digest: str) -> str:
     return f"{OBJECTS_DIR}/{digest[:2]}/{digest}"
 
 
-def parse_marker_file(data: bytes, where: str) -> DirectoryMarker:
+def parse_marker_file(data: bytes, where: str) -> BackupDirectoryMarker:
     """Decode and validate the marker file of a backup directory. Raises CorruptData, DataTooNew."""
     try:
-        mark = msgspec.json.decode(data, type=DirectoryMarker)
+        mark = msgspec.json.decode(data, type=BackupDirectoryMarker)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise CorruptData(f"{where} is corrupt: {describe_decode_error(error)}") from None
     if mark.raftfs_backups > FORMAT:
@@ -133,7 +133,7 @@ class BackupDirectory:
                     raise InvalidRequest(
                         f"{path} is not empty and is not a raftfs backup directory: choose another directory"
                     )
-                fsync.write_durably(marker, DirectoryMarker(FORMAT, cluster_id).encode())
+                fsync.write_durably(marker, BackupDirectoryMarker(FORMAT, cluster_id).encode())
             found = cls(path, exclusive=True)
             if found.mark.cluster_id != cluster_id:
                 found.close()
@@ -170,7 +170,7 @@ class BackupDirectory:
         found = []
         for name in self.names():
             with self.open_manifest(name) as file:
-                found.append(peek_info(file, name))
+                found.append(peek_backup_info(file, name))
         return found
 
     def objects(self) -> Iterator[str]:
@@ -254,9 +254,9 @@ class BackupDirectory:
             fsync.sync_directory(self.path / OBJECTS_DIR)
             os.replace(self.unfinished_manifest, self.path / BACKUPS_DIR / (name + MANIFEST_SUFFIX))
             fsync.sync_directory(self.path / BACKUPS_DIR)
-        self.clear_unfinished()
+        self.delete_temporary_files()
 
-    def clear_unfinished(self) -> None:
+    def delete_temporary_files(self) -> None:
         """Delete the leftovers of an interrupted backup, except its objects."""
         for leftover in list((self.path / UNFINISHED_DIR).iterdir()):
             leftover.unlink()

@@ -112,8 +112,8 @@ def verify(source: Source, moved: Callable[[int], object] | None = None) -> Repo
         if not names:
             report.findings.append(Finding("missing", "backups", "no completed backup was found"))
         for name in names:
-            _check_manifest(source, name, references, report)
-        _check_objects(source, references, report, moved)
+            _verify_manifest_into_report(source, name, references, report)
+        _verify_objects_into_report(source, references, report, moved)
         for digest, path in references.missing_objects():
             report.findings.append(Finding("missing", object_path(digest), f"required by {path}"))
         for what in source.strange():
@@ -121,7 +121,7 @@ def verify(source: Source, moved: Callable[[int], object] | None = None) -> Repo
     return report
 
 
-def _check_manifest(source: Source, name: str, references: ObjectReferences, report: Report) -> None:
+def _verify_manifest_into_report(source: Source, name: str, references: ObjectReferences, report: Report) -> None:
     try:
         with source.open_manifest(name) as file:
             reader = manifest.ManifestReader(file, name)
@@ -136,14 +136,14 @@ def _check_manifest(source: Source, name: str, references: ObjectReferences, rep
         report.findings.append(Finding("damaged", f"backup {name}", error.detail))
 
 
-def _check_objects(
+def _verify_objects_into_report(
     source: Source, references: ObjectReferences, report: Report, moved: Callable[[int], object] | None
 ) -> None:
     unused = 0
     for digest in source.objects():
         needed = references.mark_object_present(digest)
         unused += needed is None
-        fault = _describe_corruption(source, digest, needed[0] if needed else 0, references, report)
+        fault = _diagnose_object(source, digest, needed[0] if needed else 0, references, report)
         if fault:
             use = f"required by {needed[1]}" if needed else "not required by any backup"
             report.findings.append(Finding("damaged", object_path(digest), f"{fault}; {use}"))
@@ -155,9 +155,7 @@ def _check_objects(
         )
 
 
-def _describe_corruption(
-    source: Source, digest: str, end: int, references: ObjectReferences, report: Report
-) -> str | None:
+def _diagnose_object(source: Source, digest: str, end: int, references: ObjectReferences, report: Report) -> str | None:
     """Read an object and describe its corruption, or return None if it is intact. ``end`` is its minimum size."""
     try:
         data = source.read_object(digest)

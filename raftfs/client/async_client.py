@@ -10,25 +10,25 @@ from typing import IO
 
 from raftfs import limits, paths
 from raftfs.client.api import transfer
-from raftfs.client.api.file_transfers import TransferCalls
+from raftfs.client.api.file_transfers import FileTransferMixin
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import iter_pages
 from raftfs.client.api.transfer import BothSummary, OnError, SyncSummary, TreeSummary
 from raftfs.client.http import encoding
 from raftfs.client.http.body import make_body, open_local_body
-from raftfs.client.http.download import call_timeout
+from raftfs.client.http.download import enforce_call_timeout
 from raftfs.client.http.encoding import Ack
 from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.local import names as local_names
 from raftfs.client.local import temporary_files
 from raftfs.client.options import Configured, StrPath
-from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
+from raftfs.client.progress import ProgressCallback, TransferProgress, progress_reporter
 from raftfs.client.time_parsing import Moment
 from raftfs.models import Consistency, Entry
 from raftfs.paths import StorePath
 
 
-class AsyncClient(TransferCalls):
+class AsyncClient(FileTransferMixin):
     """A client for a raftfs cluster. It can connect through any node or frontend.
 
     - ``endpoints``: one or more URLs. The default is the comma-separated list in the environment variable
@@ -98,7 +98,7 @@ class AsyncClient(TransferCalls):
             await asyncio.to_thread(open_local_body, local) if isinstance(local, (str, PathLike)) else make_body(local)
         )
         with progress_reporter(progress, name) as report:
-            tally = Tally(report, body.size, 1)
+            tally = TransferProgress(report, body.size, 1)
             return await self._upload_file(
                 name, body, tally, timeout,
                 if_absent=if_absent, if_match=if_match, content_type=content_type, metadata=metadata,
@@ -128,12 +128,12 @@ class AsyncClient(TransferCalls):
         Conflict or Pruned if the version becomes unavailable during the download.
         """
         name, revision = paths.normalize(remote), await self._resolve_revision(revision, at, timeout)
-        query = encoding.query_for_read(consistency, max_staleness, revision)
+        query = encoding.read_query_params(consistency, max_staleness, revision)
         target = _download_destination(local, name) if isinstance(local, (str, PathLike)) else local
         with progress_reporter(progress, name) as report:
-            tally = Tally(report, None, 1)
+            tally = TransferProgress(report, None, 1)
             with adding_hints_to_errors(is_a_directory="use get_tree to download a directory"):
-                async with call_timeout(timeout):
+                async with enforce_call_timeout(timeout):
                     return await self._download_file(name, target, query, tally, timeout)
 
     async def put_tree(
@@ -311,7 +311,7 @@ class AsyncClient(TransferCalls):
         from raftfs.client.synchronization.two_way import sync_two_way
 
         internal_patterns = [
-            *temporary_files.internal_path_patterns(Path(local)),
+            *temporary_files.internal_exclude_patterns(Path(local)),
             *temporary_files.PARTIAL_FILE_PATTERNS,
         ]
         return await sync_two_way(
@@ -347,21 +347,21 @@ class AsyncClient(TransferCalls):
         files = [entry for entry in entries if entry.type == "file"]
 
         def to_local(path: str) -> Path:
-            return local_names.local_path(Path(local), paths.relative_to(path, top))
+            return local_names.safe_local_path(Path(local), paths.relative_to(path, top))
 
         names = dict.fromkeys(paths.relative_to(entry.path, top) for entry in entries)
-        await asyncio.to_thread(local_names.check_collisions, Path(local), names)
+        await asyncio.to_thread(local_names.check_name_collisions, Path(local), names)
         await asyncio.to_thread(transfer.create_directories, map(to_local, [top, *directories]))
         abandoned = await asyncio.to_thread(temporary_files.find_abandoned, map(to_local, [top, *directories]))
         with progress_reporter(progress, top) as report:
             sizes = {entry.path: entry.size for entry in files}
-            tally = Tally(report, sum(sizes.values()), len(sizes))
+            tally = TransferProgress(report, sum(sizes.values()), len(sizes))
             await self.fetch_files(top, sizes, to_local, tally, concurrency, revision=revision, consistency=consistency)
         abandoned = [path for path in abandoned if path.relative_to(local).as_posix() not in names]
-        await asyncio.to_thread(temporary_files.remove_abandoned, abandoned)
+        await asyncio.to_thread(temporary_files.remove_abandoned_downloads, abandoned)
         return TreeSummary(len(files), len(directories) + 1, sum(sizes.values()))
 
 
 def _download_destination(local: StrPath, remote: str) -> Path:
     path = Path(local)
-    return local_names.local_path(path, paths.split(remote)[1]) if path.is_dir() else path
+    return local_names.safe_local_path(path, paths.split(remote)[1]) if path.is_dir() else path

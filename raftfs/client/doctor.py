@@ -195,7 +195,7 @@ class MemberProbe:
         return None if self.status is None else self.status.node
 
     @property
-    def clock_offset_ms(self) -> tuple[float, float] | None:
+    def clock_offset_bounds_ms(self) -> tuple[float, float] | None:
         """The minimum and maximum by which the member's clock can be ahead of the local clock, given the latency."""
         if self.report is None:
             return None
@@ -250,15 +250,15 @@ async def _diagnose_once(
     """Return a diagnosis and the highest applied log index. Only chunks up to the log index ``goal`` are required."""
     first = await client.cluster_status()
     probes = await probe_members(client, first.members)
-    endpoints = await _check_endpoints(client) if len(client.options.endpoints) > 1 else []
-    replication = await _check_replication(client) if first.quorum else []
+    endpoints = await _find_unresponsive_endpoints(client) if len(client.options.endpoints) > 1 else []
+    replication = await _find_stopped_replication(client) if first.quorum else []
     findings = [*extra, *endpoints, *replication, *find_problems(first, probes, goal)]
     findings.sort(key=lambda finding: finding.severity)  # "critical" comes before "warning"
     applied = max((member.applied_index or 0 for member in first.members), default=0)
     return Diagnosis(first.cluster_id, tuple(findings), tuple(probes)), applied
 
 
-async def _check_replication(client: AsyncClient) -> list[HealthProblem]:
+async def _find_stopped_replication(client: AsyncClient) -> list[HealthProblem]:
     """Return a finding for each standby whose replication has stopped because its source has lost changes."""
     try:
         status = await client._fetch_json(Request("GET", "/v1/follow", timeout_s=limits.DOCTOR_ASK_S_MAX), FollowStatus)
@@ -310,7 +310,7 @@ async def _probe_server(client: AsyncClient, name: str, url: str) -> MemberProbe
     return MemberProbe(name, url, status, error, requested_ms, time.time() * 1000)
 
 
-async def _check_endpoints(client: AsyncClient) -> list[HealthProblem]:
+async def _find_unresponsive_endpoints(client: AsyncClient) -> list[HealthProblem]:
     """Return a finding for each unresponsive endpoint of the client, including frontends."""
     probes = await asyncio.gather(*(_probe_server(client, url, url) for url in client.options.endpoints))
     return [
@@ -325,15 +325,19 @@ def find_problems(first: ClusterStatus, probes: list[MemberProbe], goal: int | N
     the log index up to which members must have every chunk; None means all currently referenced chunks."""
     if outdated := list(_check_member_list(first.node)):  # the listed members are gone, so other checks are invalid
         return outdated
-    findings = [*_check_reachable(first, probes), *_check_leader(probes), *_check_redundancy(first)]
+    findings = [
+        *_find_reachability_problems(first, probes),
+        *_find_leader_problems(probes),
+        *_find_redundancy_problems(first),
+    ]
     best = _most_authoritative_status(first, probes)
     findings += [
-        *_check_members(best, probes, goal),
-        *_check_cloned_members(probes),
-        *_check_state_divergence(probes),
-        *_check_format_versions(best),
-        *_check_releases(probes),
-        *_check_clocks(probes),
+        *_find_member_problems(best, probes, goal),
+        *_find_cloned_members(probes),
+        *_find_state_divergence(probes),
+        *_find_data_format_problems(best),
+        *_find_mixed_releases(probes),
+        *_find_clock_skew(probes),
     ]
     if best.slots_short:
         what = f"{best.slots_short} of 256 placement slots are under-replicated (too few complete replicas)"
@@ -343,7 +347,7 @@ def find_problems(first: ClusterStatus, probes: list[MemberProbe], goal: int | N
         what = f"the cluster time is {ahead} ahead of the members' clocks, so age-based expiry is suspended"
         findings.append(_CLUSTER_TIME_AHEAD.make_problem("cluster", what))
     for view in probes:
-        findings += _check_node(view)
+        findings += _find_node_problems(view)
     return findings
 
 
@@ -358,7 +362,7 @@ def _voters(status: ClusterStatus) -> list[Member]:
     return [member for member in status.members if member.role != "learner"]
 
 
-def _check_reachable(first: ClusterStatus, probes: list[MemberProbe]) -> Iterator[HealthProblem]:
+def _find_reachability_problems(first: ClusterStatus, probes: list[MemberProbe]) -> Iterator[HealthProblem]:
     voters = {member.id for member in _voters(first)}
     up = {view.id for view in probes if view.status is not None} & voters
     majority = len(voters) // 2 + 1
@@ -395,7 +399,7 @@ def _describe_peer_port(probe: MemberProbe) -> str:
     return "its peer port accepts connections"
 
 
-def _check_leader(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
+def _find_leader_problems(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
     """Report a missing leader, two leaders, and members that have no contact with the leader. A member keeps naming an
     unresponsive leader, so the check relies on ``quorum``, which indicates recent contact."""
     claims = {
@@ -418,7 +422,7 @@ def _check_leader(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
             )
 
 
-def _check_redundancy(first: ClusterStatus) -> Iterator[HealthProblem]:
+def _find_redundancy_problems(first: ClusterStatus) -> Iterator[HealthProblem]:
     """Report a cluster with one member (no replication) or an even number of voters (no gain in fault tolerance)."""
     count = len(_voters(first))
     if count == 1 and len(first.members) == 1:
@@ -444,7 +448,7 @@ def _peer_connect_errors(probes: list[MemberProbe], target: str) -> list[str]:
     return [f"{one.id}: {reason}" for one in own if (reason := (one.cannot_connect or {}).get(target))]
 
 
-def _check_members(best: ClusterStatus, probes: list[MemberProbe], goal: int | None) -> Iterator[HealthProblem]:
+def _find_member_problems(best: ClusterStatus, probes: list[MemberProbe], goal: int | None) -> Iterator[HealthProblem]:
     """Report the problems of individual members that appear in ``best``, the most authoritative cluster status."""
     responding, unheard = {view.id for view in probes if view.status is not None}, _members_unable_to_reach(probes)
     for member in best.members:
@@ -494,7 +498,7 @@ def _lacks_only_new_chunks(member: Member, goal: int | None) -> bool:
     return goal <= member.complete_index < member.applied_index
 
 
-def _check_cloned_members(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
+def _find_cloned_members(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
     members = [member for view in probes if view.status is not None for member in view.status.members]
     for name, host in sorted({(member.id, member.clone_host) for member in members if member.clone_host}):
         yield _CLONE.make_problem(
@@ -509,7 +513,7 @@ def _check_member_list(report: NodeReport | None) -> Iterator[HealthProblem]:
                 yield _STALE_MEMBER_LIST.make_problem(report.id, check.text)
 
 
-def _check_state_divergence(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
+def _find_state_divergence(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
     """Report members whose state databases differ. A member that differs from a majority detects that itself and
     rejoins, so a persistent difference means that there is no majority."""
     hashes: dict[int, dict[str, str]] = {}
@@ -533,7 +537,7 @@ def _check_state_divergence(probes: list[MemberProbe]) -> Iterator[HealthProblem
         )
 
 
-def _check_format_versions(best: ClusterStatus) -> Iterator[HealthProblem]:
+def _find_data_format_problems(best: ClusterStatus) -> Iterator[HealthProblem]:
     """Report a cluster that is still bootstrapping or whose upgrade is unfinished."""
     understood = [member.formats for member in best.members if member.formats is not None]
     if not understood or best.format is None:
@@ -555,17 +559,17 @@ def _check_format_versions(best: ClusterStatus) -> Iterator[HealthProblem]:
         )
 
 
-def _check_releases(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
+def _find_mixed_releases(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
     versions = {view.id: view.report.version for view in probes if view.report is not None}
     if len(set(versions.values())) > 1:
         shown = ", ".join(f"{name} {version}" for name, version in versions.items())
         yield _MIXED_RELEASES.make_problem("cluster", f"the members run different releases: {shown}")
 
 
-def _check_clocks(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
+def _find_clock_skew(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
     """Report clocks that deviate from the median of all clocks by more than the request latency can explain. With fewer
     than three members, the local clock is included in the median."""
-    spans = {view.id: span for view in probes if (span := view.clock_offset_ms) is not None}
+    spans = {view.id: span for view in probes if (span := view.clock_offset_bounds_ms) is not None}
     middles, here_ms = [sum(span) / 2 for span in spans.values()], 0.0
     middle_ms = here_ms if len(middles) < 2 else median([*middles, here_ms] if len(middles) == 2 else middles)
     others = "the other members' clocks" if len(middles) > 1 else "this machine's clock"
@@ -577,7 +581,7 @@ def _check_clocks(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
             yield _CLOCK_SKEW.make_problem(name, f"its clock is {apart} {side} {others}")
 
 
-def _check_node(probe: MemberProbe) -> Iterator[HealthProblem]:
+def _find_node_problems(probe: MemberProbe) -> Iterator[HealthProblem]:
     report = probe.report
     if report is None:
         return
@@ -592,14 +596,14 @@ def _check_node(probe: MemberProbe) -> Iterator[HealthProblem]:
         took = f"fsync on its disk takes {report.fsync_ms:.0f} ms, which increases write latency"
         yield _SLOW_FSYNC.make_problem(probe.id, took)
     for certificate in report.certificates:
-        yield from _check_certificate(probe.id, certificate)
+        yield from _find_certificate_expiry(probe.id, certificate)
     yield from _check_member_list(report)
     for check in report.checks:
         if not check.ok and check.name not in _REDUNDANT_CHECKS:
             yield _NOT_READY.make_problem(probe.id, f"is not ready ({check.name}): {check.text}")
 
 
-def _check_certificate(where: str, certificate: CertificateReport) -> Iterator[HealthProblem]:
+def _find_certificate_expiry(where: str, certificate: CertificateReport) -> Iterator[HealthProblem]:
     """Report a certificate that has expired or expires soon, according to the local clock."""
     if certificate.expires_ms is None:
         return

@@ -13,7 +13,7 @@ class ErasureTracker:
     def __init__(self) -> None:
         self._target_index: int | None = None  # in the Raft log
 
-    def describe_pending(self, status: ClusterStatus) -> list[str]:
+    def describe_pending_members(self, status: ClusterStatus) -> list[str]:
         """Return a line for each member that is still erasing. Raises UpgradeUnfinished if the cluster cannot erase."""
         members = status.members
         if status.format and all(member.erased_index is None for member in members):

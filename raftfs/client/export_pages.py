@@ -35,15 +35,15 @@ class TreePage(msgspec.Struct):
     revision: int
 
 
-class _CursorOnly(msgspec.Struct):
+class _ExportPageCursor(msgspec.Struct):
     next: str | None
 
 
 _page_decoder: Final = msgspec.json.Decoder(TreePage)
-_cursor_decoder: Final = msgspec.json.Decoder(_CursorOnly)
+_cursor_decoder: Final = msgspec.json.Decoder(_ExportPageCursor)
 
 
-def next_cursor(body: bytes, url: str) -> str | None:
+def decode_next_cursor(body: bytes, url: str) -> str | None:
     """Decode only the next page's cursor from an export response, which is fast. Raises BadAnswer."""
     return _decode(_cursor_decoder, body, url).next
 

@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from raftfs import limits, paths
-from raftfs.client.api.staging import delete_upload
+from raftfs.client.api.staging import try_delete_upload
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.http import encoding
 from raftfs.client.http.body import StreamBody
@@ -32,7 +32,7 @@ _CREATED: Final = frozenset({201})
 _NO_CONTENT: Final = frozenset({204})
 
 
-class ListedEntry(msgspec.Struct, gc=False):
+class KeyListingEntry(msgspec.Struct, gc=False):
     """The fields of an ``Entry`` that a listing of keys needs. Decoding it costs a fraction of the model's CPU time."""
 
     path: str
@@ -44,17 +44,17 @@ class ListedEntry(msgspec.Struct, gc=False):
     contents_revision: int = 0  # missing in responses of older servers
 
 
-class KeyPage(msgspec.Struct):
+class KeyListingPage(msgspec.Struct):
     """One page of a listing in S3 key order: an ``EntryList`` whose entries are ``ListedEntry`` objects."""
 
-    entries: list[ListedEntry]
+    entries: list[KeyListingEntry]
     next: str | None
     revision: int
 
 
-async def _read_key_page(response: NodeResponse) -> KeyPage:
+async def _read_key_page(response: NodeResponse) -> KeyListingPage:
     try:
-        return msgspec.json.decode(await read_response(response), type=KeyPage)
+        return msgspec.json.decode(await read_response(response), type=KeyListingPage)
     except UNDECODABLE as error:
         raise BadAnswer(f"the response from {response.url} is not a valid listing ({error})") from None
 
@@ -87,16 +87,16 @@ class GatewayClient(AsyncClient):
         ``byte_range``: a Range header with a single range. ``pending``: the result of ``start_read`` for this path; it
         cannot be combined with ``byte_range`` or ``revision``.
         """
-        query = encoding.query_for_read("linearizable", None, revision)
+        query = encoding.read_query_params("linearizable", None, revision)
         return await open_download_with_entry(self._transport, paths.normalize(path), query, byte_range, pending)
 
     def start_read(self, method: str, target: str, on_response: ResponseCallback) -> PendingRead | None:
         """Send a GET or HEAD for the URL path ``target`` to the leader, or return None if it cannot be sent at once.
         ``on_response`` receives the response, unless the caller first passes the returned read to
-        ``open_file_download`` (GET) or ``finish_stat`` (HEAD)."""
+        ``open_file_download`` (GET) or ``await_pending_stat`` (HEAD)."""
         return self._transport.start_read(method, target, on_response)
 
-    async def finish_stat(self, path: str, pending: PendingRead) -> Entry:
+    async def await_pending_stat(self, path: str, pending: PendingRead) -> Entry:
         """Like ``stat``, for a normalized path whose HEAD was sent by ``start_read``."""
 
         async def consume(response: NodeResponse) -> Entry:
@@ -115,7 +115,7 @@ class GatewayClient(AsyncClient):
         request = Request("DELETE", encoding.file_url_path(path), headers=headers, mutation=True)
         return await self._transport.send(request, consume)
 
-    async def first_key(self, path: StorePath) -> Entry | None:
+    async def first_entry_in_key_order(self, path: StorePath) -> Entry | None:
         """Return a directory's first entry in S3 key order: the directory itself if it is empty or has metadata."""
         request = Request("GET", encoding.directory_url_path(path), query={"order": "keys", "limit": "1"})
         return next(iter((await self._fetch_json(request, EntryList)).entries), None)
@@ -123,9 +123,9 @@ class GatewayClient(AsyncClient):
     async def list_keys_page(
         self, path: StorePath, *, limit: int = limits.PAGE_ENTRIES_DEFAULT, recursive: bool = False, prefix: str = "",
         after: str | None = None,
-    ) -> KeyPage:  # fmt: skip
+    ) -> KeyListingPage:  # fmt: skip
         """Return one page of a directory in S3 key order (by full path). Pass its ``next`` as ``after`` to continue."""
-        flags = encoding.query_from_flags(recursive=recursive)
+        flags = encoding.flag_query_params(recursive=recursive)
         query = {"order": "keys", "limit": str(limit), "prefix": prefix, **flags}
         query |= {} if after is None else {"after": after}
         request = Request("GET", encoding.directory_url_path(path), query=query)
@@ -137,14 +137,14 @@ class GatewayClient(AsyncClient):
     ) -> VersionList:  # fmt: skip
         """Return one page of the versions of all files below a directory, sorted by path and then newest first. To
         continue, pass the page's ``after`` as ``after`` and its ``next`` as ``before``."""
-        query = {"limit": str(limit), "prefix": prefix, "after": after, **encoding.query_from_flags(recursive=True)}
+        query = {"limit": str(limit), "prefix": prefix, "after": after, **encoding.flag_query_params(recursive=True)}
         query |= {} if before is None else {"before": str(before)}
         request = Request("GET", f"/v1/history{encoding.quote_path(path)}", query=query)
         return await self._fetch_json(request, VersionList)
 
     async def create_upload(self, name: str, path: StorePath, metadata: Mapping[str, str]) -> None:
         """Create an empty upload for ``path``. It expires after the time in the cluster setting ``upload_expiry_s``."""
-        query = {"upload": name, "path": paths.normalize(path), **encoding.query_from_flags(parents=True)}
+        query = {"upload": name, "path": paths.normalize(path), **encoding.flag_query_params(parents=True)}
         headers = {"Upload-Length": "1", **encoding.content_headers(None, metadata)}
         await self._transport.send(
             Request("POST", "/v1/uploads", _CREATED, query=query, headers=headers, mutation=True), read_response
@@ -161,7 +161,7 @@ class GatewayClient(AsyncClient):
 
     async def discard_upload(self, name: str) -> None:
         """Delete an upload, ignoring errors: it will expire anyway."""
-        await delete_upload(self._transport, name)
+        await try_delete_upload(self._transport, name)
 
     async def list_uploads_page(
         self, path: StorePath, *, name_prefix: str = "", after: str = "", limit: int = limits.PAGE_ENTRIES_MAX

@@ -31,7 +31,7 @@ ProgressCallback: TypeAlias = Callable[[Progress], object]
 """Called frequently on the client's event loop (a separate thread for ``Client``), so it should return quickly."""
 
 
-class Tally:
+class TransferProgress:
     """Sums the progress of all files of a transfer, and reports the total to a callback."""
 
     def __init__(self, report: ProgressCallback | None, total_bytes: int | None, total_files: int) -> None:
@@ -43,7 +43,7 @@ class Tally:
         if self._progress.total_bytes is None:
             self._progress = replace(self._progress, total_bytes=total_bytes)
 
-    def file_callback(self, path: str) -> Callable[[int], None]:
+    def progress_callback_for_file(self, path: str) -> Callable[[int], None]:
         """Return a callback that takes the number of bytes of this file transferred so far. If the file's transfer
         restarts, that number decreases, and so does the total."""
         before = 0

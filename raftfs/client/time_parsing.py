@@ -24,7 +24,7 @@ _RELATIVE_TIME: Final = re.compile(
 _TIME_OF_DAY: Final = re.compile(r"(?:(today|yesterday)\s+(?:at\s+)?)?(\d{1,2}:\d\d(?::\d\d)?)")
 
 
-def to_datetime(moment: Moment, now: datetime) -> datetime:
+def to_past_datetime(moment: Moment, now: datetime) -> datetime:
     """Convert a moment to a timezone-aware datetime. ``now`` must be in the local time zone. Raises InvalidRequest for
     an invalid string or a time in the future."""
     found = _parse_time(moment, now) if isinstance(moment, str) else moment
@@ -36,7 +36,7 @@ def to_datetime(moment: Moment, now: datetime) -> datetime:
     return found
 
 
-def is_time(text: str) -> bool:
+def parses_as_time(text: str) -> bool:
     """Return True if a string parses as a time, whether in the past or in the future."""
     return _parse_time(text, datetime.now().astimezone()) is not None
 

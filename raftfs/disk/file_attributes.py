@@ -70,12 +70,12 @@ def read_attributes(metadata: Mapping[str, str]) -> FileAttributes:
     """Return the attributes in a file's metadata. Invalid values count as missing."""
     return FileAttributes(
         parse_mode(metadata.get(MODE, "")),
-        _parse_number(metadata.get(UID, "")),
-        _parse_number(metadata.get(GID, "")),
+        _parse_uint32(metadata.get(UID, "")),
+        _parse_uint32(metadata.get(GID, "")),
         _read_mtime(metadata),
         _parse_time(metadata.get(ATIME, "")),
         _parse_time(metadata.get(CTIME, "")),
-        _parse_number(metadata.get(DEVICE, "")),
+        _parse_uint32(metadata.get(DEVICE, "")),
     )
 
 
@@ -158,7 +158,7 @@ def time_text(time_ns: int) -> str:
 
 def parse_mode(text: str) -> int | None:
     """Parse an octal (rclone) or decimal (s3fs) mode. The file type bits show which base is meant."""
-    number = _parse_number(text)
+    number = _parse_uint32(text)
     if number is None:
         return None
     if not text.startswith("0") and stat.S_IFMT(number) in _FILE_TYPES and number >> 16 == 0:
@@ -170,7 +170,7 @@ def parse_mode(text: str) -> int | None:
     return octal if octal >> 16 == 0 else None
 
 
-def _parse_number(text: str) -> int | None:
+def _parse_uint32(text: str) -> int | None:
     """Parse an unsigned 32-bit number. Return None if it is invalid or the maximum, which means "no user"."""
     number = int(text) if text.isascii() and text.isdecimal() and len(text) <= 10 else _INVALID_ID
     return number if number < _INVALID_ID else None

@@ -102,7 +102,7 @@ def _create_inode_reserve_files(directory: Path) -> None:
             (directory / name).touch(mode=0o600)
 
 
-def _remove_inode_reserve_file(directory: Path) -> bool:
+def _try_remove_inode_reserve_file(directory: Path) -> bool:
     """Free one inode by removing one of the empty reserve files. Return False if none is left."""
     try:
         name = next(iter(os.listdir(directory)), None)
@@ -171,12 +171,12 @@ class Space:
         total_bytes = self._volume.free_and_total_bytes(directory)[1]
         proportion = min(total_bytes * limits.RESERVE_DISK_PERCENTS // 100, limits.RESERVE_BYTES_MAX)
         self.reserve_bytes = proportion if reserve_bytes is None else reserve_bytes
-        self._update_usage()
+        self._refresh_usage_and_full_flag()
 
     def __repr__(self) -> str:
         return f"Space({str(self._directory)!r}, free_bytes={self.free_bytes}, full={self.full})"
 
-    def _update_usage(self, enough_bytes: int = limits.ROOM_BYTES_MIN) -> None:
+    def _refresh_usage_and_full_flag(self, enough_bytes: int = limits.ROOM_BYTES_MIN) -> None:
         free_bytes, self.total_bytes = self._volume.free_and_total_bytes(self._directory)
         self._reserved_bytes = self._volume.allocated_bytes(self._reserve_file)
         self.free_bytes = free_bytes + self._reserved_bytes
@@ -218,7 +218,7 @@ class Space:
                 self._failed_directory / _PROBE_FILE, limits.CHUNK_BYTES
             ):
                 self._failed_directory = None
-            self._update_usage()
+            self._refresh_usage_and_full_flag()
             if self.full != self._logged_full:
                 self._logged_full = self.full
                 log.log(
@@ -230,21 +230,21 @@ class Space:
                 )
             if self._inodes is not None and not self.full:
                 _create_inode_reserve_files(self._directory / _SPARE_FILES_DIR)
-        while self._grow_reserve():
+        while self._try_grow_reserve():
             pass
 
     def note_space_freed(self) -> None:
         """Record that space was freed for pending chunks, and accept writes again as soon as one chunk fits. A small
         disk may never have the usual minimum, ``ROOM_BYTES_MIN``, free."""
         with self._lock:
-            self._update_usage(limits.CHUNK_BYTES)
+            self._refresh_usage_and_full_flag(limits.CHUNK_BYTES)
 
-    def note_write_failed(self, directory: Path) -> None:
+    def note_write_out_of_space(self, directory: Path) -> None:
         """Record that a write in ``directory`` ran out of space. The disk counts as full until a probe succeeds."""
         with self._lock:
             self._failed_directory, self.full = directory, True
 
-    def _grow_reserve(self) -> bool:
+    def _try_grow_reserve(self) -> bool:
         """Grow the reserve by one piece only, so that writes never wait long for the lock. Return True if it grew."""
         with self._lock:
             size = min(self._reserved_bytes + limits.RESERVE_PIECE_BYTES, self.reserve_bytes)
@@ -258,13 +258,13 @@ class Space:
             self._reserved_bytes = size
             return True
 
-    def release_reserve(self) -> bool:
+    def try_release_reserve_piece(self) -> bool:
         """Free a piece of the reserve for the Raft log or the state database. Return False if none is left."""
         with self._lock:
             self.full = True
             files = self._volume.free_and_total_inodes(self._directory)
             if files is not None and files[0] == 0:
-                self.is_reserve_exhausted = not _remove_inode_reserve_file(self._directory / _SPARE_FILES_DIR)
+                self.is_reserve_exhausted = not _try_remove_inode_reserve_file(self._directory / _SPARE_FILES_DIR)
                 return not self.is_reserve_exhausted
             self._reserved_bytes = self._volume.allocated_bytes(self._reserve_file)
             self.is_reserve_exhausted = not self._reserved_bytes
@@ -284,14 +284,14 @@ class Space:
             try:
                 return write()
             except OSError as error:
-                if not is_out_of_space(error) or not self.release_reserve():
+                if not is_out_of_space(error) or not self.try_release_reserve_piece():
                     raise
 
     @contextmanager
     def admit_write(self, size: int) -> Iterator[None]:
         """Account for ``size`` bytes written in the ``with`` block. Raise StorageFull if they would use the reserve."""
         with self._lock:
-            self._update_usage()
+            self._refresh_usage_and_full_flag()
             self.full = self.full or self.free_bytes - self._in_flight_bytes - size < self.reserve_bytes
             if self.full:
                 raise StorageFull(self.describe(), outcome="not_applied")

@@ -6,7 +6,7 @@ This must never happen: a change is applied twice or omitted, readers of the sta
 had, or data that only one cluster has is overwritten.
 """
 
-from raftfs.follow.bandwidth_limit import Rate
+from raftfs.follow.bandwidth_limit import ScheduledRateLimit
 from raftfs.follow.lag import measure_lag
 from raftfs.follow.replication_and_failover import detach, fail_back, follow, forget_target, promote, switch_over
 from raftfs.follow.target import read_status
@@ -17,7 +17,7 @@ __all__ = [
     "FollowStatus",
     "Lag",
     "Marker",
-    "Rate",
+    "ScheduledRateLimit",
     "detach",
     "fail_back",
     "follow",

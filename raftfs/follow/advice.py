@@ -34,7 +34,7 @@ class FollowArgs(NamedTuple):
         return cls(_endpoints_argument(source), _endpoints_argument(target), roots)
 
     @property
-    def is_to_bucket(self) -> bool:
+    def is_target_a_bucket(self) -> bool:
         return self.target.lower().startswith("s3://")
 
     @property
@@ -57,7 +57,7 @@ class FollowArgs(NamedTuple):
     def reseed_hint(self) -> str:
         retention = (
             "the old files survive only if the bucket has versioning enabled"
-            if self.is_to_bucket
+            if self.is_target_a_bucket
             else "a snapshot keeps the old files"
         )
         return f"{self.once_command('--reseed')} replaces the target's files with the source's ({retention})"
@@ -138,7 +138,7 @@ def source_mismatch_error(request: FollowArgs, marker: Marker, source: FollowSta
             f"{marker.source}, so it appears to be a different cluster with the same name"
         )
     back = (
-        "" if request.is_to_bucket else
+        "" if request.is_target_a_bucket else
         f"If the source was restored from a backup, keep the target's files with {request.promote_command()} and then "
         f"{request.swapped_roles.failback_command()}. "
     )  # fmt: skip
@@ -154,7 +154,7 @@ def paths_mismatch_error(request: FollowArgs, marker: Marker) -> Conflict:
 
 def source_lost_changes_error(request: FollowArgs, marker: Marker) -> Diverged:
     keep = (
-        "Copy the objects that you need out of the bucket" if request.is_to_bucket else
+        "Copy the objects that you need out of the bucket" if request.is_target_a_bucket else
         f"Keep them with {request.promote_command()} and then {request.swapped_roles.failback_command()}"
     )  # fmt: skip
     return Diverged(
@@ -170,7 +170,7 @@ def target_promoted_error(request: FollowArgs) -> Conflict:
         f"{request.swapped_roles.failback_command()}. "
     )
     return Conflict(
-        f"the target was promoted, and no longer replicates. {back * (not request.is_to_bucket)}To restart "
+        f"the target was promoted, and no longer replicates. {back * (not request.is_target_a_bucket)}To restart "
         f"replication, {request.reseed_hint()}"
     )
 
@@ -206,7 +206,7 @@ def never_a_standby_error(request: FollowArgs, source: FollowStatus, target: Fol
     return Conflict(f"{what}, so there is nothing to fail back: replicate with {request.once_command(roots=roots)}")
 
 
-def not_the_old_source_error(
+def not_the_former_source_error(
     request: FollowArgs, source: FollowStatus, marker: Marker, target: FollowStatus
 ) -> Conflict:
     return Conflict(
@@ -217,7 +217,7 @@ def not_the_old_source_error(
     )
 
 
-def standby_of_another_error(request: FollowArgs, target: FollowStatus, marker: Marker) -> Conflict:
+def standby_of_other_source_error(request: FollowArgs, target: FollowStatus, marker: Marker) -> Conflict:
     return Conflict(
         f"the cluster {target.cluster_id} is a standby of {marker.source}: promote it first with "
         f"{request.promote_command()}"

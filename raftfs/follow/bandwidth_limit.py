@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 
-class Rate(NamedTuple):
+class ScheduledRateLimit(NamedTuple):
     """A bandwidth limit for a daily period in local time. The period may span midnight; equal times mean all day."""
 
     bytes_per_s: int
@@ -24,7 +24,7 @@ class Rate(NamedTuple):
 class BandwidthLimiter:
     """Delays transfers so that they stay within the lowest limit that currently applies."""
 
-    def __init__(self, rates: Sequence[Rate]) -> None:
+    def __init__(self, rates: Sequence[ScheduledRateLimit]) -> None:
         self._rates, self._next_start_s = rates, 0.0
 
     async def wait(self, size: int) -> None:

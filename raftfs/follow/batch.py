@@ -62,7 +62,7 @@ def changed_paths(change: Change) -> list[str]:
     return _involved_paths(change) if change.change == "renamed" else [change.path]
 
 
-def is_large_move(change: Change) -> bool:
+def is_large_rename_or_copy(change: Change) -> bool:
     """Return True if a change renames or copies a directory or a large file."""
     return change.source is not None and (change.type == "directory" or (change.size or 0) > _RESEND_BYTES_MAX)
 
@@ -80,7 +80,7 @@ class DirtyPath(NamedTuple):
     last: Change
 
     @property
-    def is_small_write(self) -> bool:
+    def is_small_file_write(self) -> bool:
         is_small = self.last.type == "file" and (self.last.size or 0) <= limits.INLINE_BYTES_MAX
         return is_small and self.kind in ("created", "modified")
 
@@ -164,7 +164,7 @@ class EventBatch:
             is_version = kind == "modified" and earlier.kind != "metadata" and earlier.revision != revision
             return may_omit or not is_version
         is_changed = self._moved.has_at_or_above(path) or (kind == "tree" and self._touched.has_at_or_below(path))
-        if kind != "created" and is_changed and not (may_omit and dirty.is_small_write):
+        if kind != "created" and is_changed and not (may_omit and dirty.is_small_file_write):
             return False
         self._append(dirty, [path] * (kind == "tree"))
         return True
@@ -185,7 +185,7 @@ class EventBatch:
     def _fall_back_to_tree_diff(self, revision: int, changes: Sequence[Change]) -> None:
         """Fall back to comparing the subtrees that the batch's only event changes. If the event renames or copies a
         directory or large file, also set ``is_entangled``, so that the caller avoids sending that data again."""
-        self.is_entangled = any(map(is_large_move, changes))
+        self.is_entangled = any(map(is_large_rename_or_copy, changes))
         self._bytes = _BATCH_BYTES_MAX
         named = outermost_paths(path for change in changes for path in changed_paths(change))
         self.items = [DirtyPath("tree", revision, Change(change="reset", path=path)) for path in named]

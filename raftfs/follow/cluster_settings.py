@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Final
 
 from raftfs.client import AsyncClient
-from raftfs.client.api.shares import revoke_with_shares
+from raftfs.client.api.shares import revoke_token_and_its_shares
 from raftfs.client.http.request import Request
 from raftfs.errors import AlreadyExists, NotADirectory, NotFound
 from raftfs.follow.batch import is_replicated
@@ -62,7 +62,7 @@ class ClusterConfigReplicator:
         for name in sorted(copies & present.keys()):
             if name not in expected or not _is_same_token(present[name], expected[name]):
                 with suppress(NotFound):
-                    await revoke_with_shares(target.client, name)
+                    await revoke_token_and_its_shares(target.client, name)
                 del present[name]
         for name in expected.keys() & present.keys() - copies:
             self._warn_once(name, "the target already has its own token with that name")

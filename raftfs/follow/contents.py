@@ -13,15 +13,15 @@ from blake3 import blake3
 
 from raftfs import limits
 from raftfs.client import AsyncClient, Held, Slice
-from raftfs.client.api.chunk_lists import LocatedChunk, locate_chunks
-from raftfs.client.api.staging import ContentStager, delete_upload
+from raftfs.client.api.chunk_lists import ChunkWithOffset, chunks_with_offsets
+from raftfs.client.api.staging import ContentStager, try_delete_upload
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.http.body import SeekableBody
 from raftfs.errors import ChunkUnavailable, Conflict, CorruptData, DeadlineExceeded, RaftfsError, Unavailable
 from raftfs.follow.bandwidth_limit import BandwidthLimiter
 from raftfs.follow.tree_comparison import EntryDiff, RemoteTree
-from raftfs.follow.unreadable_chunks import UNREADABLE_CHUNKS_MAX, unreadable_chunks
+from raftfs.follow.unreadable_chunks import UNREADABLE_CHUNKS_MAX, unreadable_chunk_digests
 
 _RUN_CHUNKS_MIN: Final = 16  # a longer run is split, so that its uploads can proceed in parallel
 _RUNS_MAX: Final = 2000  # per file, so that one transaction can reference them all
@@ -34,7 +34,7 @@ StagedContent = bytes | list[Slice | Held]
 """The bytes of a small file, or the parts from which the target composes a larger one."""
 
 
-def describe_unreadable(error: RaftfsError) -> str:
+def unreadable_file_message(error: RaftfsError) -> str:
     return (
         f"the source cannot read the file ({error.detail}): start the member that stores it, or overwrite or delete "
         "the file"
@@ -48,9 +48,9 @@ class SourceReader(NamedTuple):
     limiter: BandwidthLimiter
     jobs: int
 
-    async def read_chunk(self, path: str, revision: int, chunk: LocatedChunk) -> bytes:
+    async def read_chunk(self, path: str, revision: int, chunk: ChunkWithOffset) -> bytes:
         """Read and verify a chunk of a file. Raises ChunkUnavailable, or CorruptData on a digest mismatch."""
-        unreadable = unreadable_chunks(self.source)
+        unreadable = unreadable_chunk_digests(self.source)
         try:
             if unreadable:
                 await self._probe_chunk(path, revision, chunk)
@@ -66,14 +66,14 @@ class SourceReader(NamedTuple):
             raise CorruptData(f"checksum mismatch in the {chunk.length} bytes of {path} at offset {chunk.start}")
         return data
 
-    async def require_readable(self, path: str, revision: int, chunks: Iterable[LocatedChunk]) -> None:
+    async def recheck_unreadable_chunks(self, path: str, revision: int, chunks: Iterable[ChunkWithOffset]) -> None:
         """Raise ChunkUnavailable if a previously unreadable chunk is still unreadable, before any data is sent."""
-        known = unreadable_chunks(self.source)
+        known = unreadable_chunk_digests(self.source)
         for chunk in chunks:
             if chunk.digest in known:
                 await self._probe_chunk(path, revision, chunk)
 
-    async def _probe_chunk(self, path: str, revision: int, chunk: LocatedChunk) -> None:
+    async def _probe_chunk(self, path: str, revision: int, chunk: ChunkWithOffset) -> None:
         """Try to read one byte of a chunk with a short timeout. Raise ChunkUnavailable; ignore timeouts and outages."""
         try:
             with suppress(DeadlineExceeded):
@@ -88,13 +88,13 @@ class SourceReader(NamedTuple):
         if new.data is not None:
             await self.limiter.wait(new.size)
             return new.data
-        return b"".join([await self.read_chunk(new.path, revision, chunk) for chunk in locate_chunks(new.chunks)])
+        return b"".join([await self.read_chunk(new.path, revision, chunk) for chunk in chunks_with_offsets(new.chunks)])
 
 
 class _ConsecutiveChunksBody(SeekableBody):
     """Consecutive chunks of a source file, as the body of one upload."""
 
-    def __init__(self, reader: SourceReader, path: str, revision: int, chunks: Sequence[LocatedChunk]) -> None:
+    def __init__(self, reader: SourceReader, path: str, revision: int, chunks: Sequence[ChunkWithOffset]) -> None:
         self._reader, self.path, self._revision, self._chunks = reader, path, revision, chunks
         self.version, self.size = (path, revision), sum(chunk.length for chunk in chunks)
 
@@ -104,16 +104,16 @@ class _ConsecutiveChunksBody(SeekableBody):
         return blake3(msgspec.msgpack.encode((self.path, self._revision, self._chunks))).hexdigest(16)
 
     async def require_readable(self) -> None:
-        await self._reader.require_readable(self.path, self._revision, self._chunks)
+        await self._reader.recheck_unreadable_chunks(self.path, self._revision, self._chunks)
 
-    async def chunks_from(self, start: int) -> AsyncIterator[bytes]:
+    async def iter_data_from_offset(self, start: int) -> AsyncIterator[bytes]:
         start += self._chunks[0].start
         for chunk in self._chunks:
             if start < chunk.start + chunk.length:
                 yield (await self._reader.read_chunk(self.path, self._revision, chunk))[max(0, start - chunk.start) :]
 
 
-async def stage_contents(
+async def upload_missing_chunks(
     reader: SourceReader,
     target: RemoteTree,
     files: Sequence[EntryDiff],
@@ -129,7 +129,7 @@ async def stage_contents(
         except UNREADABLE_ERRORS as error:
             if failed is None:
                 raise
-            failed[version] = describe_unreadable(error)
+            failed[version] = unreadable_file_message(error)
 
     contents: list[StagedContent] = []
     small: list[int] = []
@@ -142,7 +142,7 @@ async def stage_contents(
         elif new.size <= limits.INLINE_BYTES_MAX:
             small.append(len(contents))
         else:
-            for part in _plan_parts(new, old, target.revision):
+            for part in _plan_reuse_and_transfer(new, old, target.revision):
                 if isinstance(part, list):
                     runs.append((parts, len(parts), _ConsecutiveChunksBody(reader, new.path, revision, part)))
                 parts.append(Held("") if isinstance(part, list) else part)
@@ -172,19 +172,21 @@ async def stage_contents(
                 raise Unavailable(f"another replicator is also uploading {body.path}: {error.detail}") from None
 
         await for_each(runs, send, reader.jobs)
-        await stager.finish()
+        await stager.flush_last_batch()
     unused = (body.upload_name for _, _, body in runs if body.version in (failed or ()))
-    await for_each(unused, lambda name: delete_upload(target.client._transport, name), reader.jobs)
+    await for_each(unused, lambda name: try_delete_upload(target.client._transport, name), reader.jobs)
     return contents
 
 
-def _plan_parts(new: TreeEntry, old: TreeEntry | None, revision: int) -> list[Slice | list[LocatedChunk]]:
+def _plan_reuse_and_transfer(
+    new: TreeEntry, old: TreeEntry | None, revision: int
+) -> list[Slice | list[ChunkWithOffset]]:
     """Split ``new`` into ranges to reuse from ``old`` (at the target's ``revision``) and runs of chunks to transfer. A
     partial chunk ends a run, so that the target gets the same chunk boundaries as the source."""
-    chunks = locate_chunks(new.chunks)
-    held = {} if old is None else {chunk.digest: chunk.start for chunk in locate_chunks(old.chunks)}
+    chunks = chunks_with_offsets(new.chunks)
+    held = {} if old is None else {chunk.digest: chunk.start for chunk in chunks_with_offsets(old.chunks)}
     for known in (held, {}):
-        parts: list[Slice | list[LocatedChunk]] = []
+        parts: list[Slice | list[ChunkWithOffset]] = []
         for chunk in chunks:
             last, at = parts[-1] if parts else None, known.get(chunk.digest)
             if at is None:

@@ -12,7 +12,7 @@ from raftfs import paths
 from raftfs.client import AsyncClient
 from raftfs.follow import advice
 from raftfs.follow.batch import is_replicated
-from raftfs.follow.failures import FailureList
+from raftfs.follow.failures import SkippedFileList
 from raftfs.follow.source_check import OriginCheck, is_empty_or_from_source, is_marker_source, verify_source
 from raftfs.follow.step import undo_unpublished_changes
 from raftfs.follow.target import Standby, read_status
@@ -21,7 +21,7 @@ from raftfs.models.replication import FollowStatus, Marker
 log = logging.getLogger(__name__)
 
 
-def origin_check_for(target: Standby) -> OriginCheck | None:
+def make_file_origin_check(target: Standby) -> OriginCheck | None:
     """Return a function that checks whether the standby's files came from a given source. Return None while the
     standby's own files are not yet replaced by the source's."""
     marker = target.marker
@@ -29,16 +29,16 @@ def origin_check_for(target: Standby) -> OriginCheck | None:
     return None if is_own else partial(is_empty_or_from_source, target.newest_tree, marker.paths)
 
 
-class ReplicationSetup:
+class StandbyReplicationSetup:
     def __init__(self, source: AsyncClient, target: Standby, roots: Sequence[str]) -> None:
         self._source, self._target, self._roots = source, target, [*roots]
         self.request = advice.FollowArgs.from_clients(source, target.client, roots)
 
-    async def prepare(self, *, accepts_loss: bool = False) -> None:
+    async def create_or_verify_marker(self, *, accepts_loss: bool = False) -> None:
         """Create the marker of a new standby, or complete one from an older release. Raises Conflict if the standby
         must not be changed, and the errors of ``verify_source``."""
         target = self._target
-        source = await self._check_source_role()
+        source = await self._validated_source_status()
         if target.status.marker is None:
             if (path := await self._find_conflicting_path(self._roots)) is not None:
                 was_source = source.marker is not None and not source.is_read_only
@@ -55,7 +55,7 @@ class ReplicationSetup:
         """Verify the existing marker without writing anything, and return it with missing fields filled in."""
         target = self._target
         marker = await verify_source(
-            self._source, target.marker, self.request, origin_check_for(target), accepts_loss=accepts_loss
+            self._source, target.marker, self.request, make_file_origin_check(target), accepts_loss=accepts_loss
         )
         if marker.paths != self._roots and not any_paths:
             raise advice.paths_mismatch_error(self.request, marker)
@@ -79,7 +79,7 @@ class ReplicationSetup:
         target = self._target
         if target.status.marker is None or target.marker.paths == self._roots:
             return
-        await self._check_source_role()
+        await self._validated_source_status()
         marker = await self.verify(any_paths=True)
         if marker.is_returning:
             raise advice.failback_unfinished_error(self.request)
@@ -90,7 +90,7 @@ class ReplicationSetup:
             await undo_unpublished_changes(target, target.marker)
         goal = marker.goal if marker.revision is None else marker.revision if added else None
         incomplete = {"revision": None, "time_ms": None} if added else {}
-        failures = FailureList(self._roots, target.status.failures).entries if target.status.failures else None
+        failures = SkippedFileList(self._roots, target.status.failures).entries if target.status.failures else None
         await target.commit(
             marker.model_copy(update={"paths": self._roots, "goal": goal} | incomplete), failures=failures
         )
@@ -101,7 +101,7 @@ class ReplicationSetup:
         """Restart replication from this source, whatever the standby contains or replicated before. Readers see the old
         files until the copy is complete, and a snapshot preserves them afterwards."""
         target = self._target
-        source, old = await self._check_source_role(), target.status.marker
+        source, old = await self._validated_source_status(), target.status.marker
         if old is not None and target.status.is_hidden:
             if is_marker_source(old, source) and (old.paths, old.revision, old.is_promoted) == (
                 self._roots,
@@ -127,7 +127,7 @@ class ReplicationSetup:
             "replacing the target's files; its snapshot %s keeps the old files until you delete it", snapshot.name
         )
 
-    async def _check_source_role(self) -> FollowStatus:
+    async def _validated_source_status(self) -> FollowStatus:
         """Return the source's status. Raises Conflict if that cluster cannot be the source of this standby."""
         source, own = await read_status(self._source), self._target.status
         if source.cluster_id == own.cluster_id:

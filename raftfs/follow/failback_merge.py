@@ -12,7 +12,7 @@ from blake3 import blake3
 
 from raftfs import paths
 from raftfs.client import AsyncClient, Transaction
-from raftfs.client.api.chunk_lists import locate_chunks
+from raftfs.client.api.chunk_lists import chunks_with_offsets
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry
 from raftfs.disk.file_attributes import undo_inherited
@@ -25,8 +25,8 @@ from raftfs.errors import (
     NotFound,
     PreconditionFailed,
 )
-from raftfs.follow.contents import UNREADABLE_ERRORS, SourceReader, stage_contents
-from raftfs.follow.failures import path_length_error
+from raftfs.follow.contents import UNREADABLE_ERRORS, SourceReader, upload_missing_chunks
+from raftfs.follow.failures import path_too_long_message
 from raftfs.follow.tree_comparison import EntryDiff, RemoteTree, diff_trees, is_same_entry
 
 log = logging.getLogger(__name__)
@@ -55,7 +55,7 @@ class FailbackMerge:
                 async for new, old, revision in found:
                     either = new or old
                     assert either is not None
-                    if reason := path_length_error(either.path):
+                    if reason := path_too_long_message(either.path):
                         self._log_skipped(either.path, reason)
                     elif new is None:
                         assert old is not None
@@ -83,7 +83,7 @@ class FailbackMerge:
         directories, removed = [], 0
         async with aclosing(self._common.entries(path)) as entries:
             async for entry in entries:
-                if path_length_error(entry.path):  # it remains, like a file that the promoted cluster has changed
+                if path_too_long_message(entry.path):  # it remains, like a file that the promoted cluster has changed
                     continue
                 if entry.type == "directory":
                     directories.append(entry.path)
@@ -123,15 +123,15 @@ class FailbackMerge:
                 return
             while True:
                 with suppress(*_CONCURRENT_CHANGE_ERRORS):
-                    return await self._write_file(new, old)
+                    return await self._write_file_or_conflict_copy(new, old)
         except (*UNREADABLE_ERRORS, InvalidPath) as error:  # the name of a conflict copy can be too long
             self._log_skipped(new.path, error.detail)
 
-    async def _write_file(self, new: TreeEntry, old: TreeEntry | None) -> None:
+    async def _write_file_or_conflict_copy(self, new: TreeEntry, old: TreeEntry | None) -> None:
         """Write a file at its own path, or as a conflict copy if the promoted cluster has changed that path too."""
         now = await self._current_tree()
         for number in itertools.count():
-            path = await self._path_or_conflict_path(now, new.path, number)
+            path = await self._choose_destination_path(now, new.path, number)
             theirs = await now.entry(path)
             if theirs is not None and await self._is_same_ignoring_chunking(new, now, theirs):
                 return
@@ -139,7 +139,7 @@ class FailbackMerge:
             if (theirs and theirs.revision) == (expected and expected.revision):
                 break
         reused = theirs if path == new.path else None
-        (content,) = await stage_contents(self._reader, now, [EntryDiff(new, reused, self._old_tree.revision)])
+        (content,) = await upload_missing_chunks(self._reader, now, [EntryDiff(new, reused, self._old_tree.revision)])
         txn = Transaction()
         (txn.write if isinstance(content, bytes) else txn.compose)(
             path, content, content_type=new.content_type, metadata=new.metadata, parents=True,  # type: ignore[arg-type]
@@ -153,7 +153,7 @@ class FailbackMerge:
         else:
             log.warning("both clusters changed %s: the version from %s is saved as %s", new.path, self._name, path)
 
-    async def _path_or_conflict_path(self, now: RemoteTree, path: str, attempt: int) -> str:
+    async def _choose_destination_path(self, now: RemoteTree, path: str, attempt: int) -> str:
         """Return the file's own path for attempt 0, and conflict names for later attempts. If the promoted cluster has
         a file where a parent directory should be, that directory gets a conflict name."""
         for above in [*paths.ancestors(path)][-2::-1]:
@@ -162,7 +162,7 @@ class FailbackMerge:
                 if entry is None or entry.type == "directory":
                     break
             if number:
-                return await self._path_or_conflict_path(now, other + path.removeprefix(above), attempt)
+                return await self._choose_destination_path(now, other + path.removeprefix(above), attempt)
         return self._conflict_name(path, attempt)
 
     def _conflict_name(self, path: str, number: int) -> str:
@@ -176,7 +176,7 @@ class FailbackMerge:
             theirs.type, theirs.size, theirs.content_type, theirs.metadata,
         ) or [length for _, length in new.chunks] == [length for _, length in theirs.chunks]:  # fmt: skip
             return False
-        for chunk in locate_chunks(new.chunks):
+        for chunk in chunks_with_offsets(new.chunks):
             stop = chunk.start + chunk.length
             data = await tree.client.read(theirs.path, start=chunk.start, stop=stop, revision=tree.revision)
             if blake3(data).hexdigest() != chunk.digest:

@@ -17,7 +17,7 @@ from raftfs import limits, paths
 from raftfs.client import AsyncClient
 from raftfs.errors import InvalidPath
 from raftfs.follow.batch import SINGLE_ENTRY_KINDS, changed_paths, is_replicated
-from raftfs.follow.unreadable_chunks import unreadable_chunks
+from raftfs.follow.unreadable_chunks import unreadable_chunk_digests
 from raftfs.models import Change
 from raftfs.models.replication import FailedPath
 
@@ -27,7 +27,7 @@ _TOTAL_PATH_BYTES_MAX: Final = 32 * 1024  # for all entries, because the list is
 _BACKOFF_DURATION_RATIO: Final = 20  # the backoff after a retry is at least this many times its duration
 
 
-def path_length_error(path: str) -> str | None:
+def path_too_long_message(path: str) -> str | None:
     if (size := len(path.encode())) <= limits.PATH_BYTES_MAX:
         return None
     return (
@@ -36,7 +36,7 @@ def path_length_error(path: str) -> str | None:
     )
 
 
-def _nearest_valid_path(path: str) -> str:
+def _nearest_valid_ancestor_or_self(path: str) -> str:
     if len(path) > limits.PATH_BYTES_MAX:
         path = paths.split(path[: limits.PATH_BYTES_MAX + 1])[0]
     while True:
@@ -46,14 +46,14 @@ def _nearest_valid_path(path: str) -> str:
             path = paths.split(path)[0]
 
 
-class FailureList:
+class SkippedFileList:
     """The files that replication has skipped below ``roots``. No listed path is inside another listed path."""
 
     def __init__(self, roots: Sequence[str], entries: Iterable[FailedPath] = ()) -> None:
         self._roots = roots
         self._entries: dict[str, FailedPath] = {}
         for entry in entries:
-            self._insert(entry.path, entry.reason, entry.files)
+            self._insert_within_size_limit(entry.path, entry.reason, entry.files)
 
     @property
     def entries(self) -> list[FailedPath]:
@@ -61,7 +61,7 @@ class FailureList:
 
     def add(self, path: str, reason: str) -> None:
         log.error("%.5000s is NOT replicated: %s", path, reason)
-        self._insert(path, reason, 1)
+        self._insert_within_size_limit(path, reason, 1)
 
     def discard(self, path: str) -> None:
         """Remove the entry of a file that is about to be replicated again."""
@@ -75,14 +75,14 @@ class FailureList:
     def find_at_or_above(self, path: str) -> FailedPath | None:
         return next((self._entries[one] for one in (path, *paths.ancestors(path)) if one in self._entries), None)
 
-    def is_affected_by(self, change: Change) -> bool:
+    def is_needed_by_change(self, change: Change) -> bool:
         """Return True if a change depends on a skipped file, which the target may lack."""
         named = [path for path in (change.path, change.source) if path is not None] if self._entries else []
         if any(map(self.find_at_or_above, named)):
             return True
         return change.change not in SINGLE_ENTRY_KINDS and any(is_replicated(path, named) for path in self._entries)
 
-    def apply_move(self, change: Change) -> None:
+    def apply_path_change(self, change: Change) -> None:
         """Update the list of skipped files after a rename, copy or removal on the target."""
         moved = []
         if (source := change.source) is not None:
@@ -94,10 +94,10 @@ class FailureList:
             ]
         self.clear(changed_paths(change))
         for path, entry in moved:
-            self._insert(path, entry.reason, entry.files)
+            self._insert_within_size_limit(path, entry.reason, entry.files)
 
-    def _insert(self, path: str, reason: str, files: int) -> None:
-        if not is_replicated(path := _nearest_valid_path(path), self._roots):
+    def _insert_within_size_limit(self, path: str, reason: str, files: int) -> None:
+        if not is_replicated(path := _nearest_valid_ancestor_or_self(path), self._roots):
             return
         self._merge_entries(above.path if (above := self.find_at_or_above(path)) else path, reason, files)
         while (
@@ -117,11 +117,11 @@ class FailureList:
         self._entries[path] = FailedPath(path=path, reason=reason, files=files + sum(one.files for one in merged))
 
 
-def count_files(entries: Iterable[FailedPath] | None) -> int:
+def count_skipped_files(entries: Iterable[FailedPath] | None) -> int:
     return sum(entry.files for entry in entries or ())
 
 
-class RetrySchedule:
+class SkippedFileRetrySchedule:
     """Exponential backoff for retrying all skipped files. An earlier replicator's failures are due immediately."""
 
     def __init__(self, source: AsyncClient) -> None:
@@ -130,12 +130,12 @@ class RetrySchedule:
 
     def is_due(self, failed: Collection[object]) -> bool:
         if not failed:
-            unreadable_chunks(self._source).clear()
+            unreadable_chunk_digests(self._source).clear()
             self._backoff_s = limits.SKIPPED_FILE_RETRY_S_MIN
-            self.postpone()
+            self.restart_backoff_timer()
         return time.monotonic() >= self._due_s
 
-    def postpone(self) -> None:
+    def restart_backoff_timer(self) -> None:
         """Postpone the next retry, because all skipped files have just been tried."""
         self._due_s = time.monotonic() + self._backoff_s
 

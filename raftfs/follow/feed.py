@@ -30,7 +30,7 @@ async def revision_time_ms(source: AsyncClient, revision: int) -> int | None:
     return None
 
 
-async def require_revision(
+async def require_revision_in_history(
     source: AsyncClient, revision: int, time_ms: int | None, timeline: str | None = None
 ) -> None:
     """Raise Diverged unless the source has ``revision`` on ``timeline`` or, if that is None, at ``time_ms``."""
@@ -63,7 +63,7 @@ async def events_after(
     """Yield the events after ``revision``, which was committed at ``time_ms``, and an empty list every few seconds
     while idle. Raises Pruned, Diverged if the source has lost changes, and the errors of a watch."""
     while True:
-        await require_revision(source, revision, time_ms, timeline)
+        await require_revision_in_history(source, revision, time_ms, timeline)
         async with aclosing(
             source._watch_until_disconnect(paths.ROOT, Bookmark(revision=revision, timeline=timeline))
         ) as stream:

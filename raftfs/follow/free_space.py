@@ -7,9 +7,9 @@ from typing import Final
 
 from raftfs.backup.pin import pinned_revision
 from raftfs.client import Transaction
-from raftfs.client.api.staging import delete_upload
+from raftfs.client.api.staging import try_delete_upload
 from raftfs.client.http.request import Request
-from raftfs.follow.failures import path_length_error
+from raftfs.follow.failures import path_too_long_message
 from raftfs.follow.source_check import file_versions_at
 from raftfs.follow.target import Standby
 from raftfs.follow.tree_comparison import RemoteTree, diff_trees
@@ -27,7 +27,7 @@ async def remove_extraneous(expected: RemoteTree, target: Standby, marker: Marke
         for root in marker.paths:
             async with aclosing(diff_trees(expected, before, root)) as found:
                 async for new, old, _ in found:
-                    if new is None and old is not None and not path_length_error(old.path):
+                    if new is None and old is not None and not path_too_long_message(old.path):
                         txn.remove(old.path, recursive=True)
                     if len(txn.operations) >= _REMOVALS_MAX:
                         await target.commit(marker, txn)
@@ -55,5 +55,5 @@ async def drop_obsolete_uploads(source: RemoteTree, target: Standby) -> None:
             page = await target.client._fetch_json(listing, UploadList)
             for upload in page.uploads:
                 if not await file_versions_at([source], upload.path):
-                    await delete_upload(target.client._transport, upload.name)
+                    await try_delete_upload(target.client._transport, upload.name)
             after = page.next

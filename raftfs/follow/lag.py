@@ -17,8 +17,8 @@ from raftfs.client.http.responses import read_response
 from raftfs.errors import Diverged, IsADirectory, NotADirectory, NotFound, Pruned, RaftfsError
 from raftfs.follow import advice
 from raftfs.follow.batch import replicated_changes
-from raftfs.follow.enrollment import origin_check_for
-from raftfs.follow.failures import count_files
+from raftfs.follow.enrollment import make_file_origin_check
+from raftfs.follow.failures import count_skipped_files
 from raftfs.follow.source_check import verify_source
 from raftfs.follow.target import Standby, read_status
 from raftfs.models.replication import FailedPath, Lag, LagRequest, Marker
@@ -50,7 +50,7 @@ class LagMeter:
             if marker.revision > newest:
                 raise Diverged.at(marker.revision, newest)
             with suppress(Pruned):
-                await self._read_events(marker, newest)
+                await self._collect_pending_events(marker, newest)
                 while self._pending and self._pending[0].revision <= marker.revision:
                     self._pending.popleft()
                 return Lag(
@@ -63,13 +63,13 @@ class LagMeter:
         seconds = _age_s(marker.time_ms or self._start_ms)
         return Lag(seconds=seconds, revisions=newest - (marker.revision or 0), bytes=max(0, size))
 
-    async def _read_events(self, marker: Marker, newest: int) -> None:
+    async def _collect_pending_events(self, marker: Marker, newest: int) -> None:
         if self._read_until > newest:  # the source was rolled back, and the target has accepted that
             self._read_until, self._pending = 0, deque()
         self._read_until = max(self._read_until, marker.revision or 0)
         if self._read_until >= newest:
             return
-        async with aclosing(self._source._watch_revisions(paths.ROOT, self._read_until)) as stream:
+        async with aclosing(self._source._watch_with_revisions(paths.ROOT, self._read_until)) as stream:
             async for _, events in stream:
                 found = list[_PendingEvents]()
                 for event in events:
@@ -101,7 +101,7 @@ async def _total_bytes(client: AsyncClient, roots: Sequence[str]) -> int:
 async def measure_lag(source: AsyncClient, marker: Marker, target: AsyncClient | None = None) -> Lag:
     """Return the lag of a target with this marker. Passing ``target`` improves the byte count during the initial copy.
     Raises Conflict if the marker names another cluster, and Diverged if the source has lost replicated changes."""
-    origin_check = None if target is None else origin_check_for(await Standby.load(target))
+    origin_check = None if target is None else make_file_origin_check(await Standby.load(target))
     await verify_source(
         source, marker, advice.FollowArgs.from_clients(source, target or "TARGET", marker.paths), origin_check
     )
@@ -147,7 +147,7 @@ async def periodic_lag_reports(
     async def report() -> None:
         try:
             lag = await meter.measure(marker(), target)
-            lag.failed_files = count_files(failures())
+            lag.failed_files = count_skipped_files(failures())
             for cluster in filter(None, (target, source)):
                 await report_lag(cluster, marker().source, name, lag)
         except RaftfsError as error:

@@ -21,7 +21,7 @@ from raftfs.follow.batch import (
     DirtyPath,
     EventBatch,
     changed_paths,
-    is_large_move,
+    is_large_rename_or_copy,
     is_replicated,
     outermost_paths,
     replicated_changes,
@@ -42,8 +42,8 @@ async def apply_batch(reader: SourceReader, target: Standby, batch: EventBatch) 
     """Apply a batch of source events to the standby atomically. Raises Pruned if a needed version is pruned."""
     assert batch.last_event is not None
     # Replaying a rename or copy of a skipped file would spread the standby's stale contents of that file.
-    if batch.is_entangled or any(map(target.failures().is_affected_by, batch.changes)):
-        return await skip_to_revision(reader, target, batch.last_event.revision)
+    if batch.is_entangled or any(map(target.failures().is_needed_by_change, batch.changes)):
+        return await fast_forward_standby(reader, target, batch.last_event.revision)
     step = ReplicationStep(reader, target, batch.last_event.revision)
     await _add_changes_to_step(reader, target, step, batch.items)
     await step.finish(
@@ -52,7 +52,7 @@ async def apply_batch(reader: SourceReader, target: Standby, batch: EventBatch) 
     return None
 
 
-async def skip_to_revision(reader: SourceReader, target: Standby, goal: int) -> None:
+async def fast_forward_standby(reader: SourceReader, target: Standby, goal: int) -> None:
     """Bring the standby to the source revision ``goal`` without intermediate versions: replay the renames and copies of
     large files and directories where possible, then copy what still differs. Raises Pruned if events are missing."""
     marker, named, time_ms, timeline = target.marker, set[str](), None, None
@@ -60,14 +60,14 @@ async def skip_to_revision(reader: SourceReader, target: Standby, goal: int) -> 
         async for event in events:
             for change in replicated_changes(event, marker.paths):
                 named.update(changed_paths(change) if len(named) <= _CHANGED_PATHS_MAX else ())
-                if is_large_move(change):
-                    await _try_move(target, change, goal)
+                if is_large_rename_or_copy(change):
+                    await _try_replay_rename_or_copy(target, change, goal)
             time_ms, timeline = event.time_ms, event.timeline
     trees = outermost_paths(named if len(named) <= _CHANGED_PATHS_MAX else marker.paths)
     await _update_subtrees_by_diff(reader, target, trees, target.marker_for_revision(goal, time_ms, timeline))
 
 
-async def retry_failures(reader: SourceReader, target: Standby) -> None:
+async def retry_skipped_files(reader: SourceReader, target: Standby) -> None:
     """Try again to copy the files that replication skipped earlier from the source to the standby. Raises Pruned."""
     async with pinned_revision(reader.source, target.marker.revision):
         await _update_subtrees_by_diff(
@@ -88,7 +88,7 @@ async def _update_subtrees_by_diff(reader: SourceReader, target: Standby, trees:
         await step.finish(marker)
 
 
-async def _try_move(target: Standby, change: Change, goal: int) -> None:
+async def _try_replay_rename_or_copy(target: Standby, change: Change, goal: int) -> None:
     assert change.source is not None
     txn = Transaction()
     (txn.rename if change.change == "renamed" else txn.copy)(change.source, change.path, replace=True, parents=True)
@@ -109,10 +109,10 @@ async def update_standby_by_full_diff(
         marker, step = target.marker, ReplicationStep(reader, target, goal)
         step.failures.clear([paths.ROOT])
         for root in marker.paths:
-            await step.add_tree(RemoteTree(reader.source, goal, marker.revision or 0), root)
+            await step.add_subtree_differences(RemoteTree(reader.source, goal, marker.revision or 0), root)
         time_ms = await feed.revision_time_ms(reader.source, goal)
         if time_ms is None:  # the event was pruned, so use a lower bound for its commit time
-            await step.commit_partial()
+            await step.commit_partial_step()
             time_ms = max(step.newest_ms, marker.time_ms or 0)
         await reader.source.bookmark(Bookmark(revision=goal, timeline=timeline))  # all reads saw one timeline
         await step.finish(target.marker_for_revision(goal, time_ms, timeline))
@@ -125,7 +125,9 @@ async def _add_changes_to_step(
     dirty, roots = {at: item for at, item in enumerate(items) if isinstance(item, DirtyPath)}, target.marker.paths
     written: dict[tuple[str, int | None], TreeEntry] = {}
     with suppress(*UNREADABLE_ERRORS):  # each file is then read individually
-        written = await _bulk_read_files(reader, target, [item for item in dirty.values() if item.is_small_write])
+        written = await _bulk_read_small_files(
+            reader, target, [item for item in dirty.values() if item.is_small_file_write]
+        )
     found: dict[int, EntryDiff | None] = {}
 
     async def look_up(at: int) -> None:
@@ -142,7 +144,7 @@ async def _add_changes_to_step(
             continue
         source = RemoteTree(reader.source, item.revision, target.marker.revision)
         if (difference := found[at]) is None:
-            await step.add_tree(source, item.last.path)
+            await step.add_subtree_differences(source, item.last.path)
             continue
         new, old, _ = difference
         if (new or old) and not (new and old and item.kind != "modified" and is_same_entry(new, old)):
@@ -151,7 +153,7 @@ async def _add_changes_to_step(
             await _add_missing_parent(step, source, item.last.path, roots)
 
 
-async def _bulk_read_files(
+async def _bulk_read_small_files(
     reader: SourceReader, target: Standby, items: Sequence[DirtyPath]
 ) -> dict[tuple[str, int | None], TreeEntry]:
     """Fetch the small files in ``items`` in bulk to save requests, and return them by path and revision. Return an
@@ -179,7 +181,7 @@ async def _diff_dirty_path(
     new = await RemoteTree(reader.source, item.revision, None if item.kind == "metadata" else 0).entry(path)
     if item.kind != "tree" and (new is None or new.type != item.last.type):
         raise Pruned(f"the version of {path} at revision {item.revision} was permanently deleted at the source")
-    if item.kind == "created" or item.is_small_write:
+    if item.kind == "created" or item.is_small_file_write:
         return difference(new, None)
     if item.kind == "modified" and new is not None and new.size > limits.INLINE_BYTES_MAX:
         # The standby may have other chunk boundaries, so the source's old version is the better base for a delta.

@@ -20,11 +20,11 @@ from raftfs.errors import (
     StorageFull,
 )
 from raftfs.follow import advice, snapshots
-from raftfs.follow.bandwidth_limit import BandwidthLimiter, Rate
+from raftfs.follow.bandwidth_limit import BandwidthLimiter, ScheduledRateLimit
 from raftfs.follow.batch import normalize_roots
 from raftfs.follow.cluster_settings import EXTRAS
 from raftfs.follow.contents import SourceReader
-from raftfs.follow.failures import count_files
+from raftfs.follow.failures import count_skipped_files
 from raftfs.follow.feed import has_marker_revision
 from raftfs.follow.free_space import remove_extraneous
 from raftfs.follow.lag import has_caught_up, report_divergence, report_lag
@@ -49,9 +49,10 @@ _DEFAULT_JOBS: Final = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT
 
 
 async def follow(
-    source: AsyncClient, target: AsyncClient, tops: Iterable[StorePath] = ("/",), *, rates: Sequence[Rate] = (),
-    jobs: int = _DEFAULT_JOBS, extras: Collection[str] | None = None, compare: bool = False, once: bool = False,
-    change_paths: bool = False, reseed: bool = False, delete_before: bool = False,
+    source: AsyncClient, target: AsyncClient, tops: Iterable[StorePath] = ("/",), *,
+    rates: Sequence[ScheduledRateLimit] = (), jobs: int = _DEFAULT_JOBS, extras: Collection[str] | None = None,
+    compare: bool = False, once: bool = False, change_paths: bool = False, reseed: bool = False,
+    delete_before: bool = False,
 ) -> Marker:  # fmt: skip
     """Replicate the paths ``tops`` from ``source`` to ``target`` until the target is promoted, then return its marker.
     Wait while another replicator holds the lease or a cluster is unreachable.
@@ -79,11 +80,11 @@ async def follow(
     enrollment = replicator.enrollment
     try:
         if reseed or (_is_promoted(standby) and await enrollment.can_reinitialize_standby()):
-            await _run_exclusively(standby, enrollment.reseed)
+            await _reload_and_run_under_lease(standby, enrollment.reseed)
         elif _is_promoted(standby) and (change_paths or delete_before):
             raise advice.target_promoted_error(enrollment.request)
         elif change_paths or delete_before:
-            await _run_exclusively(
+            await _reload_and_run_under_lease(
                 standby, enrollment.change_replicated_paths if change_paths else replicator.apply_deletions_first
             )
         return await (_catch_up(source, standby, replicator) if once else _run_until_promoted(standby, replicator))
@@ -92,7 +93,7 @@ async def follow(
         raise
 
 
-async def _run_exclusively(standby: Standby, work: Callable[[], Awaitable[None]]) -> None:
+async def _reload_and_run_under_lease(standby: Standby, work: Callable[[], Awaitable[None]]) -> None:
     """Take the replicator lease, reload the marker that the previous replicator left, and run ``work``."""
 
     async def reload_and_work() -> None:
@@ -184,23 +185,23 @@ async def promote(target: AsyncClient) -> Marker:
     standby = await Standby.load(target)
     while standby.marker and standby.status.is_read_only:
         with suppress(PreconditionFailed):  # a replicator changed the marker first
-            await _try_promote(standby)
+            await _attempt_promotion(standby)
         await standby.reload()
     if failures := standby.status.failures:
         log.warning(
-            "replication skipped %d files, which are missing or outdated on this cluster", count_files(failures)
+            "replication skipped %d files, which are missing or outdated on this cluster", count_skipped_files(failures)
         )
     return standby.marker
 
 
-async def _try_promote(standby: Standby) -> None:
+async def _attempt_promotion(standby: Standby) -> None:
     marker = standby.copy_marker_with(is_promoted=True, is_returning=False, goal=None)
     if marker.revision is None and (standby.marker.is_returning or standby.status.is_hidden):  # abandons the failback
         marker.turn = 0
     await standby.commit(marker)
     if standby.status.is_hidden:
         await standby.reload_and_verify_marker()
-        snapshot = await snapshots.preserve_revision(standby.client, "unfinished", standby.status.newest)
+        snapshot = await snapshots.snapshot_for_role_change(standby.client, "unfinished", standby.status.newest)
         log.warning(
             "rolling back a partially replicated change%s",
             f"; the snapshot {snapshot} preserves it" if snapshot else "",
@@ -211,7 +212,7 @@ async def _try_promote(standby: Standby) -> None:
         except StorageFull as error:
             raise advice.too_full_to_promote_error(standby.client, snapshot, error) from None
     if marker.revision is not None:
-        await snapshots.preserve_revision(standby.client, "promoted", standby.status.shown)
+        await snapshots.snapshot_for_role_change(standby.client, "promoted", standby.status.shown)
 
 
 async def detach(target: AsyncClient, source: AsyncClient | None = None) -> Marker:
@@ -256,12 +257,12 @@ async def _demote_old_source(new: Standby, old: Standby, *, force: bool = False)
         raise advice.never_a_standby_error(request, new.status, old.status)
     if present is not None and not present.is_promoted:
         if not is_marker_source(present, new.status):
-            raise advice.standby_of_another_error(request, old.status, present)
+            raise advice.standby_of_other_source_error(request, old.status, present)
         return
     if present is not None and is_marker_source(present, new.status) and present.turn >= new.marker.turn:
         raise advice.target_promoted_later_error(request, new.status, old.status)
     if not force and not await _is_old_source(new, old):
-        raise advice.not_the_old_source_error(request, new.status, new.marker, old.status)
+        raise advice.not_the_former_source_error(request, new.status, new.marker, old.status)
     await old.commit(Marker(
         source=new.status.cluster_id, source_identity=new.status.identity, paths=new.marker.paths,
         turn=new.marker.turn + 1, is_returning=True,
@@ -305,7 +306,7 @@ async def switch_over(source: AsyncClient, target: AsyncClient, *, jobs: int = _
     async def finish() -> None:
         await replicator.run(await source.revision())
 
-    await _run_exclusively(standby, finish)
+    await _reload_and_run_under_lease(standby, finish)
     return await promote(target)
 
 

@@ -16,9 +16,9 @@ from raftfs.follow import advice, feed, free_space, replay, snapshots
 from raftfs.follow.batch import split_into_batches
 from raftfs.follow.cluster_settings import ClusterConfigReplicator
 from raftfs.follow.contents import SourceReader
-from raftfs.follow.enrollment import ReplicationSetup
+from raftfs.follow.enrollment import StandbyReplicationSetup
 from raftfs.follow.failback_merge import FailbackMerge
-from raftfs.follow.failures import RetrySchedule
+from raftfs.follow.failures import SkippedFileRetrySchedule
 from raftfs.follow.lag import periodic_lag_reports, report_lag
 from raftfs.follow.source_check import is_marker_source
 from raftfs.follow.step import undo_unpublished_changes
@@ -50,16 +50,16 @@ class Replicator:
             snapshots.SnapshotReplicator(reader, target),
             ClusterConfigReplicator(reader.source, target),
         )
-        self.enrollment = ReplicationSetup(reader.source, target, roots)
-        self._retries = RetrySchedule(reader.source)
+        self.enrollment = StandbyReplicationSetup(reader.source, target, roots)
+        self._retries = SkippedFileRetrySchedule(reader.source)
         self._is_full = False  # the last attempt failed for lack of space
         self._freed_at_revision: int | None = None  # the source revision at which ``_free_space`` last ran
 
     async def run(self, until: int | None = None) -> None:
         """Replicate until promotion or source revision ``until``. Raises Conflict if the standby is unsuitable."""
-        if await self._prepare_unless_promoted():
+        if await self._try_prepare_standby():
             try:
-                await self._replicate(until)
+                await self._catch_up_and_stream_changes(until)
             except StorageFull as error:
                 self._is_full = True
                 raise advice.target_full_error(self.enrollment.request, error) from None
@@ -71,7 +71,7 @@ class Replicator:
 
     async def merge_if_failing_back(self) -> None:
         """Run only the merge phase of a failback, which creates new revisions on the source."""
-        if await self._prepare_unless_promoted() and self._target.marker.is_returning:
+        if await self._try_prepare_standby() and self._target.marker.is_returning:
             await self._run_failback()
 
     async def apply_deletions_first(self) -> None:
@@ -91,14 +91,14 @@ class Replicator:
             return True
         return not copied.snapshots.keys() <= {one.name for one in await self._target.client.snapshot_list()}
 
-    async def _prepare_unless_promoted(self) -> bool:
+    async def _try_prepare_standby(self) -> bool:
         await self._target.reload()
         if self._target.status.marker is not None and self._target.marker.is_promoted:
             return False
-        await self.enrollment.prepare(accepts_loss=self.accepts_loss)
+        await self.enrollment.create_or_verify_marker(accepts_loss=self.accepts_loss)
         return True
 
-    async def _replicate(self, until: int | None) -> None:
+    async def _catch_up_and_stream_changes(self, until: int | None) -> None:
         reader, target = self._reader, self._target
         if target.marker.is_returning:
             await self._run_failback()
@@ -114,14 +114,14 @@ class Replicator:
         ):
             await self._extras.replicate()
             if self._is_full and not self.accepts_loss:
-                await self._free_space()
+                await self._free_standby_space()
                 await self._skip_intermediate_revisions("the target was full")
             while True:
                 if self._must_compare or target.status.is_hidden or target.marker.revision is None:
                     await self._catch_up_by_tree_diff()
                 self._is_full = False
                 try:
-                    return await self._watch(until)
+                    return await self._stream_source_changes(until)
                 except Pruned as error:
                     await self._skip_intermediate_revisions(f"the source no longer retains one of them: {error}")
                 except UploadNotFound:  # the upload has expired, or another replicator has consumed it
@@ -130,7 +130,7 @@ class Replicator:
                     log.warning("comparing the trees, because a change cannot be applied to the target: %s", error)
                     self._must_compare = True
 
-    async def _free_space(self) -> None:
+    async def _free_standby_space(self) -> None:
         """Free space on a full standby: delete the uploads and partly replicated files that the source has deleted."""
         reader, target = self._reader, self._target
         if await reader.source.revision() == self._freed_at_revision:
@@ -158,7 +158,7 @@ class Replicator:
         source = await read_status(reader.source)
         if source.marker is None:
             raise advice.source_mismatch_error(self.enrollment.request, target.marker, source)
-        snapshot = await snapshots.preserve_revision(target.client, "returned", target.status.newest)
+        snapshot = await snapshots.snapshot_for_role_change(target.client, "returned", target.status.newest)
         preserved = f"; its snapshot {snapshot} preserves its current state" if snapshot else ""
         log.info("merging the changes that only %s has%s", name, preserved)
         async with AsyncExitStack() as stack:
@@ -190,7 +190,7 @@ class Replicator:
         reader, target = self._reader, self._target
         marker = target.marker
         if not self.accepts_loss and marker.revision is not None:
-            await feed.require_revision(reader.source, marker.revision, marker.time_ms, marker.timeline)
+            await feed.require_revision_in_history(reader.source, marker.revision, marker.time_ms, marker.timeline)
         # The interrupted update may need a since-deleted file that does not fit, or a revision lost in a rollback.
         may_resume = not self._must_compare and not self._is_full
         if may_resume and marker.goal is not None and marker.goal <= await reader.source.revision():
@@ -202,7 +202,7 @@ class Replicator:
             goal = self._first_pending_snapshot_revision(listed)
             await replay.update_standby_by_full_diff(reader, target, goal, accepts_loss=self.accepts_loss)
             self.accepts_loss = self._must_compare = False
-            self._retries.postpone()
+            self._retries.restart_backoff_timer()
             await self._snapshots.replicate(listed, target.marker.revision or 0)
             if goal is None:
                 log.info("the target has caught up to revision %d of the source", target.marker.revision)
@@ -216,7 +216,7 @@ class Replicator:
         try:
             async with pinned_revision(reader.source, await self._next_snapshot_revision()) as goal:
                 if goal > reached:
-                    await replay.skip_to_revision(reader, target, goal)
+                    await replay.fast_forward_standby(reader, target, goal)
                     log.info("skipped intermediate versions up to revision %d, because %s", goal, reason)
         except Pruned as error:
             log.info(
@@ -224,7 +224,7 @@ class Replicator:
             )
             self._must_compare = True
 
-    async def _watch(self, until: int | None) -> None:
+    async def _stream_source_changes(self, until: int | None) -> None:
         reader, target = self._reader, self._target
         reached, saved_s, checked_s = target.marker.revision or 0, time.monotonic(), -math.inf
         ahead = feed.events_after(reader.source, reached, target.marker.time_ms, target.marker.timeline)
@@ -251,7 +251,7 @@ class Replicator:
                 is_done = until is not None and reached >= until
                 if (until is None or is_done) and self._retries.is_due(target.status.failures or ()):
                     with self._retries.timed_retry_attempt():
-                        await replay.retry_failures(reader, target)
+                        await replay.retry_skipped_files(reader, target)
                 if is_due or is_done:
                     await self._extras.replicate()
                 if is_done:

@@ -24,7 +24,7 @@ log = logging.getLogger(__name__)
 _ROLE_SNAPSHOT_NAME: Final = re.compile(r"(promoted|unfinished|returned|replaced)-at-r[0-9]+")
 
 
-async def preserve_revision(client: AsyncClient, occasion: str, revision: int) -> str | None:
+async def snapshot_for_role_change(client: AsyncClient, occasion: str, revision: int) -> str | None:
     """Snapshot ``revision`` locally, for example on promotion. Return the snapshot's name, or None on failure."""
     name = f"{occasion}-at-r{revision}"
     assert _ROLE_SNAPSHOT_NAME.fullmatch(name)
@@ -61,7 +61,7 @@ class SnapshotReplicator:
             if revisions.get(name) != revision:
                 with suppress(SnapshotNotFound):
                     await target.client.snapshot_delete(name)
-                await self._record_replicated(name, None)
+                await self._record_snapshot_state(name, None)
         self._handled = {name: one for name, one in self._handled.items() if name in revisions}
         missing = [one for one in listed if one.revision <= reached and self._handled.get(one.name) != one]
         present = {one.name: one.revision for one in await target.client.snapshot_list()} if missing else {}
@@ -72,11 +72,11 @@ class SnapshotReplicator:
                     one.name,
                 )
             else:
-                await self._record_replicated(one.name, one.revision)
+                await self._record_snapshot_state(one.name, one.revision)
                 await self._create_snapshot(one, present.get(one.name))
             self._handled[one.name] = one
 
-    async def _record_replicated(self, name: str, revision: int | None) -> None:
+    async def _record_snapshot_state(self, name: str, revision: int | None) -> None:
         """Record on the standby that a snapshot is replicated or, with ``revision`` None, deleted."""
         copied = self._target.status.copied
         snapshots = {key: value for key, value in (copied.snapshots | {name: revision}).items() if value is not None}
@@ -103,7 +103,7 @@ class SnapshotReplicator:
         async with pinned_revision(source, revision):
             step = ReplicationStep(self._reader, target, target.marker.revision)
             for root in target.marker.paths:
-                await step.add_tree(RemoteTree(source, revision), root)
-            await step.commit_partial()
+                await step.add_subtree_differences(RemoteTree(source, revision), root)
+            await step.commit_partial_step()
             if step.skipped:
                 log.warning("the target's snapshot of revision %d is missing %d files", revision, step.skipped)

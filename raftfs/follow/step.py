@@ -13,8 +13,8 @@ from raftfs.client import Held, Slice, Transaction
 from raftfs.client.export_pages import TreeEntry
 from raftfs.errors import ChunkUnavailable, InvalidPath, RaftfsError
 from raftfs.follow.bandwidth_limit import BandwidthLimiter
-from raftfs.follow.contents import SourceReader, StagedContent, stage_contents
-from raftfs.follow.failures import path_length_error
+from raftfs.follow.contents import SourceReader, StagedContent, upload_missing_chunks
+from raftfs.follow.failures import path_too_long_message
 from raftfs.follow.target import Standby
 from raftfs.follow.tree_comparison import EntryDiff, RemoteTree, diff_trees
 from raftfs.models import Change
@@ -50,12 +50,12 @@ class ReplicationStep:
     async def add(self, item: Change | EntryDiff) -> None:
         """Queue a rename, copy, removal or differing entry. Items are applied in the order in which they are added."""
         entry = item.new or item.old if isinstance(item, EntryDiff) else None
-        if entry is not None and (reason := path_length_error(entry.path)):
+        if entry is not None and (reason := path_too_long_message(entry.path)):
             return self._skip_file(entry.path, reason, InvalidPath)
         self._queued.append(item)
         self._queued_bytes += item.new.size if isinstance(item, EntryDiff) and item.new is not None else 0
         if len(self._queued) >= _FETCH_GROUP_ITEMS or self._queued_bytes >= _FETCH_GROUP_BYTES:
-            await self._process_queue()
+            await self._stage_queued_items()
         return None
 
     def _skip_file(self, path: str, reason: str, kind: type[RaftfsError]) -> None:
@@ -69,43 +69,43 @@ class ReplicationStep:
         self.skipped += 1
         self.failures.add(path, reason)
 
-    async def add_tree(self, source: RemoteTree, path: str) -> None:
+    async def add_subtree_differences(self, source: RemoteTree, path: str) -> None:
         """Add all differences at and below a path. The step must not have changed that subtree yet."""
         async with aclosing(diff_trees(source, self.initial_tree, path)) as found:
             async for difference in found:
                 await self.add(difference)
 
-    async def commit_partial(self) -> None:
+    async def commit_partial_step(self) -> None:
         """Commit the changes so far, hidden from readers. Only the initial copy is visible while incomplete."""
-        await self._process_queue()
-        await self._commit_transaction()
+        await self._stage_queued_items()
+        await self._commit_partial_transaction()
 
     async def finish(self, marker: Marker) -> None:
         """Commit the last transaction together with ``marker``, which makes the whole step visible."""
-        await self._process_queue()
+        await self._stage_queued_items()
         failures = None if self._target.status.failures in (None, entries := self.failures.entries) else entries
         if failures:
             await self._commit_if_transaction_full(0, sum(len(one.model_dump_json().encode()) for one in failures))
         await self._target.commit(marker, self._txn, is_hidden=False, dates=self._dates, failures=failures)
 
-    async def _commit_transaction(self) -> None:
+    async def _commit_partial_transaction(self) -> None:
         target, txn, dates = self._target, self._txn, self._dates
         self._start_transaction()
         self._is_split = True
         is_hidden = target.status.is_hidden or target.marker.revision is not None
         await target.commit(target.copy_marker_with(goal=self._goal), txn, is_hidden=is_hidden, dates=dates)
 
-    async def _process_queue(self) -> None:
+    async def _stage_queued_items(self) -> None:
         waiting, self._queued, self._queued_bytes = self._queued, [], 0
         files = [one for one in waiting if isinstance(one, EntryDiff) and _changes_file_content(one)]
         failed: dict[tuple[str, int], str] = {}
-        contents = iter(await stage_contents(self._reader, self.initial_tree, files, failed))
+        contents = iter(await upload_missing_chunks(self._reader, self.initial_tree, files, failed))
         for item in waiting:
             if isinstance(item, Change):
-                await self._add_move(item)
+                await self._add_rename_copy_or_removal(item)
             elif item.new is None:
                 assert item.old is not None
-                await self._add_move(Change(change="removed", path=item.old.path))
+                await self._add_rename_copy_or_removal(Change(change="removed", path=item.old.path))
             elif _changes_file_content(item) and (reason := failed.get((item.new.path, item.revision))):
                 next(contents)
                 self._skip_file(item.new.path, reason, ChunkUnavailable)
@@ -113,22 +113,22 @@ class ReplicationStep:
                 if _changes_file_content(item):
                     await self._add_file(item.new, next(contents))
                 else:
-                    await self._add_attributes(item.new, item.old)
+                    await self._add_directory_or_attributes(item.new, item.old)
                 self._dates.append((len(self._txn.operations) - 1, item.new.created_ms, item.new.modified_ms))
                 self.newest_ms = max(self.newest_ms, item.new.modified_ms)
         if self._is_split and self._file_bytes >= _FETCH_GROUP_BYTES:
-            await self._commit_transaction()
+            await self._commit_partial_transaction()
 
-    async def _add_move(self, change: Change) -> None:
+    async def _add_rename_copy_or_removal(self, change: Change) -> None:
         await self._commit_if_transaction_full(1, len(msgspec.json.encode((change.path, change.source))))
-        self.failures.apply_move(change)
+        self.failures.apply_path_change(change)
         if change.source is None:
             self._txn.remove(change.path, recursive=True)
         else:
             how = self._txn.rename if change.change == "renamed" else self._txn.copy
             how(change.source, change.path, replace=change.replaced, parents=True)
 
-    async def _add_attributes(self, new: TreeEntry, old: TreeEntry | None) -> None:
+    async def _add_directory_or_attributes(self, new: TreeEntry, old: TreeEntry | None) -> None:
         """Add a directory, or the content type and metadata of a file whose contents are unchanged."""
         removed = dict.fromkeys(key for key in (old.metadata if old else ()) if key not in new.metadata)
         has_attributes = bool(new.metadata) or new.type == "file"
@@ -172,7 +172,7 @@ class ReplicationStep:
         is_full = len(self._txn.operations) + operations > limits.TRANSACTION_OPERATIONS_MAX
         is_full |= self._json_bytes + json_bytes > _JSON_BYTES_MAX or self._composed_files >= _COMPOSED_FILES_MAX
         if is_full and self._txn.operations:
-            await self._commit_transaction()
+            await self._commit_partial_transaction()
         self._json_bytes += json_bytes
 
 
@@ -189,5 +189,5 @@ async def undo_unpublished_changes(target: Standby, marker: Marker) -> None:
     shown = RemoteTree(target.client, target.status.shown)
     step = ReplicationStep(SourceReader(target.client, BandwidthLimiter(()), 1), target, target.marker.goal)
     for root in marker.paths:
-        await step.add_tree(shown, root)
+        await step.add_subtree_differences(shown, root)
     await step.finish(marker)

@@ -9,7 +9,7 @@ from typing import Self
 from raftfs.client import AsyncClient, Transaction
 from raftfs.client.http.request import Request
 from raftfs.errors import NoSuchRoute, NotFound, PreconditionFailed, UpgradeUnfinished
-from raftfs.follow.failures import FailureList
+from raftfs.follow.failures import SkippedFileList
 from raftfs.follow.tree_comparison import RemoteTree
 from raftfs.models.replication import Copied, FailedPath, FollowStatus, Marker, MarkerChange
 
@@ -55,9 +55,9 @@ class Standby:
     def newest_tree(self) -> RemoteTree:
         return RemoteTree(self.client, self.status.newest)
 
-    def failures(self) -> FailureList:
+    def failures(self) -> SkippedFileList:
         """Return a copy of the list of skipped files."""
-        return FailureList(self.marker.paths, self.status.failures or ())
+        return SkippedFileList(self.marker.paths, self.status.failures or ())
 
     def copy_marker_with(self, **changes: object) -> Marker:
         return self.marker.model_copy(update=changes)

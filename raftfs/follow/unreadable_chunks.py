@@ -13,6 +13,6 @@ UNREADABLE_CHUNKS_MAX: Final = 100_000
 _digests_by_client: Final = WeakKeyDictionary[AsyncClient, set[str]]()
 
 
-def unreadable_chunks(client: AsyncClient) -> set[str]:
+def unreadable_chunk_digests(client: AsyncClient) -> set[str]:
     """Return the digests of the cluster's unreadable chunks, as a set that the caller updates."""
     return _digests_by_client.setdefault(client, set())

@@ -28,9 +28,9 @@ from raftfs.client import environment as variables
 from raftfs.client.api.listing import iter_pages
 from raftfs.client.api.open_files import parse_mode
 from raftfs.client.api.transfer import for_each
-from raftfs.client.local.names import local_path
+from raftfs.client.local.names import safe_local_path
 from raftfs.client.options import Options
-from raftfs.client.time_parsing import Moment, is_time, to_datetime
+from raftfs.client.time_parsing import Moment, parses_as_time, to_past_datetime
 from raftfs.errors import (
     ConfigError,
     DirectoryNotEmpty,
@@ -65,7 +65,7 @@ _FSSPEC_OPTIONS: Final = frozenset(
 _CLIENT_OPTIONS: Final = frozenset(field.name for field in dataclasses.fields(Options)) - {"endpoints"}
 
 
-class _EnvironmentValues:
+class _EnvironmentValuesDescriptor:
     """A descriptor that returns the current values of the client's environment variables. fsspec caches filesystem
     instances by their arguments, and these values must be part of the cache key."""
 
@@ -101,7 +101,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     protocol = "raftfs"
     root_marker = "/"
     _extra_tokenize_attributes = ("_environment",)
-    _environment = _EnvironmentValues()
+    _environment = _EnvironmentValuesDescriptor()
     _pid: int
 
     def __init__(
@@ -119,8 +119,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         super().__init__(**options)
         self.host = host
         _reject_both_revision_and_time(revision, at)
-        if isinstance(at, datetime) or (at is not None and is_time(at)):
-            at = to_datetime(at, datetime.now().astimezone())  # "1h" counts from now, not from the first read
+        if isinstance(at, datetime) or (at is not None and parses_as_time(at)):
+            at = to_past_datetime(at, datetime.now().astimezone())  # "1h" counts from now, not from the first read
         self._point_in_time = at if revision is None else revision  # None for the current state
         self._revision = revision  # ``_point_in_time`` as a revision, resolved by the first read
         if host is not None:
@@ -196,16 +196,16 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         arguments, the filesystem's own options apply."""
         _reject_both_revision_and_time(revision, at)
         if at is not None:
-            return await self._resolve_revision(at)
+            return await self._revision_of_time_or_snapshot(at)
         if revision is not None:
             return revision
         if self._revision is None and isinstance(self._point_in_time, (str, datetime)):
-            found = await self._resolve_revision(self._point_in_time)
+            found = await self._revision_of_time_or_snapshot(self._point_in_time)
             self._revision = found if self._revision is None else self._revision  # a concurrent call may be first
         return self._revision
 
-    async def _resolve_revision(self, at: Moment) -> int:
-        if isinstance(at, datetime) or is_time(at):
+    async def _revision_of_time_or_snapshot(self, at: Moment) -> int:
+        if isinstance(at, datetime) or parses_as_time(at):
             return await self.client.revision_at(at)
         for snapshot in await self.client.snapshot_list():
             if snapshot.name == at:
@@ -223,7 +223,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     def _strip_protocol(cls, path: Any) -> Any:
         if isinstance(path, list):
             return [cls._strip_protocol(one) for one in path]
-        return paths.ROOT + _without_host(path).strip("/")
+        return paths.ROOT + _strip_scheme_and_host(path).strip("/")
 
     @staticmethod
     def _get_kwargs_from_urls(path: str) -> dict[str, str]:
@@ -241,15 +241,15 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             return _entry_to_info(await self.client.stat(self._strip_protocol(path), revision=revision))
 
     async def _exists(self, path: str, **options: Any) -> bool:
-        return await self._find_type(path, **options) is not None
+        return await self._entry_type_or_none(path, **options) is not None
 
     async def _isfile(self, path: str) -> bool:
-        return await self._find_type(path) == "file"
+        return await self._entry_type_or_none(path) == "file"
 
     async def _isdir(self, path: str) -> bool:
-        return await self._find_type(path) == "directory"
+        return await self._entry_type_or_none(path) == "directory"
 
-    async def _find_type(self, path: str, **options: Any) -> str | None:
+    async def _entry_type_or_none(self, path: str, **options: Any) -> str | None:
         """Return the type of an entry, or None if it does not exist. Unlike fsspec, raise if no server responds."""
         try:
             found: str = (await self._info(path, **options))["type"]
@@ -380,10 +380,10 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         path, revision = self._strip_protocol(rpath), await self.find_revision(revision, at)
         if isinstance(lpath, (str, os.PathLike)):
             if os.path.basename(lpath) == (name := paths.split(path)[1]):  # not a name chosen by the caller
-                local_path(Path(), name)
+                safe_local_path(Path(), name)
             os.makedirs(os.path.dirname(os.path.abspath(lpath)), exist_ok=True)
         try:
-            await self.client.get(path, lpath, revision=revision, progress=_adapt_callback(callback))
+            await self.client.get(path, lpath, revision=revision, progress=_adapt_progress_callback(callback))
         except IsADirectory:
             if not isinstance(lpath, (str, os.PathLike)):
                 raise
@@ -410,7 +410,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             await self._makedirs(rpath, exist_ok=True)
             return
         target = self._strip_protocol(rpath)
-        options = {} if self._intrans else {"progress": _adapt_callback(callback)}
+        options = {} if self._intrans else {"progress": _adapt_progress_callback(callback)}
         await self._apply_or_add_to_transaction(
             "put", lpath, target, parents=True, if_absent=mode == "create", **options
         )
@@ -560,7 +560,7 @@ def _reject_both_revision_and_time(revision: int | None, at: Moment | None) -> N
         raise InvalidRequest("revision and at are mutually exclusive: pass only one of them", outcome="not_applied")
 
 
-def _without_host(path: Any) -> str:
+def _strip_scheme_and_host(path: Any) -> str:
     text: str = stringify_path(path).removeprefix("raftfs::")
     return "".join(text.removeprefix(SCHEME).partition("/")[1:]) if text.startswith(SCHEME) else text
 
@@ -568,7 +568,7 @@ def _without_host(path: Any) -> str:
 def _reject_empty_components(given: Any) -> None:
     """Raise InvalidPath if a path to remove or move has an empty component. If ``name`` is accidentally empty,
     ``/users/{name}/`` would otherwise mean all users, and ``/{name}/*`` everything."""
-    for text in map(_without_host, [given] if isinstance(given, (str, os.PathLike)) else given):
+    for text in map(_strip_scheme_and_host, [given] if isinstance(given, (str, os.PathLike)) else given):
         if text.endswith("//") or ("//" in text and has_magic(text)):
             raise InvalidPath(f"path {text!r} has an empty component (two slashes in a row)")
 
@@ -604,7 +604,7 @@ def _invalid_path_as_not_found() -> Iterator[None]:
         raise NotFound(error.detail) from None
 
 
-def _adapt_callback(callback: Callback) -> Callable[[Progress], None]:
+def _adapt_progress_callback(callback: Callback) -> Callable[[Progress], None]:
     def report(now: Progress) -> None:
         if callback.size != now.total_bytes:
             callback.set_size(now.total_bytes)

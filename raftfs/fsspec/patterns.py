@@ -67,7 +67,7 @@ class LiteralPathFileSystem(AsyncFileSystem):
         self, path1: Any, path2: Any, recursive: bool = False, on_error: str | None = None,
         maxdepth: int | None = None, **options: Any,
     ) -> None:  # fmt: skip
-        if isinstance(path2, str) and await self._is_pattern_like_path(path1):
+        if isinstance(path2, str) and await self._exists_and_looks_like_glob(path1):
             found = await self._expand_literal_path(path1, recursive, maxdepth)
             path1, path2 = found, _destination_paths(path1, found, path2, await self._isdir(path2))
         await super()._copy(path1, path2, recursive, on_error, maxdepth, **options)
@@ -76,13 +76,13 @@ class LiteralPathFileSystem(AsyncFileSystem):
         self, rpath: Any, lpath: Any, recursive: bool = False, callback: Callback = DEFAULT_CALLBACK,
         maxdepth: int | None = None, **options: Any,
     ) -> Any:  # fmt: skip
-        if not isinstance(lpath, list) and await self._is_pattern_like_path(rpath):
+        if not isinstance(lpath, list) and await self._exists_and_looks_like_glob(rpath):
             lpath = make_path_posix(lpath)
             found = await self._expand_literal_path(rpath, recursive, maxdepth)
             rpath, lpath = found, _destination_paths(rpath, found, lpath, os.path.isdir(lpath))
         return await super()._get(rpath, lpath, recursive, callback, maxdepth, **options)
 
-    async def _is_pattern_like_path(self, path: Any) -> bool:
+    async def _exists_and_looks_like_glob(self, path: Any) -> bool:
         """Return True for an existing path that fsspec would mistake for a pattern."""
         return isinstance(path, str) and has_magic(path) and await self._exists(path)
 

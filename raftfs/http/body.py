@@ -127,7 +127,7 @@ class RequestBody:
             raise TooLarge(f"the request body exceeds the limit of {bytes_max} bytes")
         return b"".join(self._buffered)
 
-    def take_buffered(self) -> list[bytes]:
+    def take_buffered_pieces(self) -> list[bytes]:
         """Remove and return the pieces buffered so far. The caller must read the rest itself, with ``read_piece``."""
         pieces = self._buffered
         self.release()

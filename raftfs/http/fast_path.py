@@ -27,7 +27,7 @@ Continuation: TypeAlias = Callable[[], Awaitable[Response]]
 """Completes a request on the slow path, from the point that the fast path has reached."""
 
 
-class FastPath(Protocol):
+class FastPathHandler(Protocol):
     """A server's implementation of the fast path."""
 
     def take(self, call: FastPathCall) -> Continuation | None:
@@ -46,7 +46,8 @@ class FastPathWriter(Protocol):
 
 
 class FastPathCall:
-    """One request on the fast path. Only the first call of ``respond``, ``relay`` or ``fall_back`` has an effect."""
+    """One request on the fast path. Only the first call of ``respond``, ``relay`` or ``fall_back_to_slow_path`` has an
+    effect."""
 
     __slots__ = ("_dispatcher", "_resume", "_writer", "request")
 
@@ -59,32 +60,32 @@ class FastPathCall:
         state = "finished" if self._writer is None else "open"
         return f"<FastPathCall {self.request.method} {self.request.target}, {state}>"
 
-    def begin(self, fast_path: FastPath) -> bool:
+    def begin(self, fast_path: FastPathHandler) -> bool:
         """Offer the request to the fast path. Return False if it is declined."""
         with suppress(RaftfsError):  # the slow path finds the same error, and rejects the request
-            if self._dispatcher.resolve_for_fast_path(self.request) and self.request.timeout_s > _WAIT_S_MAX:
+            if self._dispatcher.try_route_for_fast_path(self.request) and self.request.timeout_s > _WAIT_S_MAX:
                 self._resume = fast_path.take(self)
         if self._resume is None:
             self.request.route = "none"
             return False
-        self._dispatcher.record_start()
+        self._dispatcher.record_request_start()
         return True
 
     def respond(self, response: Response, data: bytes) -> None:
         """Audit and send a response. ``data`` is its serialized form, as returned by ``encode_response``."""
         if self._writer is not None:
             self._dispatcher.audit(self.request, response)
-            self.relay(response.status, data)
+            self.relay_raw_response(response.status, data)
 
-    def relay(self, status: int, data: bytes) -> None:
+    def relay_raw_response(self, status: int, data: bytes) -> None:
         """Send a serialized HTTP response, without auditing it."""
         writer, self._writer = self._writer, None
         if writer is not None:
-            self._dispatcher.record_end(self.request, status, len(data) - data.index(b"\r\n\r\n") - 4)
+            self._dispatcher.finish_and_record_request(self.request, status, len(data) - data.index(b"\r\n\r\n") - 4)
             writer.write_response(status, data)
 
-    def fall_back(self, resume: Continuation | None = None) -> None:
-        """Move the request to the slow path, which calls ``resume``, or else what ``FastPath.take`` returned."""
+    def fall_back_to_slow_path(self, resume: Continuation | None = None) -> None:
+        """Move the request to the slow path, which calls ``resume``, or else what ``FastPathHandler.take`` returned."""
         writer, self._writer = self._writer, None
         if writer is not None:
             self.request.resume = resume or self._resume

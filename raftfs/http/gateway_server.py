@@ -8,7 +8,7 @@ from typing import ClassVar, Self
 
 from raftfs.errors import RaftfsError
 from raftfs.http.dispatcher import HttpApp, RequestDispatcher, ResponseWriter
-from raftfs.http.fast_path import FastPath
+from raftfs.http.fast_path import FastPathHandler
 from raftfs.http.request import Request
 from raftfs.http.response import Response
 from raftfs.http.server import HttpServer
@@ -28,7 +28,7 @@ class _GatewayDispatcher(RequestDispatcher):
         request.route = self._route
         return await (self._app.respond(request) if request.resume is None else request.resume()), None
 
-    def resolve_for_fast_path(self, request: Request) -> bool:
+    def try_route_for_fast_path(self, request: Request) -> bool:
         request.route = self._route
         return True
 
@@ -44,7 +44,7 @@ class GatewayServer(ABC):
     route: ClassVar[str]
     """The route label of the gateway's requests in the metrics."""
 
-    fast_path: FastPath | None = None
+    fast_path: FastPathHandler | None = None
     """If set by ``create_app``, it is offered every request first and decides which ones are eligible."""
 
     def __init__(self, listen: str, tls: Credentials | None) -> None:

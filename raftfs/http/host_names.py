@@ -24,16 +24,16 @@ class AllowedHosts:
     URLs, ``host:port`` or names. ``setting`` names the setting that adds a host name, for error messages."""
 
     def __init__(self, given: Iterable[str | None], setting: str) -> None:
-        self._known = {_to_idna(_normalize_host(_host_and_port(each))) for each in given if each}
+        self._known = {_to_idna(_normalize_host(_extract_host_and_port(each))) for each in given if each}
         self._setting = setting
 
-    async def accepts(self, request: Request) -> bool:
+    async def is_request_allowed(self, request: Request) -> bool:
         """Return True if the request's host is allowed, or if its route is public, such as a health check."""
         if request.required_access is RequiredAccess.NOTHING and request.route != "page":
             return True
-        return await self.accepts_host(request.headers.get("Host", ""))
+        return await self.is_host_allowed(request.headers.get("Host", ""))
 
-    async def accepts_host(self, host: str) -> bool:
+    async def is_host_allowed(self, host: str) -> bool:
         """Return True if the value of a ``Host`` header names this server. May query the DNS."""
         return self.accepts_without_dns(host) or _normalize_host(host) in await asyncio.to_thread(_machine_names)
 
@@ -53,7 +53,7 @@ def unknown_host_error(host: str, setting: str) -> Forbidden:
     )
 
 
-def _host_and_port(given: str) -> str:
+def _extract_host_and_port(given: str) -> str:
     return urlsplit(given).netloc if "://" in given else given
 
 

@@ -39,7 +39,7 @@ class ReverseProxies:
     def client_address(self, address: str, headers: Headers) -> str:
         """Return the address of the client: the nearest sender, from ``address`` back, that is not a trusted proxy."""
         if self.is_trusted(address):
-            for text in reversed(_sender_addresses(headers)):
+            for text in reversed(_forwarded_for_addresses(headers)):
                 sender = _parse_ip(text)
                 if sender is None:
                     break
@@ -62,7 +62,7 @@ class ReverseProxies:
 NO_PROXIES: Final = ReverseProxies()
 
 
-def _sender_addresses(headers: Headers) -> list[str]:
+def _forwarded_for_addresses(headers: Headers) -> list[str]:
     """Return the addresses that the proxies have recorded. ``X-Forwarded-For`` takes precedence over ``Forwarded``,
     which most proxies pass through from the client unchanged."""
     if lines := headers.getall("X-Forwarded-For", ()):

@@ -42,4 +42,4 @@ class SlowCallTimer:
                 self._timer = loop.call_at(sent_s + slow_s, self._fall_back_overdue_calls)
                 break
             del self._sent_s[call]
-            call.fall_back()
+            call.fall_back_to_slow_path()

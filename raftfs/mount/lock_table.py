@@ -37,7 +37,7 @@ class RangeLock(NamedTuple):
         return self.owner != other.owner and self.overlaps(other) and "write" in kinds and "none" not in kinds
 
 
-def apply_lock(locks: list[RangeLock], requested: RangeLock) -> list[RangeLock]:
+def locks_after_request(locks: list[RangeLock], requested: RangeLock) -> list[RangeLock]:
     """Return the locks after a non-conflicting request, which replaces its owner's existing locks in that range."""
     after = [] if requested.kind == "none" else [requested]
     for lock in locks:

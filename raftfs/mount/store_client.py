@@ -49,7 +49,7 @@ TRANSIENT_ERRORS: Final = (Unavailable, DeadlineExceeded, UnknownOutcome)
 """Errors after which the same request may succeed later. All other errors are caused by the request itself."""
 
 
-def apply_changes(metadata: Mapping[str, str], changes: MetadataChanges) -> dict[str, str]:
+def apply_metadata_changes(metadata: Mapping[str, str], changes: MetadataChanges) -> dict[str, str]:
     merged: Mapping[str, str | None] = {**metadata, **changes}
     return {name: value for name, value in merged.items() if value is not None}
 
@@ -99,7 +99,7 @@ class MountClient(AsyncClient):
                 revision = responses.parse_int_header(response.headers, _REVISION_HEADER, url)
             return EntryAtRevision(responses.parse_entry(path, response.headers, url), revision, sent_s)
 
-        query = encoding.query_for_read("linearizable", None, self.pinned_revision)
+        query = encoding.read_query_params("linearizable", None, self.pinned_revision)
         return await self._send_head(path, consume, is_directory=is_directory, query=query)
 
     async def read_small_file(self, path: str) -> tuple[EntryAtRevision, bytes] | None:
@@ -141,7 +141,7 @@ class MountClient(AsyncClient):
         """Upload data for the file at ``path``, and return the upload's name. The data must not change meanwhile."""
         stager = ContentStager(self._transport)
         name = await stager.send(path, BufferBody(data))
-        await stager.finish()
+        await stager.flush_last_batch()
         return name
 
     async def prepare_append(
@@ -214,6 +214,6 @@ class MountClient(AsyncClient):
         point-in-time mount, block forever."""
         if self.pinned_revision is not None:
             await asyncio.Event().wait()
-        async with aclosing(self._watch_revisions(path, since, progress=True)) as steps:
+        async with aclosing(self._watch_with_revisions(path, since, progress=True)) as steps:
             async for each in steps:
                 yield each

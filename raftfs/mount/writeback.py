@@ -7,7 +7,7 @@ the same name, so each new file is a separate write. Requests that need a new fi
 If the store rejects a file, the others are still saved. The rejected file is retried, and has a local copy until then.
 
 Without the option, only SQLite journals are deferred, until they are synced or closed. A journal is saved under the
-lease of its database's locks (``LockManager.lease_for_journal``) or not at all, and never replaces a file.
+lease of its database's locks (``LockManager.lease_for_deferred_journal``) or not at all, and never replaces a file.
 
 Until a file is saved, it has an inode number chosen by the mount, which it keeps until the kernel forgets the file.
 """
@@ -30,10 +30,10 @@ from raftfs.errors import AlreadyExists, LeaseLost, NotADirectory, NotFound, Pre
 from raftfs.models import Entry, EntryType
 from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode
 from raftfs.mount.cache.view import CachedView
-from raftfs.mount.content.unsaved_files import LocalCopy, UnsavedFiles
+from raftfs.mount.content.unsaved_files import LocalCopy, UnsavedCopyStore
 from raftfs.mount.kernel import errnos
 from raftfs.mount.kernel.channel import FuseError
-from raftfs.mount.store_client import TRANSIENT_ERRORS, EntryAtRevision, MetadataChanges, apply_changes
+from raftfs.mount.store_client import TRANSIENT_ERRORS, EntryAtRevision, MetadataChanges, apply_metadata_changes
 
 log = logging.getLogger(__name__)
 
@@ -59,7 +59,7 @@ class _BatchItem(NamedTuple):
     data: bytes
 
 
-class _Rejection(NamedTuple):
+class _RejectedCreate(NamedTuple):
     """The store's rejection of a new file or directory, with its retry time (event loop time) and current backoff.
     ``content_hash`` hashes the data and reason of the local copy in ``folder``, to detect an outdated copy."""
 
@@ -71,7 +71,7 @@ class _Rejection(NamedTuple):
 
 
 class Writeback:
-    def __init__(self, view: CachedView, unsaved: UnsavedFiles) -> None:
+    def __init__(self, view: CachedView, unsaved: UnsavedCopyStore) -> None:
         self._view, self._store, self._tree = view, view.store, view.tree
         # All inodes with ``is_new``, in creation order. Each counts in ``Inode.ref_count``.
         self._queued: dict[Inode, None] = {}
@@ -84,7 +84,7 @@ class Writeback:
         self._save_task: asyncio.Task[None] | None = None
         self._logged_error = ""
         self._unsaved = unsaved
-        self._rejections: dict[Inode, _Rejection] = {}
+        self._rejections: dict[Inode, _RejectedCreate] = {}
         # Directories in which the store rejected something, and when (event loop time).
         self._rejected_in: dict[Inode, float] = {}
         # Directories in which a new file was discarded, with the errno, until ``save_subtree`` reports it.
@@ -122,7 +122,7 @@ class Writeback:
         ):
             return False
         rejected_s = self._rejected_in.get(parent, float("-inf"))
-        return not parent.may_contain(name) and asyncio.get_running_loop().time() > rejected_s + _BACKOFF_S_MIN
+        return not parent.may_have_child_named(name) and asyncio.get_running_loop().time() > rejected_s + _BACKOFF_S_MIN
 
     async def create_deferred(
         self, parent: Inode, name: str, kind: EntryType, metadata: dict[str, str], content_type: str | None = None,
@@ -130,7 +130,7 @@ class Writeback:
     ) -> Inode:  # fmt: skip
         """Queue a new file or directory, first saving the queue if it is full. ``lease``: for an SQLite journal."""
         if len(self._queued) - len(self._rejections) > _QUEUED_FILES_MAX:
-            await self._save_inodes([node for node in self._queued if self._is_ready_to_save(node)])
+            await self._save_inodes([node for node in self._queued if self._is_past_retry_backoff(node)])
         now_ms = time.time_ns() // 10**6
         entry = Entry(
             path=paths.normalize(self._view.child_path(parent, name)), name=name, type=kind, size=0, revision=0,
@@ -141,27 +141,27 @@ class Writeback:
         self._queued[node] = None
         if lease is not None:
             self._journals[node] = lease
-        self.save_soon()
+        self.start_background_save()
         return node
 
-    def save_soon(self) -> None:
+    def start_background_save(self) -> None:
         """Start saving new, closed files in the background. Rejected files are retried after their backoff."""
         if self._queued and self._save_task is None:
             self._save_task = asyncio.create_task(self._save_in_background(), name="mount-writeback")
 
     async def _save_in_background(self) -> None:
         try:
-            while any(map(self._is_ready_to_save, self._queued)):
+            while any(map(self._is_past_retry_backoff, self._queued)):
                 await asyncio.sleep(_BATCH_DELAY_S)
                 await self._save_inodes(
-                    [node for node in self._queued if self._is_ready_to_save(node) and not node.writers]
+                    [node for node in self._queued if self._is_past_retry_backoff(node) and not node.writers]
                 )
         except RaftfsError as error:
-            self._log_once(error)
+            self._log_save_error_once(error)
         finally:
             self._save_task = None
 
-    def _is_ready_to_save(self, node: Inode) -> bool:
+    def _is_past_retry_backoff(self, node: Inode) -> bool:
         rejection = self._rejections.get(node)
         return rejection is None or asyncio.get_running_loop().time() > rejection.retry_at_s
 
@@ -171,25 +171,25 @@ class Writeback:
         """Return True for a new file that is neither in the store nor being sent."""
         return node.is_new and not node.is_directory and node not in self._in_flight
 
-    def remove_unsent(self, node: Inode) -> bool:
+    def try_remove_unsent(self, node: Inode) -> bool:
         """Delete a file that was never sent. Return False, and do nothing, if the store may have it."""
         if not self._is_unsent(node):
             return False
-        self._remove_name_from_parent(node)
+        self._record_removal_in_parent(node)
         self._tree.detach(node)
-        self._dequeue(node)
+        self._dequeue_and_delete_local_copy(node)
         return True
 
-    def rename_unsent(self, node: Inode, parent: Inode, name: str) -> bool:
+    def try_rename_unsent(self, node: Inode, parent: Inode, name: str) -> bool:
         """Rename a file that was never sent. Return False, and do nothing, if the store may have it or the new name."""
         if not self._is_unsent(node) or not self.can_defer_create(parent, name):
             return False
-        self._remove_name_from_parent(node)
+        self._record_removal_in_parent(node)
         self._view.touch_directory(parent)
         self._tree.set_location(node, parent, name, 0)
         return True
 
-    def _remove_name_from_parent(self, node: Inode) -> None:
+    def _record_removal_in_parent(self, node: Inode) -> None:
         assert node.parent is not None, "a program has just named it"
         self._view.touch_directory(node.parent)
         node.parent.drop_possible_child_name(node.name)
@@ -204,7 +204,7 @@ class Writeback:
     def is_rejected(self, node: Inode) -> bool:
         return node in self._rejections
 
-    def is_journal(self, node: Inode) -> bool:
+    def is_deferred_sqlite_journal(self, node: Inode) -> bool:
         return node in self._journals
 
     async def save_journals(self) -> None:
@@ -216,7 +216,7 @@ class Writeback:
         """Save a file or directory if it is new, ahead of a request that needs it in the store. If the store rejects
         it, raise that error; the file is retried later."""
         if node.is_new:
-            await self._save_inodes([one for one in self._queued if one is node or self._is_ready_to_save(one)])
+            await self._save_inodes([one for one in self._queued if one is node or self._is_past_retry_backoff(one)])
             if (rejection := self._rejections.get(node)) is not None:
                 raise rejection.error
 
@@ -224,7 +224,7 @@ class Writeback:
         """Make everything that was created below a directory durable and visible to all machines. Raise the store's
         error for the first rejected file there. If a file there was discarded, raise FuseError, but only once."""
         await self._save_inodes(
-            [node for node in self._queued if directory in _ancestors_upward(node) or self._is_ready_to_save(node)]
+            [node for node in self._queued if directory in _ancestors_upward(node) or self._is_past_retry_backoff(node)]
         )
         for node, rejection in self._rejections.items():
             if directory in _ancestors_upward(node):
@@ -233,14 +233,14 @@ class Writeback:
         if codes := [self._discarded_in.pop(path) for path in list(self._discarded_in) if paths.is_inside(path, top)]:
             raise FuseError(codes[0])
 
-    async def try_to_save(self, *, is_final: bool = False) -> None:
+    async def save_due_and_log_errors(self, *, is_final: bool = False) -> None:
         """Save all queued files that are due; with ``is_final``, also rejected ones that are still in backoff."""
         try:
-            await self._save_inodes([node for node in self._queued if is_final or self._is_ready_to_save(node)])
+            await self._save_inodes([node for node in self._queued if is_final or self._is_past_retry_backoff(node)])
         except RaftfsError as error:
-            self._log_once(error)
+            self._log_save_error_once(error)
 
-    def _log_once(self, error: RaftfsError) -> None:
+    def _log_save_error_once(self, error: RaftfsError) -> None:
         if str(error) != self._logged_error:
             log.warning("new files and directories cannot be saved yet: %s", error)
         self._logged_error = str(error)
@@ -265,9 +265,9 @@ class Writeback:
                     self._write_local_copy(item, _PARENT_DELETED_REASON)
                 else:
                     self._back_up_rejected_file(item, rejection.error)
-                    del self._rejections[node]  # so that ``_dequeue`` does not delete the copy
+                    del self._rejections[node]  # so that ``_dequeue_and_delete_local_copy`` does not delete the copy
                 node.save_errno = errno.ENOENT
-                self._dequeue(node)
+                self._dequeue_and_delete_local_copy(node)
                 continue
             free_bytes -= len(data)
             if free_bytes < 0 and batch:
@@ -278,11 +278,11 @@ class Writeback:
             batch.append(_BatchItem(node, path, changes, data))
         self._in_flight = {item.node for item in batch}
         try:
-            await self._commit_batch(batch)
+            await self._commit_or_bisect_batch(batch)
         finally:
             self._in_flight = set()
 
-    async def _commit_batch(self, batch: list[_BatchItem]) -> None:
+    async def _commit_or_bisect_batch(self, batch: list[_BatchItem]) -> None:
         """Save a batch in one transaction. If the store rejects it, bisect it to find the offending file."""
         if not batch:
             return
@@ -304,10 +304,10 @@ class Writeback:
                     self._record_rejection(batch[0], rejection)
             else:  # most of them can be saved
                 half = len(batch) // 2
-                await self._commit_batch(batch[:half])
-                await self._commit_batch(batch[half:])
+                await self._commit_or_bisect_batch(batch[:half])
+                await self._commit_or_bisect_batch(batch[half:])
             return
-        self._view.validator.note_own_change(committed.results[0].revision, committed.revision)
+        self._view.validator.note_local_change_revisions(committed.results[0].revision, committed.revision)
         results = iter(committed.results)
         for item in batch:
             result = next(results)
@@ -316,7 +316,7 @@ class Writeback:
             entry = item.node.entry.model_copy(update={
                 "path": item.path, "size": result.size, "revision": result.revision,
                 "contents_revision": result.revision,
-                "metadata": apply_changes(item.node.entry.metadata, item.changes),
+                "metadata": apply_metadata_changes(item.node.entry.metadata, item.changes),
             })  # fmt: skip
             self._mark_saved(item, EntryAtRevision(entry, committed.revision))
 
@@ -332,7 +332,7 @@ class Writeback:
             raise self._rejections[ancestor].error
         if isinstance(error, (NotFound, NotADirectory)):
             if not await self._view.has_directory_moved(node, item.path):
-                self._discard(item, error, _PARENT_DELETED_REASON)
+                self._discard_to_local_copy(item, error, _PARENT_DELETED_REASON)
             return
         if isinstance(error, LeaseLost) or not isinstance(error, _NAME_TAKEN_ERRORS):
             raise error
@@ -343,13 +343,15 @@ class Writeback:
         elif not node.is_directory and observed.entry.metadata.get(IDENTITY_KEY) == node.entry.metadata[IDENTITY_KEY]:
             self._mark_saved(item, observed)  # an earlier transaction whose response was lost saved it
         elif node.is_directory or observed.entry.type == "directory" or node in self._journals:
-            self._discard(item, error, f"another client created a {observed.entry.type} with the same name")
+            self._discard_to_local_copy(
+                item, error, f"another client created a {observed.entry.type} with the same name"
+            )
         else:  # the other machine's file stays in the history
-            metadata = apply_changes(node.entry.metadata, item.changes)
+            metadata = apply_metadata_changes(node.entry.metadata, item.changes)
             entry = await self._store.write(
                 item.path, item.data, content_type=node.entry.content_type, metadata=metadata
             )
-            self._view.validator.note_own_change(entry.revision, entry.revision)
+            self._view.validator.note_local_change_revisions(entry.revision, entry.revision)
             self._mark_saved(item, EntryAtRevision(entry, entry.revision))
 
     def _mark_saved(self, item: _BatchItem, observed: EntryAtRevision) -> None:
@@ -360,7 +362,7 @@ class Writeback:
             node.mark_saved(observed, item.changes, self._tree.applied_revision)
         else:
             node.content.mark_saved(observed, item.changes)
-        self._dequeue(node)
+        self._dequeue_and_delete_local_copy(node)
 
     def has_unsaved(self) -> bool:
         """Return True if any new file or directory is neither saved nor rejected."""
@@ -387,7 +389,7 @@ class Writeback:
 
     def _back_up_rejected_file(self, item: _BatchItem, error: RaftfsError) -> tuple[int, Path | None]:
         """Write a local copy of a rejected file, unless the existing copy has the same data and reason. Return the
-        ``content_hash`` and ``folder`` for ``_Rejection``."""
+        ``content_hash`` and ``folder`` for ``_RejectedCreate``."""
         before = self._rejections.get(item.node)
         content_hash = hash((item.path, item.data, str(error)))
         if before is not None and before.content_hash == content_hash:
@@ -401,14 +403,14 @@ class Writeback:
     def _record_rejection(self, item: _BatchItem, error: RaftfsError) -> None:
         """Schedule a retry of a rejected file, and write a local copy in case the mount exits before then."""
         if item.node in self._journals:
-            self._discard(item, error, str(error))
+            self._discard_to_local_copy(item, error, str(error))
             return
         node, now_s = item.node, asyncio.get_running_loop().time()
         self._just_rejected.add(node)
         before = self._rejections.get(node)
         backoff_s = _BACKOFF_S_MIN if before is None else min(2 * before.backoff_s, _BACKOFF_S_MAX)
         content_hash, directory = self._back_up_rejected_file(item, error)
-        self._rejections[node] = _Rejection(error, now_s + backoff_s, backoff_s, content_hash, directory)
+        self._rejections[node] = _RejectedCreate(error, now_s + backoff_s, backoff_s, content_hash, directory)
         self._rejected_in = {one: at_s for one, at_s in self._rejected_in.items() if at_s > now_s - _BACKOFF_S_MIN}
         if node.parent is not None:
             self._rejected_in[node.parent] = now_s
@@ -419,7 +421,7 @@ class Writeback:
             return None
         return self._unsaved.write_copy(item.path, LocalCopy(len(item.data), [(0, item.data)]), reason)
 
-    def _discard(self, item: _BatchItem, error: RaftfsError, reason: str) -> None:
+    def _discard_to_local_copy(self, item: _BatchItem, error: RaftfsError, reason: str) -> None:
         """Drop an inode that can never be saved: write a local copy, detach it, and fail its open descriptors."""
         self._write_local_copy(item, reason)
         item.node.save_errno = errnos.errno_for(error)
@@ -428,9 +430,9 @@ class Writeback:
         ):  # otherwise it would have been deleted by now anyway
             self._discarded_in[paths.split(item.path)[0]] = item.node.save_errno
         self._tree.detach(item.node)
-        self._dequeue(item.node)
+        self._dequeue_and_delete_local_copy(item.node)
 
-    def _dequeue(self, node: Inode) -> None:
+    def _dequeue_and_delete_local_copy(self, node: Inode) -> None:
         if (rejection := self._rejections.pop(node, None)) is not None:
             self._unsaved.delete_copy(rejection.folder)
         del self._queued[node]
@@ -447,7 +449,7 @@ def _ancestors_upward(node: Inode) -> Iterator[Inode]:
 
 def _add_create_operations(transaction: Transaction, item: _BatchItem) -> None:
     entry = item.node.entry
-    metadata = apply_changes(entry.metadata, item.changes)
+    metadata = apply_metadata_changes(entry.metadata, item.changes)
     if item.node.is_directory:
         transaction.mkdir(item.path)
         transaction.set_metadata(item.path, metadata)

@@ -209,16 +209,16 @@ def _write_certificate_and_key(
                 f"{path} already exists and will not be overwritten: move it away, or choose another directory"
             )
     pem = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    _create_file(key_path, pem, 0o600)
+    _create_file_exclusively(key_path, pem, 0o600)
     try:
-        _create_file(crt, certificate.public_bytes(serialization.Encoding.PEM), 0o644)
+        _create_file_exclusively(crt, certificate.public_bytes(serialization.Encoding.PEM), 0o644)
     except BaseException:
         key_path.unlink()
         raise
     return crt
 
 
-def _create_file(path: Path, data: bytes, mode: int) -> None:
+def _create_file_exclusively(path: Path, data: bytes, mode: int) -> None:
     try:
         path.touch(mode, exist_ok=False)
     except FileExistsError:

@@ -127,10 +127,10 @@ class Connection(asyncio.BufferedProtocol):
         length = sum(map(len, parts))
         if length <= SHORT_BYTES:
             if not self._batch:
-                asyncio.get_running_loop().call_soon(self._flush)
+                asyncio.get_running_loop().call_soon(self._flush_batched_frames)
             self._batch += (LENGTH.pack(length), *parts)
             return
-        self._flush()
+        self._flush_batched_frames()
         for part in (LENGTH.pack(length), *parts):
             self._write(part)
 
@@ -138,14 +138,14 @@ class Connection(asyncio.BufferedProtocol):
         """Like ``send``, but without waiting for the end of the current event loop iteration."""
         if self.closed:
             return
-        self._flush()
+        self._flush_batched_frames()
         if len(frame) <= SHORT_BYTES:
             self._write(LENGTH.pack(len(frame)) + frame)
         else:
             self._write(LENGTH.pack(len(frame)))
             self._write(frame)
 
-    def _flush(self) -> None:
+    def _flush_batched_frames(self) -> None:
         batch, self._batch = self._batch, []
         if batch:
             self._write(b"".join(batch))
@@ -176,7 +176,7 @@ class Connection(asyncio.BufferedProtocol):
 
     def close(self) -> None:
         """Send the queued frames, then close."""
-        self._flush()
+        self._flush_batched_frames()
         self.closed = True
         if self._transport is not None:
             self._transport.close()

@@ -75,7 +75,7 @@ class TlsListener:
             raise OSError(error.errno, f"cannot listen on {where}: {reason}") from None
         for sock in self.sockets:
             sock.setblocking(False)
-            loop.add_reader(sock.fileno(), self._accept, sock)
+            loop.add_reader(sock.fileno(), self._accept_queued_connections, sock)
 
     def close(self) -> None:
         """Stop accepting connections, and cancel unfinished handshakes. Established connections stay open."""
@@ -91,7 +91,7 @@ class TlsListener:
         """Wait until all handshakes have ended."""
         await asyncio.gather(*self._handshakes, return_exceptions=True)
 
-    def _accept(self, sock: socket.socket) -> None:
+    def _accept_queued_connections(self, sock: socket.socket) -> None:
         for _ in range(_ACCEPT_BATCH_MAX):
             try:
                 conn, address = sock.accept()
@@ -108,7 +108,9 @@ class TlsListener:
                 oldest = next(iter(self._handshakes))
                 del self._handshakes[oldest]
                 oldest.cancel()
-            task = asyncio.get_running_loop().create_task(self._handshake(conn, str(address[0])), name="tls-handshake")
+            task = asyncio.get_running_loop().create_task(
+                self._handle_new_connection(conn, str(address[0])), name="tls-handshake"
+            )
             self._handshakes[task] = None
             task.add_done_callback(lambda done: self._handshakes.pop(done, None))
 
@@ -119,16 +121,16 @@ class TlsListener:
 
         def resume() -> None:
             if sock in self.sockets:
-                loop.add_reader(sock.fileno(), self._accept, sock)
+                loop.add_reader(sock.fileno(), self._accept_queued_connections, sock)
 
         loop.call_later(_ACCEPT_BACKOFF_S, resume)
 
-    async def _handshake(self, conn: socket.socket, address: str) -> None:
+    async def _handle_new_connection(self, conn: socket.socket, address: str) -> None:
         try:
             async with asyncio.timeout(self._handshake_s):
-                if not await self._require_tls(conn, address):
+                if not await self._is_tls_else_reject(conn, address):
                     return
-                await self._accept_tls(conn)
+                await self._perform_tls_handshake(conn)
         except TimeoutError:
             self._record_rejection(address, "the TLS handshake timed out")
         except ssl.SSLError as error:
@@ -136,7 +138,7 @@ class TlsListener:
         except OSError as error:
             self._record_rejection(address, error.strerror or str(error) or type(error).__name__)
 
-    async def _accept_tls(self, conn: socket.socket) -> None:
+    async def _perform_tls_handshake(self, conn: socket.socket) -> None:
         """Perform the handshake. On failure, send the TLS alert on a duplicate socket; asyncio closes the original."""
         duplicate = conn.dup()
         duplicate.setblocking(False)
@@ -151,11 +153,11 @@ class TlsListener:
         finally:
             duplicate.close()
 
-    async def _require_tls(self, conn: socket.socket, address: str) -> bool:
+    async def _is_tls_else_reject(self, conn: socket.socket, address: str) -> bool:
         """Return True if the connection starts with a TLS handshake. Otherwise respond with an error and close it."""
         must_close = True
         try:
-            first = await _peek(conn)
+            first = await _peek_first_bytes(conn)
             must_close = not first.startswith(_TLS_HANDSHAKE_BYTE)
             if must_close and first:
                 self._record_rejection(address, _NOT_TLS_REASON)
@@ -189,7 +191,7 @@ async def stop_listening(listener: asyncio.Server | TlsListener) -> None:
     await asyncio.sleep(0)  # let the new connections register with their server
 
 
-async def _peek(conn: socket.socket) -> bytes:
+async def _peek_first_bytes(conn: socket.socket) -> bytes:
     """Return the first bytes of a connection without consuming them, or empty bytes at the end of the stream."""
     loop = asyncio.get_running_loop()
     while True:

@@ -45,7 +45,7 @@ class LoadShedder:
     def __repr__(self) -> str:
         return f"<LoadShedder of {self._waited_s:.3f} s>"
 
-    def record_wait(self, since_s: float, now_s: float) -> None:
+    def record_queue_wait(self, since_s: float, now_s: float) -> None:
         """Record that a request that was queued at ``since_s`` has left the queue."""
         self._waited_s, self._recorded_s = now_s - since_s, now_s
 

@@ -115,7 +115,7 @@ class PacedConnection(Connection):
         if not self.closed:
             self._queues[queue].append(frame)
             self.queued_bytes += frame.size
-            self._send_queued()
+            self._send_queued_segments()
         return frame
 
     def send_in_order(self, frame: bytes) -> None:
@@ -151,7 +151,7 @@ class PacedConnection(Connection):
         super().resume_writing()
         if not self.paced:
             self.delivered_s = self._now()
-        self._send_queued()
+        self._send_queued_segments()
 
     def connection_lost(self, exc: Exception | None) -> None:
         for queue in self._queues:
@@ -159,17 +159,17 @@ class PacedConnection(Connection):
         self.queued_bytes, self._partial_frames = 0, [None, None]
         super().connection_lost(exc)
 
-    def _send_queued(self) -> None:
+    def _send_queued_segments(self) -> None:
         now_s = self._now()
         while any(self._queues) and self.is_writable and not self.closed and self.window.can_send(now_s):
             if wait_s := self.window.pacing_delay_s(now_s):
                 if self._timer is not None:
                     self._timer.cancel()
-                self._timer = asyncio.get_running_loop().call_later(wait_s, self._send_queued)
+                self._timer = asyncio.get_running_loop().call_later(wait_s, self._send_queued_segments)
                 return
-            self._send_segment(self._pick_queue(now_s), now_s)
+            self._send_segment(self._pick_next_send_queue(now_s), now_s)
 
-    def _pick_queue(self, now_s: float) -> int:
+    def _pick_next_send_queue(self, now_s: float) -> int:
         first, second = self._queues
         if first and second and now_s - min(first[0].queued_s, second[0].queued_s) >= _OVERTAKE_AFTER_S:
             return int(self._share_bytes[1] < self._share_bytes[0])
@@ -196,7 +196,7 @@ class PacedConnection(Connection):
             self._record_acknowledged_frames(now_s)
         if size != frame.size:
             self._sample_throughput(frame.size - frame.unsent_bytes, frame.size, frame.started_s, now_s)
-        self._flush()
+        self._flush_batched_frames()
         for piece in [b"".join(pieces)] if size <= SHORT_BYTES else pieces:
             self._write(piece)
 
@@ -226,13 +226,13 @@ class PacedConnection(Connection):
     def _parse_record(self, header: int, start: int, end: int) -> int | None:
         kind, length = header >> _KIND_SHIFT, header & ((1 << _KIND_SHIFT) - 1)
         if self.paced and kind in _SEGMENT_RECORD:
-            return self._start_segment(_SEGMENT_RECORD.index(kind), length, start, end)
-        if not (self.paced and self._handle_control_record(kind, length)):
+            return self._start_receiving_segment(_SEGMENT_RECORD.index(kind), length, start, end)
+        if not (self.paced and self._try_handle_control_record(kind, length)):
             return super()._parse_record(header, start, end)
         self.on_alive()
         return start
 
-    def _handle_control_record(self, kind: int, length: int) -> bool:
+    def _try_handle_control_record(self, kind: int, length: int) -> bool:
         """Handle a record without a payload. Return False if it violates the protocol."""
         now_s = self._now()
         if (
@@ -247,15 +247,15 @@ class PacedConnection(Connection):
             self.delivered_s = now_s
             self.window.record_ack(now_s)
             self._record_acknowledged_frames(now_s)
-            self._send_queued()
+            self._send_queued_segments()
         elif kind == _PROGRESS_RECORD:
             self.delivered_s = now_s
-            self.window.record_progress(now_s)
+            self.window.record_receiver_progress(now_s)
         else:
             return kind == _PONG_RECORD
         return True
 
-    def _start_segment(self, queue: int, length: int, start: int, end: int) -> int | None:
+    def _start_receiving_segment(self, queue: int, length: int, start: int, end: int) -> int | None:
         assembly = self._partial_frames[queue]
         if assembly is None or not 0 < length <= len(assembly.buffer) - assembly.filled:
             self.close()

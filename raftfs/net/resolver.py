@@ -35,7 +35,7 @@ def _system_lookup(host: str) -> list[str]:
     return list(dict.fromkeys(socket.getnameinfo(entry[4][:4], socket.NI_NUMERICHOST)[0] for entry in found))
 
 
-class _HostEntry:
+class _CachedHostLookup:
     def __init__(self) -> None:
         self.addresses: list[str] = []
         self.error: tuple[int, str] | None = None  # errno and message, if the last lookup failed
@@ -57,14 +57,14 @@ class Resolver:
 
     def reset(self) -> None:
         """Clear the cache. This is required after a fork, because the parent's threads do not exist in the child."""
-        self._entries: dict[str, _HostEntry] = {}
+        self._entries: dict[str, _CachedHostLookup] = {}
         self._lock = threading.Lock()
 
     def prefetch(self, host: str) -> None:
         """Start resolving a name in the background."""
         if not is_ip_address(host):
             with self._lock:
-                self._refresh(host)
+                self._start_lookup_if_stale(host)
 
     async def resolve(self, host: str) -> list[str]:
         """Return the IP addresses of a host, at least one. Raises socket.gaierror."""
@@ -72,7 +72,7 @@ class Resolver:
             return [host]
         done = asyncio.get_running_loop().create_future()
         with self._lock:
-            entry = self._refresh(host)
+            entry = self._start_lookup_if_stale(host)
             if entry.addresses and (entry.is_slow or not entry.is_running):
                 return entry.addresses
             if entry.is_running:
@@ -90,9 +90,9 @@ class Resolver:
                 return entry.addresses
             raise socket.gaierror(*entry.error or ())
 
-    def _refresh(self, host: str) -> _HostEntry:
+    def _start_lookup_if_stale(self, host: str) -> _CachedHostLookup:
         """Start a lookup unless one is running or the cached result is fresh. The caller must hold the lock."""
-        entry = self._entries[host] = self._entries.pop(host) if host in self._entries else _HostEntry()
+        entry = self._entries[host] = self._entries.pop(host) if host in self._entries else _CachedHostLookup()
         if len(self._entries) > _CACHED_NAMES_MAX:
             del self._entries[next(iter(self._entries))]
         if not entry.is_running and time.monotonic() - entry.resolved_s >= self._fresh_s:
@@ -100,7 +100,7 @@ class Resolver:
             entry.is_running = True
         return entry
 
-    def _run_lookup(self, host: str, entry: _HostEntry) -> None:
+    def _run_lookup(self, host: str, entry: _CachedHostLookup) -> None:
         started_s, addresses, error = time.monotonic(), [], None
         try:
             addresses = self._lookup(host)

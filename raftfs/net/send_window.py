@@ -24,7 +24,7 @@ _DRAIN_PERIOD_S: Final = 8.0
 _LATENCY_PROBES: Final = 2  # the first probe may still meet the remains of another connection's queue
 
 
-class _SentMark(NamedTuple):
+class _UnacknowledgedMark(NamedTuple):
     sent_s: float
     covered_bytes: int  # sent between the previous mark and this one
     flight_bytes: int  # had to cross the path before the acknowledgement
@@ -43,7 +43,7 @@ class SendWindow:
         self._resize(_WINDOW_BYTES_INITIAL)
         self.marks_sent = self.marks_acknowledged = 0
         self._latency_s = 0.0
-        self._marks: deque[_SentMark] = deque()  # unacknowledged, oldest first
+        self._marks: deque[_UnacknowledgedMark] = deque()  # unacknowledged, oldest first
         self._flight_bytes = 0  # covered by these marks
         self._unmarked_bytes = 0
         self._last_progress_s = 0.0  # the receiver's last report, or the start of the current flight
@@ -62,10 +62,10 @@ class SendWindow:
     @property
     def bytes_per_s(self) -> float:
         """The throughput that the current window allows."""
-        return self.size_bytes / (self._latency_s + self._target_delay_s)
+        return self.size_bytes / (self._latency_s + self._target_queue_delay_s)
 
     @property
-    def _target_delay_s(self) -> float:
+    def _target_queue_delay_s(self) -> float:
         return _TARGET_QUEUE_DELAY_S + self._latency_s / 4
 
     def can_send(self, now_s: float) -> bool:
@@ -98,13 +98,13 @@ class SendWindow:
         if not self._marks:
             self._last_progress_s, self._drain_period = now_s, int(now_s // _DRAIN_PERIOD_S)
         # Small unmarked frames may have arrived long ago, so they say nothing about throughput.
-        self._marks.append(_SentMark(now_s, self._unmarked_bytes, self._flight_bytes + size, resets_latency))
+        self._marks.append(_UnacknowledgedMark(now_s, self._unmarked_bytes, self._flight_bytes + size, resets_latency))
         self._flight_bytes += self._unmarked_bytes
         self._unmarked_bytes = 0
         self.marks_sent += 1
         return True
 
-    def record_progress(self, now_s: float) -> None:
+    def record_receiver_progress(self, now_s: float) -> None:
         """Record the receiver's report that bytes of an incomplete segment are still arriving."""
         self._last_progress_s = now_s
 
@@ -118,7 +118,7 @@ class SendWindow:
         if now_s - self._last_progress_s > self._longest_pause[0] or self._longest_pause[1] <= mark.sent_s:
             self._longest_pause = now_s - self._last_progress_s, now_s
         self._last_progress_s, self._probes_left = now_s, max(0, self._probes_left - 1)
-        queue_s, target_s = round_trip_s - self._latency_s, self._target_delay_s
+        queue_s, target_s = round_trip_s - self._latency_s, self._target_queue_delay_s
         ideal = int(mark.flight_bytes * (self._latency_s + target_s) / round_trip_s)
         if queue_s > target_s:
             ideal = int(mark.flight_bytes * (max(self._latency_s, self._longest_pause[0]) + target_s) / round_trip_s)

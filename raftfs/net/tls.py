@@ -187,7 +187,7 @@ class Credentials:
             path.is_relative_to(systemd_dir) for path in self._files
         )
         self._build_contexts, self._reload_lock = make, threading.Lock()
-        self._tried_digest = self._seen_digest = self._fingerprint()
+        self._tried_digest = self._seen_digest = self._digest_of_files()
         self._contexts = self._load()
         self._warned_s = float("-inf")
         self.warn_if_expiring()
@@ -213,7 +213,7 @@ class Credentials:
     async def reload_if_changed(self) -> None:
         """Reload changed files once they have been stable between two calls, because a certificate and its key cannot
         be replaced atomically. Also warn if the certificate expires soon."""
-        before, self._seen_digest = self._seen_digest, await asyncio.to_thread(self._fingerprint)
+        before, self._seen_digest = self._seen_digest, await asyncio.to_thread(self._digest_of_files)
         if self._seen_digest == before and self._seen_digest != self._tried_digest:
             await asyncio.to_thread(self.reload)
         self.warn_if_expiring()
@@ -233,7 +233,7 @@ class Credentials:
     def reload(self) -> bool:
         """Load the files for new handshakes. If they are invalid, log an error and return False. Thread-safe."""
         with self._reload_lock:
-            before, self._tried_digest = self._tried_digest, self._fingerprint()
+            before, self._tried_digest = self._tried_digest, self._digest_of_files()
             try:
                 self._contexts = self._load()
             except ConfigError as error:
@@ -247,7 +247,7 @@ class Credentials:
                 log.info("%s: reloaded the certificate files; new connections will use them", self.table)
             return True
 
-    def _fingerprint(self) -> bytes:
+    def _digest_of_files(self) -> bytes:
         """Return a digest of the files' contents, or of the errors if they cannot be read."""
         digest = hashlib.sha256()
         for path in self._files:

@@ -69,7 +69,7 @@ class LivenessProber:
         return f"<LivenessProber, probing {sorted(self._probe_tasks)}>"
 
     @property
-    def is_transferring(self) -> bool:
+    def is_any_server_transferring(self) -> bool:
         """True if a server has recently reported ``ProbeResult.TRANSFERRING``."""
         since_s = asyncio.get_running_loop().time() - _TRANSFER_REPORT_TTL_S
         return any(

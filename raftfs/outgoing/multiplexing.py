@@ -25,7 +25,7 @@ from raftfs.http.connections.multiplexed_connection import (
     FramedRequest,
     FramedResponse,
     encode_headers,
-    upgrade_response,
+    encode_upgrade_response,
 )
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.net.frames import Connection
@@ -133,10 +133,10 @@ class MultiplexedPool:
             return
         if self._not_before_s.get(node, 0.0) > asyncio.get_running_loop().time():
             return
-        task = self._connecting[node] = asyncio.get_running_loop().create_task(self._establish(node, tls))
+        task = self._connecting[node] = asyncio.get_running_loop().create_task(self._establish_connection(node, tls))
         task.add_done_callback(lambda _: self._connecting.pop(node, None))
 
-    async def _establish(self, node: str, tls: TlsSetting) -> None:
+    async def _establish_connection(self, node: str, tls: TlsSetting) -> None:
         self._not_before_s[node] = asyncio.get_running_loop().time() + limits.FRAMED_PAUSE_S
         try:
             transport, protocol = await RESOLVER.connect(
@@ -184,7 +184,7 @@ async def _connect_and_upgrade(node: str, tls: TlsSetting, ip: str, protocol: st
         transport.write(
             f"GET {UPGRADE_TARGET} HTTP/1.1\r\n{host}Connection: Upgrade\r\nUpgrade: {protocol}\r\n\r\n".encode()
         )
-        if await reader.readuntil(b"\r\n\r\n") != upgrade_response(protocol):
+        if await reader.readuntil(b"\r\n\r\n") != encode_upgrade_response(protocol):
             transport.abort()
             return None
     except BaseException:

@@ -42,7 +42,7 @@ class RetryDecision(Enum):
     UNKNOWN = "the write may or may not have been applied"
 
 
-class AttemptResult(NamedTuple):
+class AttemptClassification(NamedTuple):
     retryable: bool
     """Another attempt may succeed."""
     maybe_applied: bool
@@ -51,16 +51,16 @@ class AttemptResult(NamedTuple):
     """The response states the write's outcome, regardless of what happened to earlier attempts."""
 
 
-def classify_no_response(*, connected: bool, sent: bool, write: bool = True) -> AttemptResult:
+def classify_no_response(*, connected: bool, sent: bool, write: bool = True) -> AttemptClassification:
     """Classify an attempt that got no complete response. ``sent``: the whole request body may have arrived; a partial
     body is never applied."""
-    return AttemptResult(retryable=True, maybe_applied=write and connected and sent, definitive=False)
+    return AttemptClassification(retryable=True, maybe_applied=write and connected and sent, definitive=False)
 
 
 def classify_response(
     status: int, code: str | None, outcome: str | None, *, retried: Container[str | None],
     has_key: bool = True, write: bool = True,
-) -> AttemptResult:  # fmt: skip
+) -> AttemptClassification:  # fmt: skip
     """Classify an attempt that got a response. ``retried`` holds the error codes that the caller retries. ``has_key``
     is True if the cluster records the outcome under an idempotency key, which excludes the parts of an upload."""
     retryable = code in retried
@@ -68,11 +68,13 @@ def classify_response(
     # hold if it fails or does not admit the caller. Without a key, an earlier attempt may have caused a 404 or 409.
     looked_up = status < 500 and status not in _ADMISSION_STATUSES and (has_key or status not in (404, 409))
     maybe_applied = write and outcome != "not_applied"
-    return AttemptResult(retryable, maybe_applied, definitive=outcome == "applied" or (looked_up and not retryable))
+    return AttemptClassification(
+        retryable, maybe_applied, definitive=outcome == "applied" or (looked_up and not retryable)
+    )
 
 
 def decide_retry(
-    attempt: AttemptResult, *, maybe_applied: bool = False, keyed: bool = True, repeatable: bool = True
+    attempt: AttemptClassification, *, maybe_applied: bool = False, keyed: bool = True, repeatable: bool = True
 ) -> RetryDecision:
     """Return the next step after an attempt. ``maybe_applied``: an earlier attempt may have been applied. ``keyed``:
     all attempts share an idempotency key. ``repeatable``: time remains, and the body can be sent again."""

@@ -112,7 +112,7 @@ def response_url(response: NodeResponse) -> str:
     return str(response.url) if isinstance(response, aiohttp.ClientResponse) else response.url_text
 
 
-async def read_next_piece(response: NodeResponse) -> bytes:
+async def read_next_body_bytes(response: NodeResponse) -> bytes:
     """Return the next bytes of a response's body, or empty bytes at its end. Raises ATTEMPT_ERRORS."""
     if response.content_length is None:
         return await response.content.readany()
@@ -123,7 +123,7 @@ async def read_next_piece(response: NodeResponse) -> bytes:
 async def read_body(response: NodeResponse, bytes_max: int, too_long: type[RaftfsError]) -> bytes:
     """Return a response's body. Raises ATTEMPT_ERRORS, or ``too_long`` if the body exceeds ``bytes_max``."""
     pieces, size = [], 0
-    while piece := await read_next_piece(response):
+    while piece := await read_next_body_bytes(response):
         size += len(piece)
         if size > bytes_max:
             raise too_long(f"the response from {response.host} is larger than {bytes_max} bytes")

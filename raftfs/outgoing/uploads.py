@@ -24,7 +24,7 @@ class NamedUpload:
         return {"upload": self.name, "offset": str(self.offset)}
 
 
-def durable_bytes(headers: Mapping[str, str]) -> int:
+def parse_upload_offset(headers: Mapping[str, str]) -> int:
     """Return the number of durable bytes from an upload response's headers. The result is 0 if the upload has not
     started, has expired or was already committed; in the last case, the idempotency key of the next PUT reveals it."""
     value = headers.get("Upload-Offset", "")

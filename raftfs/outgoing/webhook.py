@@ -53,12 +53,14 @@ class Webhook:
         reported to ``on_failure``, with ``what`` describing the event. The report omits the URL's path, which may be
         secret."""
         backoff_s = limits.WEBHOOK_PAUSE_S_MIN
-        while (reason := await self._post_once(id.replace(".", "_"), body)) is not None:  # dots delimit the signed text
+        while (
+            reason := await self._post_once_or_failure_reason(id.replace(".", "_"), body)
+        ) is not None:  # dots delimit the signed text
             on_failure(f"could not deliver {what} to {self._url.host}: {reason}. Retrying in {backoff_s:g} s")
             await asyncio.sleep(backoff_s)
             backoff_s = min(2 * backoff_s, limits.WEBHOOK_PAUSE_S_MAX)
 
-    async def _post_once(self, name: str, body: bytes) -> str | None:
+    async def _post_once_or_failure_reason(self, name: str, body: bytes) -> str | None:
         now = str(int(time.time()))
         signature = base64.b64encode(hmac.digest(self._key, f"{name}.{now}.".encode() + body, "sha256")).decode()
         headers = {

@@ -72,7 +72,7 @@ class VerifiedBody:
     async def pieces(self) -> AsyncIterator[bytes]:
         """Yield the decoded data. Raise S3Error if it does not match the declared size, checksums or signatures."""
         try:
-            async for piece in self._source or (self._decode_chunks() if self._streaming_mode else self._body):
+            async for piece in self._source or (self._decode_aws_chunked() if self._streaming_mode else self._body):
                 self.length += len(piece)
                 if self.size is not None and self.length > self.size:
                     break
@@ -88,9 +88,9 @@ class VerifiedBody:
             raise S3Error(
                 "IncompleteBody", f"The size of the request body does not match the declared {self.size} bytes"
             )
-        self._verify_digests()
+        self._finish_and_verify_digests()
 
-    def _verify_digests(self) -> None:
+    def _finish_and_verify_digests(self) -> None:
         self.md5 = self._md5.digest()
         if self._sha256 is not None and (found := self._sha256.hexdigest()) != self._payload:
             raise S3Error(
@@ -105,7 +105,7 @@ class VerifiedBody:
                     "BadDigest", f"The {self.algorithm.upper()} you specified did not match the calculated checksum."
                 )
 
-    async def _decode_chunks(self) -> AsyncIterator[bytes]:
+    async def _decode_aws_chunked(self) -> AsyncIterator[bytes]:
         """Yield the data of an ``aws-chunked`` body. Each chunk is a line ``SIZE[;chunk-signature=...]`` and data."""
         assert self._streaming_mode is not None
         signed, has_trailer = self._streaming_mode
@@ -126,15 +126,15 @@ class VerifiedBody:
                 break
             if await source.read_line():
                 raise S3Error("IncompleteBody", "A chunk of the request body is longer than its declared size")
-        await self._read_trailer(source, previous if signed and has_trailer else None)
+        await self._read_and_verify_trailer(source, previous if signed and has_trailer else None)
 
     def _verify_signature(self, signature: str, kind: str, *lines: str) -> str:
         """Return ``signature`` if it is correct for the chunk or trailer; otherwise raise S3Error."""
-        if not hmac.compare_digest(signature.encode(), self._signer.sign(kind, *lines).encode()):
+        if not hmac.compare_digest(signature.encode(), self._signer.sign_chunk_or_trailer(kind, *lines).encode()):
             raise S3Error("SignatureDoesNotMatch", AWSAccessKeyId=self._signer.access_key)
         return signature
 
-    async def _read_trailer(self, source: _BufferedReader, previous: str | None) -> None:
+    async def _read_and_verify_trailer(self, source: _BufferedReader, previous: str | None) -> None:
         """Read the trailer and record its checksum. ``previous`` is the last chunk's signature, or None if the trailer
         is unsigned. Some clients send an empty line before the trailer's signature."""
         signed, signature = "", None
@@ -169,7 +169,7 @@ class _BufferedReader:
     def __init__(self, body: RequestBody) -> None:
         self._pieces, self._buffer = aiter(body), b""
 
-    async def _fill_buffer(self) -> bool:
+    async def _try_fill_buffer(self) -> bool:
         """Append the next piece to the buffer. Return False at the end of the body."""
         piece = await anext(self._pieces, b"")
         self._buffer += piece
@@ -186,7 +186,7 @@ class _BufferedReader:
         while (end := self._buffer.find(b"\n")) < 0:
             if len(self._buffer) > _LINE_BYTES_MAX:
                 raise S3Error("InvalidRequest", "the body is not encoded as aws-chunked")
-            if not await self._fill_buffer():
+            if not await self._try_fill_buffer():
                 if not self._buffer:
                     return None
                 raise S3Error("IncompleteBody")
@@ -195,7 +195,7 @@ class _BufferedReader:
 
     async def read_some(self, limit: int) -> bytes:
         """Return between 1 and ``limit`` bytes."""
-        if not self._buffer and not await self._fill_buffer():
+        if not self._buffer and not await self._try_fill_buffer():
             raise S3Error("IncompleteBody")
         piece, self._buffer = self._buffer[:limit], self._buffer[limit:]
         return piece
@@ -233,11 +233,11 @@ def _declared_checksum(request: S3Request, has_trailer: bool) -> tuple[str | Non
     found = {
         algorithm: checksums.decode(algorithm, value)
         for name, value in request.headers.items()
-        if (algorithm := checksums.algorithm_of(name)) is not None
+        if (algorithm := checksums.algorithm_of_header(name)) is not None
     }
     trailing = list[str]()
     for name in filter(None, map(str.strip, request.header("x-amz-trailer").split(","))):
-        if not has_trailer or (algorithm := checksums.algorithm_of(name)) is None:
+        if not has_trailer or (algorithm := checksums.algorithm_of_header(name)) is None:
             raise S3Error(
                 "InvalidRequest", f"x-amz-trailer declares {name}, which is not supported with this request body"
             )

@@ -55,7 +55,7 @@ class BucketSettings(NamedTuple):
         return {"x-amz-version-id": self.version_id_of(entry)}
 
 
-def from_metadata(metadata: dict[str, str]) -> BucketSettings:
+def settings_from_metadata(metadata: dict[str, str]) -> BucketSettings:
     versioning = metadata.get(VERSIONING_KEY, "")
     toggles = tuple(map(int, metadata.get(VERSIONING_TOGGLES_KEY, "0" if versioning else "").split()))
     return BucketSettings(versioning, toggles, metadata.get(CORS_KEY, ""), metadata.get(OWNERSHIP_KEY, ""))
@@ -80,7 +80,7 @@ class BucketSettingsCache:
         except RaftfsError:
             self._cache.pop(path, None)
             return BucketSettings()
-        found = from_metadata(metadata)
+        found = settings_from_metadata(metadata)
         if len(self._cache) >= _CACHED_BUCKETS_MAX:
             self._cache.clear()
         self._cache[path] = now_s, found

@@ -37,7 +37,7 @@ _STORAGE_CLASSES: Final = ("", "STANDARD", "REDUCED_REDUNDANCY", "STANDARD_IA", 
 """The accepted storage classes. None of them guarantees more than the store does."""
 
 
-class S3Settings(NamedTuple):
+class S3GatewaySettings(NamedTuple):
     """The settings of an S3 gateway. ``domains`` are the host names for virtual-hosted requests (``BUCKET.DOMAIN``)."""
 
     region: str = "us-east-1"
@@ -54,7 +54,7 @@ class S3Call:
 
     def __init__(
         self, request: S3Request, store: GatewayClient, anonymous_store: GatewayClient, signer: Signer, payload: str,
-        buckets: BucketSettingsCache, settings: S3Settings, defer: Callable[[Coroutine[None, None, None]], None],
+        buckets: BucketSettingsCache, settings: S3GatewaySettings, defer: Callable[[Coroutine[None, None, None]], None],
         receivers: Mapping[str, DeliveryPositionFile],
     ) -> None:  # fmt: skip
         self.request, self.store, self.bucket_cache, self.settings = request, store, buckets, settings
@@ -65,7 +65,7 @@ class S3Call:
     def __repr__(self) -> str:
         return f"<S3Call {self.request.method} {self.bucket}/{self.key}>"
 
-    def check_common_headers(self) -> None:
+    def reject_unsupported_headers(self) -> None:
         """Raise S3Error if the ACL, storage class or expected owner in the headers is not supported."""
         if (
             self.request.header("x-amz-acl") not in _ACCEPTED_ACLS
@@ -115,7 +115,7 @@ class S3Call:
             )
         return content
 
-    async def read_xml(self, root: str, *, verify_checksum: bool = True) -> xml.Element:
+    async def read_xml_body(self, root: str, *, verify_checksum: bool = True) -> xml.Element:
         """Parse the XML body, whose root is ``root``. Unset ``verify_checksum`` if the checksum is not the body's."""
         request = self.request if verify_checksum else self.request.without_headers(checksums.HEADER_PREFIX)
         content = VerifiedBody(request, self._signer, self._payload)
@@ -167,7 +167,7 @@ class S3Call:
         settings = await self.bucket_settings_for(self.bucket_path if bucket is None else bucket_path(bucket))
         return settings.version_header(entry)
 
-    async def new_version_header(self, revision: int) -> dict[str, str]:
+    async def version_header_after_write(self, revision: int) -> dict[str, str]:
         """Return the version id header for an object just written, or no header unless versioning is enabled."""
         settings = await self.bucket_settings_for(self.bucket_path)
         return {"x-amz-version-id": str(revision)} if settings.is_versioning_enabled else {}
@@ -176,7 +176,7 @@ class S3Call:
 def xml_response(
     root: str, content: xml.Value, *, status: int = 200, headers: dict[str, str] | None = None
 ) -> Response:
-    return Response(xml.render(root, content), status=status, headers=headers, content_type="application/xml")
+    return Response(xml.render_document(root, content), status=status, headers=headers, content_type="application/xml")
 
 
 @lru_cache(1024)
@@ -211,7 +211,7 @@ def object_path(bucket: str, key: str) -> str:
         raise S3Error("InvalidArgument", error.detail, Key=key) from None
 
 
-def prefix_directory(bucket: str, prefix: str) -> str | None:
+def directory_for_key_prefix(bucket: str, prefix: str) -> str | None:
     """Return the deepest directory that contains all keys with this prefix, or None if no key can have the prefix.
     Prefixes are compared byte for byte, without normalization: no key starts with ``users//`` or ``/``."""
     root = bucket_path(bucket)
@@ -224,7 +224,7 @@ def prefix_directory(bucket: str, prefix: str) -> str | None:
 
 
 @contextmanager
-def translate_errors(key: str) -> Iterator[None]:
+def translate_write_errors(key: str) -> Iterator[None]:
     """Translate the store errors raised by a write to ``key`` into S3Error."""
     try:
         yield

@@ -17,7 +17,7 @@ from raftfs.http.proxies import Headers
 from raftfs.models import Entry
 from raftfs.s3.call import S3Call
 from raftfs.s3.protocol import attributes
-from raftfs.s3.protocol.errors import S3Error, not_implemented
+from raftfs.s3.protocol.errors import S3Error, not_implemented_error
 
 _S = TypeVar("_S")
 _T = TypeVar("_T")
@@ -80,7 +80,7 @@ def last_modified(entry: Entry) -> datetime:
     return datetime.fromtimestamp(entry.modified_ms // 1000, UTC)
 
 
-def check_read_conditions(headers: Headers, entry: Entry, *, prefix: str = "") -> str:
+def evaluate_read_conditions(headers: Headers, entry: Entry, *, prefix: str = "") -> str:
     """Evaluate the conditional headers that start with ``prefix``. Return the name of the one that calls for 304 Not
     Modified, or "" to send the object. Raise PreconditionFailed if If-Match or If-Unmodified-Since fails."""
     if not any(prefix + name in headers for name in _READ_CONDITION_HEADERS):
@@ -106,7 +106,7 @@ async def write_condition(call: S3Call) -> WriteCondition:
     if_match, if_none_match = call.request.headers.get("If-Match"), call.request.headers.get("If-None-Match")
     if if_none_match is not None:
         if if_match is not None or if_none_match.strip() != "*":
-            raise not_implemented("If-None-Match with anything but *")
+            raise not_implemented_error("If-None-Match with anything but *")
         return WriteCondition(if_absent=True)
     if if_match is None:
         return WriteCondition()

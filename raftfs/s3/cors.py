@@ -60,12 +60,12 @@ def to_json(rules: list[CorsRule]) -> str:
     return json.dumps(rules, ensure_ascii=False, separators=(",", ":"))
 
 
-def from_json(text: str) -> list[CorsRule]:
+def rules_from_json(text: str) -> list[CorsRule]:
     found: Any = json.loads(text)
     return list(found)
 
 
-def to_xml(rules: list[CorsRule]) -> list[Value]:
+def rules_to_xml(rules: list[CorsRule]) -> list[Value]:
     return [
         {
             "ID": rule["id"], "AllowedOrigin": rule["origins"], "AllowedMethod": rule["methods"],
@@ -75,7 +75,7 @@ def to_xml(rules: list[CorsRule]) -> list[Value]:
     ]  # fmt: skip
 
 
-def _matches_any(patterns: Iterable[str], text: str) -> bool:
+def _matches_any_pattern(patterns: Iterable[str], text: str) -> bool:
     return any(re.fullmatch(re.escape(each).replace(r"\*", ".*"), text, re.IGNORECASE) for each in patterns)
 
 
@@ -85,9 +85,9 @@ def response_headers(rules: list[CorsRule], request: S3Request) -> Mapping[str, 
     method = request.header("Access-Control-Request-Method") if is_preflight else request.method
     requested = [name.strip() for name in request.header("Access-Control-Request-Headers").split(",") if name.strip()]
     for rule in rules:
-        if not (origin and _matches_any(rule["origins"], origin) and method in rule["methods"]):
+        if not (origin and _matches_any_pattern(rule["origins"], origin) and method in rule["methods"]):
             continue
-        if is_preflight and not all(_matches_any(rule["headers"], name) for name in requested):
+        if is_preflight and not all(_matches_any_pattern(rule["headers"], name) for name in requested):
             continue
         any_origin = "*" in rule["origins"]
         found = {"Access-Control-Allow-Origin": "*" if any_origin else origin, "Vary": _VARY}

@@ -26,10 +26,10 @@ from raftfs.http.slow_call_timer import SlowCallTimer
 from raftfs.net.overload import AdaptiveTimeout
 from raftfs.outgoing.buffered_response import split_raw_response
 from raftfs.s3.auth import signature_v4
-from raftfs.s3.auth.access_keys import AccessKeys
+from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.bucket_settings import BucketSettingsCache
 from raftfs.s3.call import bucket_path, object_path
-from raftfs.s3.operations.objects import object_headers, wants_checksum
+from raftfs.s3.operations.objects import is_checksum_requested, object_headers
 from raftfs.s3.protocol import parameters
 from raftfs.s3.protocol.errors import S3Error
 from raftfs.s3.protocol.request import S3Request, new_request_id
@@ -57,7 +57,7 @@ class S3FastPath:
     """The fast path for GetObject and HeadObject requests whose access key and bucket settings are cached."""
 
     def __init__(
-        self, keys: AccessKeys, buckets: BucketSettingsCache, domains: Sequence[str], slow_path: SlowPath
+        self, keys: AccessKeyCache, buckets: BucketSettingsCache, domains: Sequence[str], slow_path: SlowPath
     ) -> None:
         self._keys, self.bucket_cache, self._domains, self._slow_path = keys, buckets, domains, slow_path
         self.adaptive_timeout = AdaptiveTimeout(time.monotonic)
@@ -74,7 +74,7 @@ class S3FastPath:
             or len(self.slow_call_timer) >= limits.UPSTREAM_REQUESTS_MAX
         ):
             return None
-        if (verified := self._verify_request(request)) is None:
+        if (verified := self._verify_if_eligible(request)) is None:
             return None
         get, client = _PendingGet(self, call, verified), self._keys.client_for_secret(verified.secret)
         read = client.start_read(request.method, file_url_path(verified.path), get.on_response)
@@ -86,7 +86,7 @@ class S3FastPath:
         self.slow_call_timer.add(call, read.sent_s)
         return partial(self._slow_path, request, read)
 
-    def _verify_request(self, raw: http.Request) -> _VerifiedGet | None:
+    def _verify_if_eligible(self, raw: http.Request) -> _VerifiedGet | None:
         """Return the verified request, or None if it is not eligible for the fast path or its signature is wrong."""
         operation = _OPERATIONS[raw.method]
         if not _are_headers_eligible(operation, tuple(raw.headers)):
@@ -102,10 +102,10 @@ class S3FastPath:
             if secret is None:
                 return None
             claim.verify(request, secret)
-            parameters.check_request(request, operation)  # logs the ignored names
+            parameters.check_and_filter_request(request, operation)  # logs the ignored names
         except S3Error:  # the slow path reports it
             return None
-        return _VerifiedGet(access_key, secret, path, bucket_path(request.bucket), wants_checksum(request))
+        return _VerifiedGet(access_key, secret, path, bucket_path(request.bucket), is_checksum_requested(request))
 
 
 class _PendingGet:
@@ -128,10 +128,10 @@ class _PendingGet:
         if not isinstance(result, Exception) and result.is_raw and result.status == 200 and self._is_key_valid():
             data = self._build_response(result.body)
         if data is None:
-            self._call.fall_back()
+            self._call.fall_back_to_slow_path()
         else:
             self._fast_path.adaptive_timeout.record_delay(self._call.request.clock() - self.sent_s)
-            self._call.relay(200, data)
+            self._call.relay_raw_response(200, data)
 
     def _is_key_valid(self) -> bool:
         if (read := self.secret_read) is None:

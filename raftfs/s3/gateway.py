@@ -16,10 +16,10 @@ from raftfs.http import HttpMetrics, Response
 from raftfs.http.header_names import quote_detail
 from raftfs.s3 import cors
 from raftfs.s3.auth import signature_v2, signature_v4
-from raftfs.s3.auth.access_keys import AccessKeys
+from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.auth.signature_v4 import ANONYMOUS_SIGNER, UNSIGNED_PAYLOAD, SecretLookup, Signer
 from raftfs.s3.bucket_settings import BucketSettingsCache
-from raftfs.s3.call import S3Call, S3Settings, bucket_path
+from raftfs.s3.call import S3Call, S3GatewaySettings, bucket_path
 from raftfs.s3.fast_path import S3FastPath
 from raftfs.s3.notify.position import DeliveryPositionFile
 from raftfs.s3.operations import post_forms
@@ -46,7 +46,11 @@ class S3Gateway:
     has_audit_log = False
 
     def __init__(
-        self, keys: AccessKeys, settings: S3Settings, deadline_s: float, receivers: Mapping[str, DeliveryPositionFile]
+        self,
+        keys: AccessKeyCache,
+        settings: S3GatewaySettings,
+        deadline_s: float,
+        receivers: Mapping[str, DeliveryPositionFile],
     ) -> None:
         self._receivers = receivers
         self.metrics, self.deadline_s = HttpMetrics(), deadline_s
@@ -82,16 +86,16 @@ class S3Gateway:
             return await self._handle_health_check(request.path)
         if request.method == "OPTIONS":
             return await self._handle_preflight(request)
-        if request.method == "POST" and request.bucket and not request.key and _has_form(request):
+        if request.method == "POST" and request.bucket and not request.key and _has_multipart_form(request):
             return await self._handle_post_form(request, now)
-        is_v2 = signature_v2.is_presigned(request)
+        is_v2 = signature_v2.is_presigned_with_v2(request)
         if not is_v2 and not _is_signed(request) and request.method in ("GET", "HEAD"):
             return await self._handle_anonymous(request)
         scheme = signature_v2 if is_v2 else signature_v4
         signer, payload = await self._authenticate(lambda secret_of: scheme.authenticate(request, secret_of, now))
         request.copy_headers_from_query()
-        operation, call = find_operation(request), self._make_call(request, signer, payload)
-        call.check_common_headers()
+        operation, call = find_operation(request), self._build_request_context(request, signer, payload)
+        call.reject_unsupported_headers()
         return await operation.handler(call)
 
     async def _authenticate(self, verify: Callable[[SecretLookup], Awaitable[_T]]) -> _T:
@@ -113,8 +117,8 @@ class S3Gateway:
             raise S3Error(
                 "InvalidRequest", "Request specific response headers cannot be used for anonymous GET requests."
             )
-        call = self._make_call(request, ANONYMOUS_SIGNER, UNSIGNED_PAYLOAD)
-        call.check_common_headers()
+        call = self._build_request_context(request, ANONYMOUS_SIGNER, UNSIGNED_PAYLOAD)
+        call.reject_unsupported_headers()
         try:
             return await operation.handler(call)
         except S3Error as error:
@@ -122,7 +126,7 @@ class S3Gateway:
                 raise S3Error("AccessDenied") from None
             raise
 
-    def _make_call(self, request: S3Request, signer: Signer, payload: str) -> S3Call:
+    def _build_request_context(self, request: S3Request, signer: Signer, payload: str) -> S3Call:
         anonymous = self._keys.anonymous_store
         store = anonymous if signer is ANONYMOUS_SIGNER else self._keys.client_for_secret(signer.secret)
         defer = self._run_cleanup_in_background
@@ -145,7 +149,9 @@ class S3Gateway:
         scheme = signature_v2 if "awsaccesskeyid" in form.fields else signature_v4
         signer = await self._authenticate(lambda secret_of: scheme.authenticate_form(form.fields, secret_of))
         return await post_forms.post_object(
-            self._make_call(post_forms.apply_form(request, form), signer, UNSIGNED_PAYLOAD), form, now
+            self._build_request_context(post_forms.apply_form_to_request(request, form), signer, UNSIGNED_PAYLOAD),
+            form,
+            now,
         )
 
     async def _handle_preflight(self, request: S3Request) -> Response:
@@ -163,7 +169,7 @@ class S3Gateway:
             settings = await self._bucket_cache.read(bucket_path(request.bucket))
         except S3Error:
             return {}
-        return dict(cors.response_headers(cors.from_json(settings.cors), request)) if settings.cors else {}
+        return dict(cors.response_headers(cors.rules_from_json(settings.cors), request)) if settings.cors else {}
 
     def _run_cleanup_in_background(self, work: Coroutine[None, None, None]) -> None:
         """Run ``work`` in the background. Skip it if too much is pending: the data it deletes expires anyway."""
@@ -192,7 +198,7 @@ def _is_health_check(request: S3Request) -> bool:
     return request.method in ("GET", "HEAD") and not _is_signed(request) and not is_object
 
 
-def _has_form(request: S3Request) -> bool:
+def _has_multipart_form(request: S3Request) -> bool:
     return request.header("Content-Type").lower().startswith("multipart/form-data")
 
 
@@ -220,7 +226,7 @@ def _error_response(request: http.Request, error: S3Error, id: str) -> Response:
         return Response(status=304)
     context = {"Resource": request.target.partition("?")[0], "RequestId": id}
     content = {"Code": error.code, "Message": error.message, **error.fields, **context}
-    body = b"" if request.is_head else xml.render("Error", content, namespace=False)
+    body = b"" if request.is_head else xml.render_document("Error", content, namespace=False)
     headers = error.headers | ({"Retry-After": "1"} if error.status == 503 else {})
     if request.is_head and error.status >= 500:
         headers["x-amz-error-message"] = quote_detail(error.message)

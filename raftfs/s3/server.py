@@ -12,8 +12,8 @@ from raftfs.http.gateway_server import GatewayServer
 from raftfs.limits import REQUEST_DEADLINE_S_DEFAULT
 from raftfs.net.tls import Credentials
 from raftfs.outgoing.webhook import Webhook
-from raftfs.s3.auth.access_keys import AccessKeys
-from raftfs.s3.call import S3Settings
+from raftfs.s3.auth.access_keys import AccessKeyCache
+from raftfs.s3.call import S3GatewaySettings
 from raftfs.s3.gateway import S3Gateway
 from raftfs.s3.notify.notifier import Notifier
 
@@ -23,7 +23,7 @@ class S3Config(NamedTuple):
     the duration of a request. ``receivers`` maps names to the webhooks that can receive bucket notifications."""
 
     listen: str
-    settings: S3Settings = S3Settings()
+    settings: S3GatewaySettings = S3GatewaySettings()
     tls: Credentials | None = None
     deadline_s: float = REQUEST_DEADLINE_S_DEFAULT
     receivers: Mapping[str, Webhook] = MappingProxyType({})
@@ -35,7 +35,7 @@ class S3Server(GatewayServer):
     name = "S3 endpoint"
     route = "s3"
 
-    def __init__(self, config: S3Config, keys: AccessKeys) -> None:
+    def __init__(self, config: S3Config, keys: AccessKeyCache) -> None:
         super().__init__(config.listen, config.tls)
         self._config, self._keys = config, keys
 

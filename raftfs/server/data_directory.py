@@ -31,7 +31,7 @@ class Identity(msgspec.Struct, frozen=True):
     id: str
     cluster_id: str
 
-    def check_matches(self, config: NodeConfig) -> None:
+    def require_matches_config(self, config: NodeConfig) -> None:
         if (self.id, self.cluster_id) != (config.id, config.cluster_id):
             raise ConfigError(
                 f"data_dir {config.data_dir.absolute()} belongs to member {self.id!r} of cluster {self.cluster_id!r}, "
@@ -45,7 +45,7 @@ class _StoredIdentity(Identity, frozen=True):
     crc: int
 
     @classmethod
-    def of(cls, identity: Identity) -> _StoredIdentity:
+    def from_identity(cls, identity: Identity) -> _StoredIdentity:
         fields = identity.uuid, identity.id, identity.cluster_id
         return cls(*fields, google_crc32c.value(msgspec.json.encode(fields)))
 
@@ -88,14 +88,14 @@ def read_identity(data_dir: Path) -> Identity | None:
     except UNDECODABLE as error:
         raise CorruptData(f"{path} is corrupt: {error}") from error
     identity = Identity(stored.uuid, stored.id, stored.cluster_id)
-    if stored != _StoredIdentity.of(identity):
+    if stored != _StoredIdentity.from_identity(identity):
         raise CorruptData(f"{path} is corrupt: checksum mismatch")
     return identity
 
 
 def write_identity(data_dir: Path, identity: Identity) -> None:
     """Write the identity durably to ``node.json``."""
-    fsync.write_durably(data_dir / _IDENTITY_FILE, msgspec.json.encode(_StoredIdentity.of(identity)))
+    fsync.write_durably(data_dir / _IDENTITY_FILE, msgspec.json.encode(_StoredIdentity.from_identity(identity)))
 
 
 def check_identity(config: NodeConfig, new_uuid: Callable[[], uuid.UUID] = uuid.uuid4) -> str:
@@ -109,5 +109,5 @@ def check_identity(config: NodeConfig, new_uuid: Callable[[], uuid.UUID] = uuid.
         TermFile.create(term)
         identity = Identity(str(new_uuid()), config.id, config.cluster_id)
         write_identity(config.data_dir, identity)
-    identity.check_matches(config)
+    identity.require_matches_config(config)
     return identity.uuid

@@ -23,9 +23,9 @@ from typing import TYPE_CHECKING, Any, Self
 from raftfs.errors import ConfigError, RaftfsError, UpgradeUnfinished
 from raftfs.net.tls import client_context
 from raftfs.net.tokens import read_or_create_token
-from raftfs.testing.layout import FRONTEND, S3, ClusterLayout, format_dir_option, lock_cluster
+from raftfs.testing.layout import FRONTEND, S3, ClusterLayout, format_dir_option, lock_cluster_directory
 from raftfs.testing.ports import PORTS_PER_BLOCK, free_block, is_port_free
-from raftfs.testing.processes import ParentExitPipe, Process, spawn, stop_all
+from raftfs.testing.processes import ParentExitPipe, Process, spawn, stop_processes
 
 if TYPE_CHECKING:
     from raftfs.client import Client
@@ -107,16 +107,16 @@ class LocalCluster:
         try:
             self.up()
         except BaseException:
-            self._tear_down()
+            self._stop_and_remove_temp_dir()
             raise
         return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._tear_down()
+        self._stop_and_remove_temp_dir()
 
-    def _tear_down(self) -> None:
+    def _stop_and_remove_temp_dir(self) -> None:
         self.down()
         if self._temporary:
             shutil.rmtree(self.dir, ignore_errors=True)
@@ -206,13 +206,13 @@ class LocalCluster:
         Raises ConfigError if a port is in use or an option is invalid, and ClusterError if a server crashes or does not
         become ready.
         """
-        with lock_cluster(self.dir):
+        with lock_cluster_directory(self.dir):
             if self._may_change_ports and not all(map(is_port_free, self._layout.ports())):
                 self._layout = replace(self._layout, port=free_block())
             self._may_change_ports = False
             missing = [name for name in self.servers if self.process(name) is None]
             for name in missing:
-                self._check_ports(name)
+                self._require_free_ports(name)
             self._layout.write()  # after the check, as a new cluster may still get another port
             for name in missing:
                 self._spawn(name)
@@ -240,9 +240,9 @@ class LocalCluster:
 
     def down(self) -> None:
         """Stop all servers with SIGTERM, followed by SIGKILL for those that do not exit in time. The data is kept."""
-        with lock_cluster(self.dir):
+        with lock_cluster_directory(self.dir):
             names = self.servers
-            stop_all([process for name in names if (process := self.process(name))], STOP_S_MAX)
+            stop_processes([process for name in names if (process := self.process(name))], STOP_S_MAX)
             for name in names:
                 self._layout.pid_file(name).unlink(missing_ok=True)
         if self._exit_pipe:
@@ -252,11 +252,11 @@ class LocalCluster:
     def start(self, name: str, *, wait: bool = True, program: Sequence[str] | None = None) -> None:
         """Start a server and wait until it is ready. Has no effect if it is already running. ``program`` is the command
         with which to run the server, for testing another release of raftfs."""
-        with lock_cluster(self.dir):
+        with lock_cluster_directory(self.dir):
             self._layout.server_dir(name)
             if self.process(name) is None:
                 self._layout.write()
-                self._check_ports(name)
+                self._require_free_ports(name)
                 self._spawn(name, program)
         if wait:
             self.wait_ready(name)
@@ -264,7 +264,7 @@ class LocalCluster:
     def grow(self) -> str:
         """Start one more node with an empty data directory, and return its name. To make it a member, call
         ``Client.cluster_add``."""
-        with lock_cluster(self.dir):
+        with lock_cluster_directory(self.dir):
             self._layout = replace(self._layout, nodes=self._layout.nodes + 1)
             self._layout.write()
         name = self._layout.node_ids[-1]
@@ -284,8 +284,8 @@ class LocalCluster:
 
         Raises ConfigError for an unknown name, and ClusterError if the server is not running or does not exit.
         """
-        with lock_cluster(self.dir):
-            process = self._require_process(name)
+        with lock_cluster_directory(self.dir):
+            process = self._require_running_process(name)
             process.send(signal)
             if signal not in (SIGKILL, SIGTERM):
                 return
@@ -298,7 +298,7 @@ class LocalCluster:
     def pause(self, name: str) -> None:
         """Freeze a server with SIGSTOP. It keeps its connections open but does not respond. Returns when all its
         threads have stopped."""
-        if not self._require_process(name).freeze(_FREEZE_S_MAX):
+        if not self._require_running_process(name).freeze(_FREEZE_S_MAX):
             raise ClusterError(
                 f"{name} has not stopped {_FREEZE_S_MAX:g} s after SIGSTOP: it may be blocked on disk I/O"
             )
@@ -326,9 +326,9 @@ class LocalCluster:
 
     def resume(self, name: str) -> None:
         """Resume a paused server with SIGCONT."""
-        self._require_process(name).send(SIGCONT)
+        self._require_running_process(name).send(SIGCONT)
 
-    def _check_ports(self, name: str) -> None:
+    def _require_free_ports(self, name: str) -> None:
         config = self._layout
         addresses = [self.url_of(name), *([config.peer_address(name)] if name in self.nodes else [])]
         for port in (int(address.rsplit(":", 1)[1]) for address in addresses):
@@ -361,7 +361,7 @@ class LocalCluster:
         process = Process.load(self._layout.pid_file(name))
         return process if process and process.alive else None
 
-    def _require_process(self, name: str) -> Process:
+    def _require_running_process(self, name: str) -> Process:
         process = self.process(name)
         if process is None:
             raise ClusterError(
@@ -369,7 +369,7 @@ class LocalCluster:
             )
         return process
 
-    def _should_run(self, name: str) -> bool:
+    def _is_expected_to_be_running(self, name: str) -> bool:
         process = Process.load(self._layout.pid_file(name))
         return process is not None and not process.stopped
 
@@ -379,7 +379,7 @@ class LocalCluster:
 
     def rss_bytes(self, name: str) -> int:
         """Return the resident memory of a server in bytes. Raises ClusterError if it is not running."""
-        return self._require_process(name).rss_bytes()
+        return self._require_running_process(name).rss_bytes()
 
     def log_tail(self, name: str, lines: int = _LOG_TAIL_LINES) -> str:
         """Return the last lines of a server's log (its standard output and error); empty if there is none yet."""
@@ -393,7 +393,7 @@ class LocalCluster:
         """Return the name of the leader; wait for one if necessary. Raises ClusterError if there is none after
         ``timeout_s``."""
         deadline = time.monotonic() + timeout_s
-        while (leader := self._query_roles()[0]) is None:
+        while (leader := self._query_leader_and_roles()[0]) is None:
             if time.monotonic() > deadline:
                 raise ClusterError(
                     f"no leader after {timeout_s:g} s; see `raftfs dev logs {format_dir_option(self.dir)}`"
@@ -406,7 +406,7 @@ class LocalCluster:
 
         ``pid`` is None for a server that is not running, and ``role`` is None for a node that does not respond.
         """
-        leader, roles = self._query_roles()
+        leader, roles = self._query_leader_and_roles()
         nodes = [
             {
                 "id": node,
@@ -423,7 +423,7 @@ class LocalCluster:
         s3 = {"url": self.url_of(S3), "pid": self.pid(S3)} if self._layout.s3 else None
         return {"frontend": frontend, "s3": s3, "nodes": nodes, "dir": str(self.dir), "ca": ca, "token": token}
 
-    def _query_roles(self) -> tuple[str | None, dict[str, str | None]]:
+    def _query_leader_and_roles(self) -> tuple[str | None, dict[str, str | None]]:
         """Return the running node that leads in the highest term, and the role of each node that responds."""
         running = [node for node in self.nodes if (process := self.process(node)) and not process.stopped]
         with ThreadPoolExecutor(max_workers=max(1, len(running))) as pool:
@@ -452,7 +452,7 @@ class LocalCluster:
         By default, wait for all servers except those that were stopped, killed or paused. Raises ClusterError, with the
         last lines of the log, if a server crashes or is not ready after ``timeout_s``.
         """
-        waiting = list(names) or [name for name in self.servers if self._should_run(name)]
+        waiting = list(names) or [name for name in self.servers if self._is_expected_to_be_running(name)]
         deadline = time.monotonic() + timeout_s
         while waiting:
             name = waiting[0]

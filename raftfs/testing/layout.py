@@ -151,13 +151,15 @@ class ClusterLayout:
         for node in self.node_ids:
             values: dict[str, Any] = {"id": node, "cluster_id": self.cluster_id, "data_dir": str(self.data_dir(node))}
             values |= {"reserve_bytes": _RESERVE_BYTES, **self.options}
-            self._write_config(node, {**values, **self._node_tls(node), **self._auth_config(), "members": members})
+            self._write_config(
+                node, {**values, **self._node_tls_config(node), **self._auth_config(), "members": members}
+            )
             NodeConfig.load(self.config_file(node))
         if self.s3:
             self.server_dir(S3).mkdir(mode=0o700, exist_ok=True)
         common = {key: value for key, value in self.options.items() if key in FrontendConfig.model_fields}
         nodes = [member["url"] for member in members]
-        values = {**common, "listen": f"{HOST}:{self.port}", "nodes": nodes, **self._frontend_tls()}
+        values = {**common, "listen": f"{HOST}:{self.port}", "nodes": nodes, **self._frontend_tls_config()}
         self._write_config(FRONTEND, values)
         FrontendConfig.load(self.config_file(FRONTEND))
         values = asdict(self) | {"version": 1}
@@ -174,7 +176,7 @@ class ClusterLayout:
             if not (tls_dir / f"{name}.crt").exists():
                 certificates.issue(tls_dir, name, hosts=[HOST, "localhost"])
 
-    def _cert_files(self, name: str) -> dict[str, str]:
+    def _cert_and_key_paths(self, name: str) -> dict[str, str]:
         tls_dir = self.tls_dir
         return {"cert": str(tls_dir / f"{name}.crt"), "key": str(tls_dir / f"{name}.key")}
 
@@ -182,20 +184,20 @@ class ClusterLayout:
         """Return the ``raftfs`` arguments that run the S3 gateway."""
         found = ["s3", "run", "--listen", self.s3_address, "--endpoint", self.url]
         if self.tls:
-            own = self._cert_files(S3)
+            own = self._cert_and_key_paths(S3)
             found += ["--tls-cert", own["cert"], "--tls-key", own["key"], "--ca", str(self.tls_dir / "ca.crt")]
         return [*found, "--token", f"@{self.token_file}"] if self.auth else found
 
-    def _node_tls(self, node: str) -> dict[str, Any]:
+    def _node_tls_config(self, node: str) -> dict[str, Any]:
         if not self.tls:
             return {}
-        files = {**self._cert_files(node), "ca": str(self.tls_dir / "ca.crt")}
+        files = {**self._cert_and_key_paths(node), "ca": str(self.tls_dir / "ca.crt")}
         return {"peer_tls": files, "client_tls": files}
 
-    def _frontend_tls(self) -> dict[str, Any]:
+    def _frontend_tls_config(self) -> dict[str, Any]:
         if not self.tls:
             return {}
-        own, ca = self._cert_files(FRONTEND), {"ca": str(self.tls_dir / "ca.crt")}
+        own, ca = self._cert_and_key_paths(FRONTEND), {"ca": str(self.tls_dir / "ca.crt")}
         return {"tls": own | (ca if self.auth else {}), "nodes_tls": own | ca}
 
     def _auth_config(self) -> dict[str, Any]:
@@ -298,7 +300,7 @@ def _manifest_path(directory: Path) -> Path:
 
 
 @contextmanager
-def lock_cluster(directory: Path) -> Iterator[None]:
+def lock_cluster_directory(directory: Path) -> Iterator[None]:
     """Hold a blocking file lock, so that only one process at a time starts and stops a cluster's servers."""
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     with (directory / "lock").open("w") as file:

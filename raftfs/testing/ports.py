@@ -52,7 +52,7 @@ def free_block() -> int:
                 _blocks.rotate(-1)
                 if all(is_port_free(_blocks[-1] + offset) for offset in range(PORTS_PER_BLOCK)):
                     return _blocks[-1]
-            _blocks.extendleft(_reserve_range())
+            _blocks.extendleft(_reserve_port_range())
 
 
 def free_ports(count: int) -> list[int]:
@@ -61,7 +61,7 @@ def free_ports(count: int) -> list[int]:
     return list(range(first, first + count))
 
 
-def _reserve_range() -> range:
+def _reserve_port_range() -> range:
     """Reserve a range of ports, and return the first port of each of its blocks."""
     for first in random.sample(_RANGE_STARTS, len(_RANGE_STARTS)):
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as holder:

@@ -58,7 +58,7 @@ class Process:
     def find(cls, pid: int) -> Process | None:
         """Return the running process with this pid, or None if there is none or only a zombie."""
         stat = Stat.read(pid)
-        return None if stat is None or _has_exited(stat) else cls(pid, _start_time(stat))
+        return None if stat is None or _has_exited(stat) else cls(pid, _process_start_identity(stat))
 
     @property
     def alive(self) -> bool:
@@ -68,7 +68,7 @@ class Process:
     def stopped(self) -> bool:
         """True if the process is suspended by SIGSTOP."""
         stat = Stat.read(self.pid)
-        return stat is not None and stat.state == "T" and _start_time(stat) == self.started
+        return stat is not None and stat.state == "T" and _process_start_identity(stat) == self.started
 
     def send(self, number: int) -> bool:
         """Send a signal. Return False if the process has exited."""
@@ -133,7 +133,7 @@ def _has_exited(stat: Stat) -> bool:
     return stat.state in "ZX" and stat.threads <= 1
 
 
-def _start_time(stat: Stat) -> str:
+def _process_start_identity(stat: Stat) -> str:
     """Return a process's start time: the boot id and clock ticks since boot, or on macOS the epoch seconds."""
     if sys.platform == "darwin":
         return str(stat.started)
@@ -182,10 +182,10 @@ def spawn(
     stat = Stat.read(child.pid)
     # From here on the process is tracked by pid and start time, so suppress the warning about an abandoned Popen.
     child.returncode = 0
-    return Process(child.pid, _start_time(stat) if stat else "ended at once")
+    return Process(child.pid, _process_start_identity(stat) if stat else "ended at once")
 
 
-def stop_all(processes: Sequence[Process], timeout_s: float) -> None:
+def stop_processes(processes: Sequence[Process], timeout_s: float) -> None:
     """Send SIGTERM to all processes, even suspended ones, and kill those still running after ``timeout_s``."""
     for process in processes:
         process.send(signal.SIGTERM)

@@ -58,16 +58,16 @@ class DavRequest:
             )
         return parse_url_path(text)[0]
 
-    async def read_xml(self) -> Element | None:
+    async def read_xml_body(self) -> Element | None:
         """Return the root element of the body, or None if the body is empty. Raises DavError and TooLarge."""
         body = await self.body.read_all(_XML_BYTES_MAX)
         return xml.parse(body) if body.strip() else None
 
-    async def require_entry(self) -> Entry:
+    async def fetch_entry_or_404(self) -> Entry:
         """Return the entry at the request's path, for read-only methods."""
-        return self.require_exists(await view.find_entry(self.store, self.path))
+        return self.entry_or_404(await view.stat_or_none(self.store, self.path))
 
-    def require_exists(self, entry: Entry | None) -> Entry:
+    def entry_or_404(self, entry: Entry | None) -> Entry:
         if entry is None:
             raise DavError(404, f"{self.path} does not exist")
         return entry
@@ -77,7 +77,7 @@ class DavRequest:
 
     async def fetch_entry_and_locks(self) -> tuple[Entry | None, ActiveLocks]:
         """Return the entry at the request's path (or None) and the current locks, for methods that write."""
-        return await asyncio.gather(view.find_entry(self.store, self.path), self.fetch_active_locks())
+        return await asyncio.gather(view.stat_or_none(self.store, self.path), self.fetch_active_locks())
 
     async def check_preconditions(self, entry: Entry | None, locks: ActiveLocks | None = None) -> None:
         """Raise DavError if a precondition fails for ``entry``, the request's target. Reads pass no ``locks``."""
@@ -88,13 +88,13 @@ class DavRequest:
         async def resolve(url: str | None) -> tuple[str, Entry | None]:
             path = self.path if url is None else parse_url_path(url)[0]
             known = path == self.path or not self.if_header.has_etag_condition
-            return path, entry if known else await view.find_entry(self.store, path)
+            return path, entry if known else await view.stat_or_none(self.store, path)
 
         if not await self.if_header.is_satisfied(locks or await self.fetch_active_locks(), resolve):
             raise DavError(412, "the precondition in the If header failed")
 
     @property
-    def requires_matching_version(self) -> bool:
+    def has_version_precondition(self) -> bool:
         """True if the request has a precondition that ties it to the file version that its client has seen."""
         return conditions.has_version_condition(self.headers) or self.if_header.has_etag_condition
 

@@ -33,7 +33,7 @@ class _CallerTokenClient(GatewayClient):
         self.options = _CallerTokenOptions(**known | {"token": None})
 
 
-class CallerAuth:
+class CallerAuthenticator:
     """Identifies the caller of each request. ``options`` configure the gateway's connection to the cluster. A token in
     them is the gateway's own, and is never used on behalf of a caller."""
 

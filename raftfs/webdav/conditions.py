@@ -82,7 +82,7 @@ class IfHeader:
         while position < len(text):
             word = _IF_HEADER_TOKEN.match(text, position)
             if word is None or (current is None and (word["no"] or word["etag"] is not None or word["close"])):
-                raise _malformed_error()
+                raise _malformed_if_header_error()
             position = word.end()
             if current is None:
                 if word["open"]:
@@ -93,18 +93,18 @@ class IfHeader:
                 negated = True
             elif word["close"]:
                 if negated or not current:
-                    raise _malformed_error()
+                    raise _malformed_if_header_error()
                 self.lists.append((url, current))
                 current = None
             elif word["open"]:
-                raise _malformed_error()
+                raise _malformed_if_header_error()
             else:
                 current.append(IfCondition(negated, word["uri"], word["etag"]))
                 negated, count = False, count + 1
                 if count > IF_CONDITIONS_MAX:
                     raise DavError(413, f"the If header has too many conditions; the limit is {IF_CONDITIONS_MAX}")
         if current is not None:
-            raise _malformed_error()
+            raise _malformed_if_header_error()
 
     @property
     def lock_tokens(self) -> frozenset[str]:
@@ -137,5 +137,5 @@ def has_version_condition(headers: Mapping[str, str]) -> bool:
     return any(name in headers for name in _VERSION_HEADERS)
 
 
-def _malformed_error() -> DavError:
+def _malformed_if_header_error() -> DavError:
     return DavError(400, "the If header is malformed")

@@ -51,18 +51,18 @@ class DigestVerifier:
         """Raises DavError if a digest cannot be verified."""
         self._expected: list[tuple[str, _Hasher, bytes]] = []
         if "Content-MD5" in headers:
-            self._add_expected("Content-MD5", "md5", headers["Content-MD5"], base64.b64decode)
+            self._add_expected_digest("Content-MD5", "md5", headers["Content-MD5"], base64.b64decode)
         for name in ("Repr-Digest", "Content-Digest", "Digest"):
             for item in filter(str.strip, headers.get(name, "").split(",")):
                 match = _DIGEST_FIELD.fullmatch(item)
                 if match is None:
                     raise DavError(400, f"{name}: {item.strip()!r} does not have the form sha-256=:BASE64:")
-                self._add_expected(name, match[1], match[2], base64.b64decode)
+                self._add_expected_digest(name, match[1], match[2], base64.b64decode)
         if "OC-Checksum" in headers:
             algorithm, _, text = headers["OC-Checksum"].partition(":")
-            self._add_expected("OC-Checksum", algorithm, text, bytes.fromhex)
+            self._add_expected_digest("OC-Checksum", algorithm, text, bytes.fromhex)
 
-    def _add_expected(self, name: str, algorithm: str, text: str, decode: Callable[[str], bytes]) -> None:
+    def _add_expected_digest(self, name: str, algorithm: str, text: str, decode: Callable[[str], bytes]) -> None:
         new_hasher = _ALGORITHMS.get(algorithm.strip().lower())
         if new_hasher is None:
             raise DavError(400, f"{name}: the algorithm {algorithm!r} is not supported")

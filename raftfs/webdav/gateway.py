@@ -14,7 +14,7 @@ from raftfs.http import HttpMetrics, RequestBody, Response
 from raftfs.http.host_names import AllowedHosts
 from raftfs.webdav import locking, reading, writing, xml
 from raftfs.webdav.call import DavRequest
-from raftfs.webdav.callers import CallerAuth
+from raftfs.webdav.callers import CallerAuthenticator
 from raftfs.webdav.errors import DavError, from_store_error
 from raftfs.webdav.locks import DavLockManager
 from raftfs.webdav.space import SpaceMeter
@@ -24,8 +24,9 @@ log = logging.getLogger(__name__)
 
 _HANDLERS: Final[Mapping[str, Callable[[DavRequest], Awaitable[Response]]]] = {
     "OPTIONS": reading.options, "GET": reading.get, "HEAD": reading.head, "PROPFIND": reading.propfind,
-    "PROPPATCH": writing.proppatch, "PUT": writing.put, "MKCOL": writing.mkcol, "DELETE": writing.delete,
-    "COPY": writing.copy_or_move, "MOVE": writing.copy_or_move, "LOCK": locking.lock, "UNLOCK": locking.unlock,
+    "PROPPATCH": writing.handle_proppatch, "PUT": writing.put, "MKCOL": writing.handle_mkcol, "DELETE": writing.delete,
+    "COPY": writing.handle_copy_or_move, "MOVE": writing.handle_copy_or_move, "LOCK": locking.lock,
+    "UNLOCK": locking.handle_unlock,
 }  # fmt: skip
 _MESSAGE_ELEMENT: Final = "{urn:raftfs}message"
 _HEALTH_CHECK_TARGETS: Final = ("/?livez", "/?readyz")
@@ -40,7 +41,7 @@ class WebdavGateway:
 
     has_audit_log = False
 
-    def __init__(self, auth: CallerAuth, deadline_s: float, hosts: AllowedHosts | None = None) -> None:
+    def __init__(self, auth: CallerAuthenticator, deadline_s: float, hosts: AllowedHosts | None = None) -> None:
         self.metrics, self.deadline_s = HttpMetrics(), deadline_s
         self._auth, self._space, self._hosts = auth, SpaceMeter(), hosts
         self._locker = DavLockManager(auth.store, auth.own_client)
@@ -75,7 +76,7 @@ class WebdavGateway:
         host = request.headers.get("Host", "")
         if (
             self._hosts is not None
-            and not await self._hosts.accepts_host(host)
+            and not await self._hosts.is_host_allowed(host)
             and not await self._auth.has_access_control()
         ):
             raise self._hosts.rejection_error(host)
@@ -94,7 +95,7 @@ def _error_response(request: http.Request, error: DavError) -> Response:
     if error.condition:
         about = "".join(dav_element("href", quote_path(path)) for path in error.hrefs)
         # Only a full disk or an exceeded quota needs more explanation than the condition name.
-        message = xml.element(_MESSAGE_ELEMENT, xml.escape(error.detail)) if error.status == 507 else ""
+        message = xml.render_element(_MESSAGE_ELEMENT, xml.escape(error.detail)) if error.status == 507 else ""
         response.body = xml.document("error", dav_element(error.condition, about) + message)
         response.headers["Content-Type"] = reading.XML_TYPE
     else:

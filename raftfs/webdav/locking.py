@@ -12,7 +12,7 @@ from raftfs.http import Response
 from raftfs.webdav import xml
 from raftfs.webdav.call import DavRequest
 from raftfs.webdav.errors import DavError
-from raftfs.webdav.locks import ActiveLocks, DavLock, LockLease, encode_owner, locked_error
+from raftfs.webdav.locks import ActiveLocks, DavLock, LockLease, encode_lock_owner, locked_error
 from raftfs.webdav.properties import activelock_xml
 from raftfs.webdav.reading import XML_TYPE
 from raftfs.webdav.xml import DAV, dav_element
@@ -24,7 +24,7 @@ _TIMEOUT_SECONDS: Final = re.compile(r"second-([0-9]{1,10})", re.I)
 
 async def lock(call: DavRequest) -> Response:
     """Acquire a lock, or refresh one if there is no body. Locking a nonexistent path creates an empty file."""
-    document, ttl_s = await call.read_xml(), _parse_timeout(call.header("Timeout"))
+    document, ttl_s = await call.read_xml_body(), _parse_lock_timeout_s(call.header("Timeout"))
     depth = call.depth("infinity", "0")
     entry, locks = await call.fetch_entry_and_locks()
     await call.check_preconditions(entry, locks)
@@ -34,7 +34,7 @@ async def lock(call: DavRequest) -> Response:
     if (earlier := locks.find_conflict(requested)) is not None:
         raise locked_error("no-conflicting-lock", [earlier.root])
     if entry is None:
-        locks.check_writable(call.path, name=True)
+        locks.authorize_write(call.path, name=True)
     try:
         taken = await call.locker.acquire(requested, ttl_s)
     except LeaseLost as error:  # the store was so slow that the lock has already expired
@@ -62,7 +62,7 @@ def _parse_lockinfo(call: DavRequest, document: Element, *, deep: bool) -> DavLo
         raise DavError(400, "the request body must be a lockinfo element that requests a write lock")
     if scopes not in ([DAV + "exclusive"], [DAV + "shared"]):
         raise DavError(400, "the lock scope must be exclusive or shared")
-    owner = encode_owner(document.find(DAV + "owner"))
+    owner = encode_lock_owner(document.find(DAV + "owner"))
     return DavLock(call.path, scopes == [DAV + "exclusive"], deep, call.caller, owner, "")
 
 
@@ -78,7 +78,7 @@ async def _refresh_lock(call: DavRequest, locks: ActiveLocks, ttl_s: float) -> D
     return await call.locker.renew(held[0], ttl_s)
 
 
-def _parse_timeout(text: str) -> float:
+def _parse_lock_timeout_s(text: str) -> float:
     """Return a lock's TTL: the first valid value in the Timeout header, clamped to the server's limits."""
     for item in text.split(","):
         if (seconds := _TIMEOUT_SECONDS.fullmatch(item.strip())) is not None:
@@ -94,7 +94,7 @@ def _lock_response(lock: DavLock, status: int, *, is_new: bool = False) -> Respo
     return Response(body, status=status, headers=headers, content_type=XML_TYPE)
 
 
-async def unlock(call: DavRequest) -> Response:
+async def handle_unlock(call: DavRequest) -> Response:
     token, locks = call.header("Lock-Token").strip(), await call.fetch_active_locks()
     if not (token.startswith("<") and token.endswith(">")):
         raise DavError(400, "the Lock-Token header must contain the lock token in angle brackets")

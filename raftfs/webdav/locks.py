@@ -35,8 +35,8 @@ _PROVISIONAL_TTL_S: Final = 10.0  # limits the life of a lease whose lock was re
 
 class DavLock(NamedTuple):
     """A lock on the path ``root`` and, if ``deep``, on everything below it. ``caller`` is the holder's ID from
-    ``CallerAuth``, and ``owner`` the holder's self-description as XML. ``is_hidden`` is True if the current caller may
-    not see the lock; callers see all locks below a path where they may write."""
+    ``CallerAuthenticator``, and ``owner`` the holder's self-description as XML. ``is_hidden`` is True if the current
+    caller may not see the lock; callers see all locks below a path where they may write."""
 
     root: str
     exclusive: bool
@@ -57,7 +57,7 @@ class DavLock(NamedTuple):
         return paths.join(self.root, f"webdav-lock-{self.id}")
 
     @property
-    def lease_holder(self) -> str:
+    def encoded_lease_holder(self) -> str:
         """The lock's remaining fields, which are not in its lease's name, encoded for the lease's holder field."""
         kind, depth = "exclusive" if self.exclusive else "shared", "infinity" if self.deep else "0"
         return f"{kind} {depth} {self.caller or '-'} {self.owner}"
@@ -81,12 +81,12 @@ def _lock_from_lease(lease: LeaseEntry) -> DavLock | None:
     )
 
 
-def encode_owner(element: Element | None) -> str:
+def encode_lock_owner(element: Element | None) -> str:
     """Return the content of a LOCK request's owner element, truncated to fit into the lease's holder field."""
     if element is None:
         return ""
-    bytes_max = LEASE_HOLDER_BYTES_MAX - len(DavLock("", True, True, "f" * 16, "", "").lease_holder)
-    found = _CONTROL_CHARACTERS.sub(" ", xml.escape_line_breaks(xml.serialize_content(element)))
+    bytes_max = LEASE_HOLDER_BYTES_MAX - len(DavLock("", True, True, "f" * 16, "", "").encoded_lease_holder)
+    found = _CONTROL_CHARACTERS.sub(" ", xml.escape_newlines_and_tabs(xml.serialize_content(element)))
     if len(found.encode()) > bytes_max:
         text = _CONTROL_CHARACTERS.sub(" ", "".join(element.itertext())).strip()[:bytes_max]
         while len((found := xml.escape(text)).encode()) > bytes_max:
@@ -130,7 +130,7 @@ class ActiveLocks:
         earlier = (lock for lock in seen if lock.fencing_token < new.fencing_token or not new.fencing_token)
         return next((lock for lock in earlier if lock.conflicts_with(new)), None)
 
-    def check_writable(self, path: str, *, name: bool = False, below: bool = False) -> LockLease | None:
+    def authorize_write(self, path: str, *, name: bool = False, below: bool = False) -> LockLease | None:
         """Return the lease under which to change the entry at ``path``, if any. Raises DavError if a lock applies that
         belongs to another caller or that the request did not submit. Pass ``name`` if the entry is created or removed,
         which also changes its parent directory, and ``below`` if everything inside it changes too."""
@@ -142,7 +142,7 @@ class ActiveLocks:
         if below:
             effective = self._drop_conflicting_later_locks(self.locks_at_or_below(path))
             applicable += [lock for lock in effective if lock not in applicable]
-        held = [lock for lock in applicable if self._is_held(lock)]
+        held = [lock for lock in applicable if self._is_held_by_caller(lock)]
         missing = []
         for root, locks in groupby(
             sorted(applicable), key=lambda lock: lock.root
@@ -153,7 +153,7 @@ class ActiveLocks:
             raise locked_error("lock-token-submitted", missing)
         return LockLease(held[0]) if held else None
 
-    def _is_held(self, lock: DavLock) -> bool:
+    def _is_held_by_caller(self, lock: DavLock) -> bool:
         """Return True if the caller owns the lock and submitted its token. The token alone is not a secret."""
         return lock.token in self._submitted and lock.caller == self._caller
 
@@ -206,7 +206,9 @@ class DavLockManager:
     async def acquire(self, lock: DavLock, ttl_s: float) -> DavLock:
         """Acquire a lock and return it. Raises DavError if it conflicts with an earlier lock."""
         lock = lock._replace(id=str(uuid.uuid4()))
-        taken = await self._store.lease_acquire(lock.lease_name, ttl_s=_PROVISIONAL_TTL_S, holder=lock.lease_holder)
+        taken = await self._store.lease_acquire(
+            lock.lease_name, ttl_s=_PROVISIONAL_TTL_S, holder=lock.encoded_lease_holder
+        )
         lock = lock._replace(fencing_token=taken.token)
         try:
             earlier = ActiveLocks(await self.list_locks(), "", ()).find_conflict(lock)

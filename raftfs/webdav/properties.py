@@ -128,11 +128,11 @@ class PropfindQuery:
         _check_property_count(len(self.names or self.included))
 
     @property
-    def needs_locks(self) -> bool:
+    def needs_lock_properties(self) -> bool:
         return self.needs_values and (self.names is None or DAV + "lockdiscovery" in self.names)
 
     @property
-    def needs_space(self) -> bool:
+    def needs_quota_properties(self) -> bool:
         return not QUOTA_PROPERTIES.isdisjoint(self.names or self.included)
 
     def render_response(self, resource: Resource) -> str:
@@ -144,9 +144,9 @@ class PropfindQuery:
         for name in names:
             shown = _render_property(resource, name)
             if shown is None:
-                missing.append(xml.element(name))
+                missing.append(xml.render_element(name))
             else:
-                found.append(shown if self.needs_values else xml.element(name))
+                found.append(shown if self.needs_values else xml.render_element(name))
         return response_xml(resource.entry, {200: found, 404: missing})
 
 
@@ -186,7 +186,7 @@ def dead_property_names(entry: Entry) -> Iterator[str]:
 def _render_property(resource: Resource, name: str) -> str | None:
     if name in _LIVE_PROPERTIES:
         value = _LIVE_PROPERTIES[name](resource)
-        return None if value is None else xml.element(name, value)
+        return None if value is None else xml.render_element(name, value)
     stored = resource.entry.metadata.get(name)
     if stored is None or not is_dead_property_name(name):
         return None
@@ -196,7 +196,7 @@ def _render_property(resource: Resource, name: str) -> str | None:
                 return xml.serialize(found)
         except DavError:
             pass  # other protocols can store any text there
-    return xml.element(name, escape(stored))
+    return xml.render_element(name, escape(stored))
 
 
 class PropertyUpdate(NamedTuple):
@@ -219,7 +219,7 @@ def parse_proppatch(document: Element | None) -> list[PropertyUpdate]:
                 language = next((lang for one in (each, group, step, document) if (lang := one.get(xml.LANG))), None)
                 found.append(
                     PropertyUpdate(
-                        property_name(each), _encode_for_storage(each, language) if step.tag == DAV + "set" else None
+                        property_name(each), _encode_dead_property(each, language) if step.tag == DAV + "set" else None
                     )
                 )
     _check_property_count(len(found))
@@ -231,7 +231,7 @@ def _check_property_count(count: int) -> None:
         raise DavError(413, f"the request names {count} properties; the limit is {PROPERTIES_MAX}")
 
 
-def _encode_for_storage(element: Element, language: str | None) -> str:
+def _encode_dead_property(element: Element, language: str | None) -> str:
     text = element.text or ""
     if not len(element) and language is None and not text.startswith("<"):
         return text

@@ -41,12 +41,12 @@ async def options(call: DavRequest) -> Response:
 
 async def get(call: DavRequest) -> Response:
     if call.path == paths.ROOT:
-        return await _directory_listing(call)
+        return await _html_listing_response(call)
     part = await _requested_range(call)
     try:
         entry, download = await call.store.open_file_download(call.path, byte_range=part)
     except IsADirectory:
-        return await _directory_listing(call)
+        return await _html_listing_response(call)
     except (NotFound, NotADirectory):
         raise DavError(404, f"{call.path} does not exist") from None
     try:
@@ -59,7 +59,7 @@ async def get(call: DavRequest) -> Response:
         await download.aclose()
         raise
     headers["Content-Length"] = str(download.stop - download.start)
-    body = download.as_response_body(takes_sockets=call.takes_sockets)
+    body = download.as_bytes_or_stream(takes_sockets=call.takes_sockets)
     if part is None or not entry.size:
         return Response(body, headers=headers)
     headers["Content-Range"] = f"bytes {download.start}-{download.stop - 1}/{entry.size}"
@@ -67,7 +67,7 @@ async def get(call: DavRequest) -> Response:
 
 
 async def head(call: DavRequest) -> Response:
-    entry = await call.require_entry()
+    entry = await call.fetch_entry_or_404()
     await call.check_preconditions(entry)
     headers = _entry_headers(entry)
     if conditions.is_not_modified(call.headers, entry):
@@ -97,18 +97,18 @@ async def _requested_range(call: DavRequest) -> str | None:
     if match[1] is not None and match[2] is not None and int(match[2]) < int(match[1]):
         return None
     unchanged = call.headers.get("If-Range")
-    if unchanged is not None and unchanged.strip() != etag(await call.require_entry()):  # dates lack precision
+    if unchanged is not None and unchanged.strip() != etag(await call.fetch_entry_or_404()):  # dates lack precision
         return None
     return match[0]
 
 
 async def propfind(call: DavRequest) -> Response:
-    depth, query = call.depth("infinity", "0", "1"), PropfindQuery(await call.read_xml())
-    entry = await call.require_entry()
+    depth, query = call.depth("infinity", "0", "1"), PropfindQuery(await call.read_xml_body())
+    entry = await call.fetch_entry_or_404()
     await call.check_preconditions(entry)
-    locks = await call.fetch_active_locks() if query.needs_locks else ActiveLocks((), "", ())
+    locks = await call.fetch_active_locks() if query.needs_lock_properties else ActiveLocks((), "", ())
     is_directory = entry.type == "directory"
-    space = await call.space.measure(call.store, call.path) if query.needs_space and is_directory else None
+    space = await call.space.measure(call.store, call.path) if query.needs_quota_properties and is_directory else None
 
     async def pieces() -> AsyncGenerator[str, None]:
         yield xml.document_start("multistatus") + query.render_response(Resource(entry, locks, space))
@@ -123,8 +123,8 @@ async def propfind(call: DavRequest) -> Response:
     return await _buffer_or_stream(pieces(), 207, {"Content-Type": XML_TYPE})
 
 
-async def _directory_listing(call: DavRequest) -> Response:
-    entry = await call.require_entry()
+async def _html_listing_response(call: DavRequest) -> Response:
+    entry = await call.fetch_entry_or_404()
     await call.check_preconditions(entry)
     title = html.escape(call.path)
 

@@ -9,7 +9,7 @@ from raftfs.http.gateway_server import GatewayServer
 from raftfs.http.host_names import AllowedHosts
 from raftfs.limits import REQUEST_DEADLINE_S_DEFAULT
 from raftfs.net.tls import Credentials
-from raftfs.webdav.callers import CallerAuth
+from raftfs.webdav.callers import CallerAuthenticator
 from raftfs.webdav.gateway import WebdavGateway
 
 
@@ -26,7 +26,7 @@ class WebdavServer(GatewayServer):
     name = "WebDAV server"
     route = "webdav"
 
-    def __init__(self, config: WebdavConfig, auth: CallerAuth) -> None:
+    def __init__(self, config: WebdavConfig, auth: CallerAuthenticator) -> None:
         super().__init__(config.listen, config.tls)
         self._config, self._auth = config, auth
 

@@ -9,7 +9,7 @@ from raftfs.errors import NotADirectory, NotFound
 from raftfs.models import Entry
 
 
-async def find_entry(store: AsyncClient, path: str) -> Entry | None:
+async def stat_or_none(store: AsyncClient, path: str) -> Entry | None:
     try:
         return await store.stat(path)
     except (NotFound, NotADirectory):

@@ -58,17 +58,17 @@ async def put(call: DavRequest) -> Response:
         if call.header(name).lower() not in ("", "identity"):
             raise DavError(400 if name == "Content-Range" else 415, f"PUT with {name} is not supported")
     digests = DigestVerifier(call.headers)
-    seen, upload = await _prepare_put(call), ""
+    seen, upload = await _check_put_preconditions(call), ""
     data = await call.body.try_buffer_whole_body()
     try:
         if data is None:
             upload = make_upload_name()
             pieces = (digests.update(piece) async for piece in call.body)
             await call.store.stage_upload(upload, call.path, pieces, call.body.size)
-            seen = await _prepare_put(call)
+            seen = await _check_put_preconditions(call)
         else:
             digests.update(data)
-        _check_size(call)
+        _check_expected_length(call)
         digests.verify()
         while True:
             entry, claim = seen
@@ -78,7 +78,7 @@ async def put(call: DavRequest) -> Response:
             except LeaseLost:
                 raise
             except (PreconditionFailed, AlreadyExists):  # another client has changed the file or its properties
-                seen = await _prepare_put(call)
+                seen = await _check_put_preconditions(call)
     except (DavError, RaftfsError):
         if upload:
             await call.store.discard_upload(upload)
@@ -109,16 +109,16 @@ async def _write_file(
         raise _missing_parent_error(call.path) from None
 
 
-async def _prepare_put(call: DavRequest) -> tuple[Entry | None, LockLease | None]:
+async def _check_put_preconditions(call: DavRequest) -> tuple[Entry | None, LockLease | None]:
     """Check a PUT's preconditions and locks, and return the file it replaces and the lease to use. Raises DavError."""
     entry, locks = await call.fetch_entry_and_locks()
     if call.has_trailing_slash or (entry is not None and entry.type == "directory"):
         raise DavError(405, f"{call.path} is a directory")
     await call.check_preconditions(entry, locks)
-    return entry, locks.check_writable(call.path, name=entry is None)
+    return entry, locks.authorize_write(call.path, name=entry is None)
 
 
-def _check_size(call: DavRequest) -> None:
+def _check_expected_length(call: DavRequest) -> None:
     """Raise DavError if the body is shorter than X-Expected-Entity-Length, which Finder sends for Content-Length."""
     text, received = call.header("X-Expected-Entity-Length"), call.body.read_bytes
     if is_digits(text) and received < int(text):
@@ -129,7 +129,7 @@ def _missing_parent_error(path: str) -> DavError:
     return DavError(409, f"the directory {paths.split(path)[0]} does not exist")
 
 
-async def mkcol(call: DavRequest) -> Response:
+async def handle_mkcol(call: DavRequest) -> Response:
     if await call.body.try_buffer_whole_body() != b"":
         raise DavError(415, "MKCOL with a request body is not supported")
     entry, locks = await call.fetch_entry_and_locks()
@@ -137,7 +137,7 @@ async def mkcol(call: DavRequest) -> Response:
         raise DavError(405, f"{call.path} already exists")
     await call.check_preconditions(entry, locks)
     try:
-        await call.store.mkdir(call.path, lease=locks.check_writable(call.path, name=True))
+        await call.store.mkdir(call.path, lease=locks.authorize_write(call.path, name=True))
     except (NotFound, NotADirectory):
         raise _missing_parent_error(call.path) from None
     except AlreadyExists as error:
@@ -150,34 +150,34 @@ async def delete(call: DavRequest) -> Response:
     if call.path == paths.ROOT:
         raise DavError(403, "the root directory cannot be deleted")
     found, locks = await call.fetch_entry_and_locks()
-    entry = call.require_exists(found)
+    entry = call.entry_or_404(found)
     if entry.type == "directory":
         call.depth("infinity")
     await call.check_preconditions(entry, locks)
-    claim = locks.check_writable(call.path, name=True, below=True)
-    seen = entry.revision if call.requires_matching_version else None
+    claim = locks.authorize_write(call.path, name=True, below=True)
+    seen = entry.revision if call.has_version_precondition else None
     await call.store.remove(call.path, recursive=entry.type == "directory", if_match=seen, lease=claim)
     await call.locker.release(locks.locks_at_or_below(call.path))
     return Response(status=204)
 
 
 @_retry_on_conflict
-async def copy_or_move(call: DavRequest) -> Response:
+async def handle_copy_or_move(call: DavRequest) -> Response:
     """Copy or move a file or directory on the server side, without transferring its data."""
     moves = call.method == "MOVE"
     target, (found, locks) = call.destination, await call.fetch_entry_and_locks()
-    source = call.require_exists(found)
+    source = call.entry_or_404(found)
     is_shallow = source.type == "directory" and call.depth("infinity", *(() if moves else ("0",))) == "0"
-    existing = await view.find_entry(call.store, target)
+    existing = await view.stat_or_none(call.store, target)
     await call.check_preconditions(source, locks)
     if target == call.path or (moves and call.path == paths.ROOT):
         raise DavError(403, f"{call.path} cannot be copied or moved to that destination")
     overwrites = call.header("Overwrite").strip().upper() != "F"
     if existing is not None and not overwrites:
         raise DavError(412, f"{target} already exists")
-    claim = locks.check_writable(target, name=existing is None, below=True)
+    claim = locks.authorize_write(target, name=existing is None, below=True)
     if moves:
-        claim = locks.check_writable(call.path, name=True, below=True) or claim
+        claim = locks.authorize_write(call.path, name=True, below=True) or claim
     changes = Transaction()
     if existing is not None and (is_shallow or existing.type != source.type):
         changes.remove(target, recursive=True)
@@ -185,7 +185,7 @@ async def copy_or_move(call: DavRequest) -> Response:
         changes.mkdir(target)
         changes.set_metadata(target, source.metadata)
     else:
-        seen = source.revision if call.requires_matching_version else None
+        seen = source.revision if call.has_version_precondition else None
         (changes.rename if moves else changes.copy)(call.path, target, replace=overwrites, if_match=seen)
     try:
         await call.store.commit(changes, lease=claim)
@@ -201,17 +201,17 @@ async def copy_or_move(call: DavRequest) -> Response:
 
 
 @_retry_on_conflict
-async def proppatch(call: DavRequest) -> Response:
+async def handle_proppatch(call: DavRequest) -> Response:
     """Update properties atomically: all that the request names, or none."""
-    updates = properties.parse_proppatch(await call.read_xml())
+    updates = properties.parse_proppatch(await call.read_xml_body())
     found, locks = await call.fetch_entry_and_locks()
-    entry = call.require_exists(found)
+    entry = call.entry_or_404(found)
     await call.check_preconditions(entry, locks)
-    claim = locks.check_writable(call.path)
+    claim = locks.authorize_write(call.path)
     failed = {change.name: 403 for change in updates if not properties.is_dead_property_name(change.name)}
     if not failed:
         changed = {change.name: change.value for change in updates}
-        seen = entry.revision if call.requires_matching_version else None
+        seen = entry.revision if call.has_version_precondition else None
         try:
             await call.store.set_metadata(call.path, changed, if_match=seen, lease=claim)
         except (InvalidRequest, TooLarge):  # too much metadata for one file
@@ -219,6 +219,6 @@ async def proppatch(call: DavRequest) -> Response:
     names = dict.fromkeys(change.name for change in updates)
     results = {status: list[str]() for status in (200, 403, 507, 424)}
     for name in names:
-        results[failed.get(name, 424 if failed else 200)].append(xml.element(name))
+        results[failed.get(name, 424 if failed else 200)].append(xml.render_element(name))
     body = xml.document("multistatus", properties.response_xml(entry, results))
     return Response(body, status=207, content_type=XML_TYPE)

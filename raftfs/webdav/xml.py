@@ -54,11 +54,11 @@ def escape(text: str) -> str:
     return _NEEDS_ESCAPING.sub(lambda found: _ESCAPES.get(found[0], "\ufffd"), text)
 
 
-def escape_line_breaks(content: str) -> str:
+def escape_newlines_and_tabs(content: str) -> str:
     return content.replace("\n", "&#10;").replace("\t", "&#9;")
 
 
-def element(name: str, content: str = "") -> str:
+def render_element(name: str, content: str = "") -> str:
     """Return the element ``name`` (``{namespace}local``) with XML ``content``. The DAV: namespace has the prefix D."""
     namespace, _, local = name[1:].rpartition("}")
     tag, declared = (f"D:{local}", "") if namespace == "DAV:" else (local, f' xmlns="{escape(namespace)}"')
@@ -85,11 +85,11 @@ def document_end(root: str) -> str:
 
 def serialize(found: Element) -> str:
     """Return an element as XML that declares all its namespaces, so that it can be embedded in any document."""
-    return "".join(_element_pieces(found))
+    return "".join(_iter_element_xml(found))
 
 
 def serialize_content(found: Element) -> str:
-    return "".join(_content_pieces(found))
+    return "".join(_iter_content_xml(found))
 
 
 def escape_if_malformed(content: str) -> str:
@@ -100,23 +100,23 @@ def escape_if_malformed(content: str) -> str:
         return escape(content)
 
 
-def _content_pieces(found: Element) -> Iterator[str]:
+def _iter_content_xml(found: Element) -> Iterator[str]:
     yield escape(found.text or "")
     for child in found:
-        yield from _element_pieces(child)
+        yield from _iter_element_xml(child)
         yield escape(child.tail or "")
 
 
-def _element_pieces(found: Element) -> Iterator[str]:
+def _iter_element_xml(found: Element) -> Iterator[str]:
     namespace, _, local = found.tag[1:].rpartition("}") if found.tag.startswith("{") else ("", "", found.tag)
-    yield f'<{local} xmlns="{escape(namespace)}"{"".join(_attribute_pieces(found.items()))}>'
-    yield from _content_pieces(found)
+    yield f'<{local} xmlns="{escape(namespace)}"{"".join(_iter_attributes_xml(found.items()))}>'
+    yield from _iter_content_xml(found)
     yield f"</{local}>"
 
 
-def _attribute_pieces(found: Iterable[tuple[str, str]]) -> Iterator[str]:
+def _iter_attributes_xml(found: Iterable[tuple[str, str]]) -> Iterator[str]:
     for number, (name, text) in enumerate(found):
-        value = escape_line_breaks(escape(text))  # parsers turn line breaks in attributes into spaces
+        value = escape_newlines_and_tabs(escape(text))  # parsers turn line breaks in attributes into spaces
         if name == LANG:
             yield f' xml:lang="{value}"'
         elif name.startswith("{"):

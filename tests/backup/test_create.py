@@ -14,7 +14,7 @@ import msgspec
 import pytest
 
 from raftfs import backup, errors
-from raftfs.backup.bundle_catalog import BundleCatalog, BundleIndex
+from raftfs.backup.bundle_catalog import BundledChunkCatalog, BundledChunkIndex
 from raftfs.backup.manifest import ManifestReader
 from raftfs.backup.store import BACKUPS_DIR, UNFINISHED_DIR, BackupDirectory, translate_disk_full_error
 from raftfs.client import AsyncClient, Progress
@@ -87,7 +87,7 @@ async def test_bundle_index_checks_the_existence_of_each_bundle_only_once(tmp_pa
             for number in range(part, 40, 2):
                 tx.write(f"/{number:02}", b"%d" % number)
         done = await backup.create(client, tmp_path / "b")
-    target, index, checked = BackupDirectory(tmp_path / "b", exclusive=False), BundleIndex(), list[str]()
+    target, index, checked = BackupDirectory(tmp_path / "b", exclusive=False), BundledChunkIndex(), list[str]()
 
     def exists(digest: str) -> bool:
         checked.append(digest)
@@ -107,7 +107,11 @@ async def test_bundle_catalog_finds_small_chunks_that_moved_to_other_paths(tmp_p
             tx.write(f"/{name}", name.encode())
     done = await backup.create(client, tmp_path / "b")
     target = BackupDirectory(tmp_path / "b", exclusive=False)
-    with closing(target), target.open_manifest(done.backup.name) as file, closing(BundleCatalog(target)) as catalog:
+    with (
+        closing(target),
+        target.open_manifest(done.backup.name) as file,
+        closing(BundledChunkCatalog(target)) as catalog,
+    ):
         chunks = {chunk.digest: chunk for chunk in ManifestReader(file, done.backup.name).bundled_chunks()}
         digests = [hash_chunk(name.encode()).hex() for name in names]
         catalog.scan_manifest_up_to("/04", digests, more=False)

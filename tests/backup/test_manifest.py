@@ -19,7 +19,7 @@ from raftfs.backup.manifest import (
     ManifestWriter,
     TrailerLine,
     encode_line,
-    peek_info,
+    peek_backup_info,
 )
 from raftfs.errors import CorruptData, DataTooNew
 
@@ -81,7 +81,7 @@ def test_manifest_round_trips() -> None:
     assert len(list(reader.lines())) == len(ITEMS) + 2
     info = reader.info()
     assert (info.files, info.directories, info.size) == (4, 3, 7 * 2001 + 4)
-    assert peek_info(io.BytesIO(data), "b") == info
+    assert peek_backup_info(io.BytesIO(data), "b") == info
     assert with_valid_trailer(data.splitlines(keepends=True)[:-1]) == data
 
 

@@ -129,7 +129,7 @@ def test_help_fits_in_80_columns_without_losing_text(
         shown = capsys.readouterr().out
         assert max(map(len, shown.splitlines())) <= 80, words
         flowing = " ".join(shown.split())
-        rows = [f"{part.name} {part.help}" for part in help_text.param_rows(command) if part.help]
+        rows = [f"{part.name} {part.help}" for part in help_text.parameter_help_rows(command) if part.help]
         for text in [command.help, *rows]:
             assert " ".join(text.split()) in flowing, f"{words}: a line is torn"
 

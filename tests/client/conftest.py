@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import AsyncClient, Client
-from raftfs.client.blocking.loop_thread import LoopThread
+from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import free_ports
 from tests.support.clusters import SMALL_RESERVE_BYTES
@@ -42,7 +42,7 @@ def _run_single_node(directory: Path) -> Iterator[str]:
         reserve_bytes=SMALL_RESERVE_BYTES,
         backfill_period_s=0.2,
     )
-    thread = LoopThread()
+    thread = EventLoopThread()
     node = Node(config)
     try:
         thread.run(node.__aenter__())
@@ -101,7 +101,7 @@ async def quick(scripted: ScriptedServer) -> AsyncIterator[AsyncClient]:
 @pytest.fixture
 def scripted_aside() -> Iterator[ScriptedServer]:
     """A scripted server on its own thread, for blocking tests."""
-    thread = LoopThread()
+    thread = EventLoopThread()
     server = thread.run(ScriptedServer().start())
     yield server
     thread.run(server.stop())

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from raftfs.client.time_parsing import to_datetime
+from raftfs.client.time_parsing import to_past_datetime
 from raftfs.errors import InvalidRequest
 
 
@@ -51,7 +51,7 @@ def berlin(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 )
 def test_relative_and_absolute_times_are_parsed(text: str | datetime, found: str) -> None:
     now = datetime(2026, 12, 22, 14, 30, 15).astimezone()
-    assert f"{to_datetime(text, now):%Y-%m-%d %H:%M:%S}" == found
+    assert f"{to_past_datetime(text, now):%Y-%m-%d %H:%M:%S}" == found
 
 
 @pytest.mark.parametrize(
@@ -76,4 +76,4 @@ def test_relative_and_absolute_times_are_parsed(text: str | datetime, found: str
 )
 def test_invalid_and_future_times_are_rejected(text: str) -> None:
     with pytest.raises(InvalidRequest, match=r"is not a valid time|is in the future"):
-        to_datetime(text, datetime(2026, 12, 22, 14, 30, 15).astimezone())
+        to_past_datetime(text, datetime(2026, 12, 22, 14, 30, 15).astimezone())

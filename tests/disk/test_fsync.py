@@ -16,7 +16,7 @@ from raftfs.config import MemberConfig, NodeConfig
 from raftfs.disk import fsync
 from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.node import Node
-from raftfs.server.state.storage.schema import translate_error
+from raftfs.server.state.storage.schema import translate_error_or_abort
 from raftfs.testing.ports import free_ports
 from tests.support.clusters import SMALL_RESERVE_BYTES
 
@@ -80,7 +80,7 @@ def test_write_or_fsync_failure_in_sqlite_terminates_the_process(code: int, tmp_
     error = sqlite3.OperationalError("disk I/O error")
     error.sqlite_errorcode = code
     with fsync.simulated(RaisingKernel()), pytest.raises(ProcessExited, match=r"state\.db failed: disk"):
-        translate_error(tmp_path / "state.db", error)
+        translate_error_or_abort(tmp_path / "state.db", error)
     assert not list(tmp_path.iterdir())
 
 

@@ -41,7 +41,7 @@ def test_reserve_is_available_to_the_log_but_not_to_new_data(tmp_path: Path) -> 
     assert caught.value.outcome == "not_applied"
     volume.free_bytes = 0
     releases = 0
-    while space.release_reserve():
+    while space.try_release_reserve_piece():
         releases += 1
         assert volume.free_bytes > 0
         volume.free_bytes = 0  # the log or another program used the space
@@ -102,7 +102,7 @@ def test_released_space_can_be_written_immediately(disk: str, gifts_there: int, 
             written += os.write(fd, random.randbytes(MIB))
             os.fdatasync(fd)
         except OSError:
-            if not space.release_reserve():
+            if not space.try_release_reserve_piece():
                 break
             releases += 1
             before = written

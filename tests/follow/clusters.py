@@ -10,7 +10,7 @@ from raftfs import backup, limits
 from raftfs.client import AsyncClient
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
-from raftfs.follow import Rate, follow
+from raftfs.follow import ScheduledRateLimit, follow
 from raftfs.server.state import SwitchFormat
 from tests.follow.standby_checker import read_tree, wait_for_status
 
@@ -83,7 +83,9 @@ async def interrupt_large_change(source: AsyncClient, target: AsyncClient, root:
             for number in range(limits.TRANSACTION_OPERATIONS_MAX * 2 // 3):
                 txn.mkdir(f"/staging/{part}{number}")
     await source.rename("/staging", root, replace=True)
-    running = asyncio.create_task(follow(source, target, [root], rates=[Rate(10)]))  # it never gets the second chunk
+    running = asyncio.create_task(
+        follow(source, target, [root], rates=[ScheduledRateLimit(10)])
+    )  # it never gets the second chunk
     await wait_for_status(target, lambda status: status.is_hidden)
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)

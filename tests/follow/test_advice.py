@@ -222,7 +222,7 @@ async def test_advice_resolves_a_failback_from_a_cluster_that_was_never_a_standb
     await assert_is_standby(*((b, a) if is_promoted else (a, b)), "/d/common")
 
 
-@scenario_for(advice.not_the_old_source_error, (0,))
+@scenario_for(advice.not_the_former_source_error, (0,))
 async def test_advice_forces_a_failback_to_an_unrelated_cluster(operator, clusters, pair):
     b, other = pair[1], await clusters.new("c", "/d/other")
     await promote(b)
@@ -230,7 +230,7 @@ async def test_advice_forces_a_failback_to_an_unrelated_cluster(operator, cluste
     await assert_is_standby(b, other, "/d/common", "/d/other")
 
 
-@scenario_for(advice.standby_of_another_error, (0,))
+@scenario_for(advice.standby_of_other_source_error, (0,))
 async def test_advice_promotes_the_standby_of_a_third_cluster_before_a_failback(operator, clusters, pair):
     (a, b), c = pair, await clusters.new("c")
     await catch_up((a, c), ["/d"])

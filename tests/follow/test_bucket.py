@@ -13,13 +13,13 @@ import pytest
 from raftfs import errors, limits
 from raftfs.client import AsyncClient, Slice, Transaction
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
-from raftfs.follow import Rate
+from raftfs.follow import ScheduledRateLimit
 from raftfs.follow.bucket import Bucket, follow_to_bucket, promote_bucket, read_record
 from tests.follow.standby_checker import EXPECTED_ERRORS, add_random_operation, read_tree
 from tests.s3.conftest import bucket, run_endpoint, s3  # noqa: F401
 
 CHUNK = limits.CHUNK_BYTES
-ONE_CHUNK_ONLY = [Rate(10)]  # the first chunk is sent immediately; a second would wait for days
+ONE_CHUNK_ONLY = [ScheduledRateLimit(10)]  # the first chunk is sent immediately; a second would wait for days
 
 
 @pytest.fixture(scope="module")
@@ -111,7 +111,7 @@ async def test_bytes_already_in_the_bucket_are_copied_instead_of_uploaded(source
 async def test_next_replicator_resumes_a_multipart_upload(source, target):
     await source.write("/big", random.Random(2).randbytes(3 * CHUNK))
     async with asyncio.timeout(120), asyncio.TaskGroup() as tasks:
-        first = tasks.create_task(follow_to_bucket(source, target, jobs=1, rates=[Rate(2 * CHUNK)]))
+        first = tasks.create_task(follow_to_bucket(source, target, jobs=1, rates=[ScheduledRateLimit(2 * CHUNK)]))
         parts = []
         while not parts:
             for upload in (await target.call("list_multipart_uploads")).get("Uploads", ()):

@@ -12,7 +12,7 @@ import pytest
 from raftfs import errors, limits
 from raftfs.client import AsyncClient
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
-from raftfs.follow import Rate, fail_back, follow, promote, read_status, switch_over
+from raftfs.follow import ScheduledRateLimit, fail_back, follow, promote, read_status, switch_over
 from tests.follow.standby_checker import catch_up, changes_since, read_tree
 
 
@@ -90,7 +90,7 @@ async def test_failback_after_an_incomplete_initial_copy_removes_nothing(sites):
     a, b = sites
     await a.write("/large", large := bytes(2 * limits.CHUNK_BYTES))
     await a.write("/f", b"a")
-    running = asyncio.create_task(follow(a, b, rates=[Rate(10)]))
+    running = asyncio.create_task(follow(a, b, rates=[ScheduledRateLimit(10)]))
     while (await read_status(b)).marker is None:
         assert not (await asyncio.wait([running], timeout=0.01))[0]
     assert (await promote(b)).revision is None

@@ -12,7 +12,7 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.client import Slice, Transaction
-from raftfs.follow import Lag, Rate, follow, forget_target, measure_lag, promote, read_status
+from raftfs.follow import Lag, ScheduledRateLimit, follow, forget_target, measure_lag, promote, read_status
 from tests.follow.standby_checker import (
     EXPECTED_ERRORS,
     add_random_operation,
@@ -97,9 +97,9 @@ async def test_only_missing_chunks_are_transferred(sites):
         txn.compose("/big", [Slice("/big", 0, CHUNK), b"new", Slice("/big", CHUNK + 3)])
         txn.rename("/big", "/moved")
     # The first chunk is sent immediately; a second would wait for days.
-    await catch_up(sites, rates=[Rate(10)])
+    await catch_up(sites, rates=[ScheduledRateLimit(10)])
     await source.append("/moved", b"more")
-    await catch_up(sites, rates=[Rate(10)])
+    await catch_up(sites, rates=[ScheduledRateLimit(10)])
     assert await target.read("/moved") == data[:CHUNK] + b"new" + data[CHUNK + 3 :] + b"more"
 
 
@@ -108,14 +108,14 @@ async def test_next_replicator_resumes_the_upload_of_a_large_file(sites):
     await catch_up(sites)
     await source.write("/big", data := random.Random(2).randbytes(17 * CHUNK))
     async with asyncio.timeout(120), asyncio.TaskGroup() as tasks:
-        first = tasks.create_task(follow(*sites, jobs=1, rates=[Rate(12 * CHUNK)]))
+        first = tasks.create_task(follow(*sites, jobs=1, rates=[ScheduledRateLimit(12 * CHUNK)]))
         async with aiohttp.ClientSession(target.options.endpoints[0]) as session:
             while True:
                 async with session.get("/v1/uploads") as response:
                     if any(one["offset"] == 16 * CHUNK for one in (await response.json())["uploads"]):
                         break
         first.cancel()
-    await catch_up(sites, rates=[Rate(10)])
+    await catch_up(sites, rates=[ScheduledRateLimit(10)])
     assert await target.read("/big") == data
 
 
@@ -139,7 +139,7 @@ async def test_forgotten_version_is_skipped_and_a_rename_still_transfers_no_byte
     await source.rename("/d", "/e")
     await source.write("/f", b"other")
     await source.forget("/f", gone.revision)
-    await catch_up(sites, rates=[Rate(10)])
+    await catch_up(sites, rates=[ScheduledRateLimit(10)])
     assert await read_tree(target) == await read_tree(source)
     assert "comparing the trees" not in caplog.text
 
@@ -163,7 +163,7 @@ async def test_both_clusters_export_the_lag_as_metrics(sites):
     await catch_up(sites)
     await source.write("/big", bytes(2 * CHUNK))
     async with asyncio.timeout(120), asyncio.TaskGroup() as tasks, aiohttp.ClientSession() as session:
-        stuck = tasks.create_task(follow(*sites, rates=[Rate(10)]))
+        stuck = tasks.create_task(follow(*sites, rates=[ScheduledRateLimit(10)]))
         for site, is_read_only in ((source, 0), (target, 1)):
             await wait_for_status(site, lambda status: any(report.lag.bytes for report in status.lags))
             async with session.get(f"{site.options.endpoints[0]}/metrics") as response:
@@ -199,9 +199,9 @@ async def test_misconfigured_replication_does_not_overwrite_the_target(sites):
 
 def test_rate_limit_applies_only_during_its_hours():
     day, night, always = (
-        Rate(1, datetime.time(8), datetime.time(18)),
-        Rate(1, datetime.time(22), datetime.time(6)),
-        Rate(1),
+        ScheduledRateLimit(1, datetime.time(8), datetime.time(18)),
+        ScheduledRateLimit(1, datetime.time(22), datetime.time(6)),
+        ScheduledRateLimit(1),
     )
     hours = [[hour for hour in range(24) if rate.applies_at(datetime.time(hour))] for rate in (day, night, always)]
     assert hours == [[*range(8, 18)], [*range(6), 22, 23], [*range(24)]]

@@ -9,7 +9,7 @@ import pytest
 
 from raftfs import errors
 from raftfs.client.doctor import diagnose
-from raftfs.follow import Rate, detach, fail_back, follow, measure_lag, promote, read_status, switch_over
+from raftfs.follow import ScheduledRateLimit, detach, fail_back, follow, measure_lag, promote, read_status, switch_over
 from tests.follow.clusters import read_files
 from tests.follow.standby_checker import catch_up, read_tree, wait_for_status
 
@@ -123,7 +123,7 @@ async def test_rollback_is_detected_during_an_incomplete_initial_copy(clusters):
     original, target = await clusters.new("a", "/kept"), await clusters.new("b")
     saved = clusters.log_length(original)
     await original.write("/lost", bytes(9_000_000))
-    running = asyncio.create_task(follow(original, target, rates=[Rate(10)]))
+    running = asyncio.create_task(follow(original, target, rates=[ScheduledRateLimit(10)]))
     await wait_for_status(target, lambda status: status.marker and status.marker.goal)
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)

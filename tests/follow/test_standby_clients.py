@@ -10,7 +10,7 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.client import AsyncClient, Transaction
-from raftfs.follow import Rate, follow, promote, read_status
+from raftfs.follow import ScheduledRateLimit, follow, promote, read_status
 from tests.follow.standby_checker import catch_up, read_tree, wait_for_status
 
 WRITES = (
@@ -72,7 +72,7 @@ async def stall_in_large_change(sites, tasks: asyncio.TaskGroup) -> asyncio.Task
                 txn.write(f"/new/f{number}", b"", parents=True)
     await source.write("/new/z", bytes(2 * limits.CHUNK_BYTES))
     await source.rename("/new", "/team", replace=True)
-    running = tasks.create_task(follow(*sites, ["/team"], rates=[Rate(10)]))
+    running = tasks.create_task(follow(*sites, ["/team"], rates=[ScheduledRateLimit(10)]))
     await wait_for_status(target, lambda status: status.is_hidden)
     return running
 
@@ -90,7 +90,7 @@ async def test_multi_transaction_step_becomes_visible_atomically(sites):
     assert await target.revision() == (await target.snapshot_create("now")).revision == status.shown
     with pytest.raises((errors.Unavailable, errors.DeadlineExceeded), match="large replicated change"):
         await target.write("/own", b"it could not be read", timeout=0.3)
-    async with aclosing(target._watch_revisions("/", status.shown - 1)) as stream:
+    async with aclosing(target._watch_with_revisions("/", status.shown - 1)) as stream:
         async for revision, events in stream:
             if events:
                 assert revision == status.shown

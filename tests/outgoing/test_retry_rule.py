@@ -14,7 +14,7 @@ from raftfs.outgoing.retry_rule import (
     RETRIED_BY_FRONTENDS,
     RETRIED_FOR_UPLOADS,
     RETRIED_WITH_ACK_ALL,
-    AttemptResult,
+    AttemptClassification,
     RetryDecision,
     classify_no_response,
     classify_response,
@@ -25,14 +25,14 @@ FINAL, RETRY, UNKNOWN = RetryDecision.FINAL, RetryDecision.RETRY, RetryDecision.
 Decisions = tuple[RetryDecision, RetryDecision, RetryDecision]
 
 
-def client_attempt(code: str, outcome: str | None = "not_applied", *, upload: bool = False) -> AttemptResult:
+def client_attempt(code: str, outcome: str | None = "not_applied", *, upload: bool = False) -> AttemptClassification:
     retried = RETRIED_FOR_UPLOADS if upload else RETRIED_BY_CLIENTS
     return classify_response(errors.BY_CODE[code].status, code, outcome, retried=retried)
 
 
 def frontend_attempt(
     code: str, outcome: str | None = "not_applied", *, all_members: bool = False, part: bool = False
-) -> AttemptResult:
+) -> AttemptClassification:
     retried = RETRIED_WITH_ACK_ALL if all_members else RETRIED_BY_FRONTENDS
     return classify_response(errors.BY_CODE[code].status, code, outcome, retried=retried, has_key=not part)
 
@@ -46,7 +46,7 @@ UNKNOWN_OUTCOME = (UNKNOWN, UNKNOWN, UNKNOWN), (UNKNOWN, UNKNOWN, UNKNOWN)
 """An error during processing. A frontend relays the first such response, which already reports an unknown outcome."""
 DEFINITIVE = (FINAL, FINAL, FINAL), (FINAL, FINAL, FINAL)
 
-CASES: dict[str, tuple[AttemptResult, tuple[Decisions, Decisions]]] = {
+CASES: dict[str, tuple[AttemptClassification, tuple[Decisions, Decisions]]] = {
     # No response.
     "no connection": (classify_no_response(connected=False, sent=False), RETRYABLE),
     "no connection for a small body, which needs no sending": (
@@ -128,7 +128,7 @@ def test_retry_decision_for_each_result_of_a_write_attempt(case: str) -> None:
 @pytest.mark.parametrize(
     "attempt", [classify_no_response(connected=True, sent=True, write=False), client_attempt("unavailable")]
 )
-def test_read_is_retried_without_a_key_and_never_has_an_unknown_outcome(attempt: AttemptResult) -> None:
+def test_read_is_retried_without_a_key_and_never_has_an_unknown_outcome(attempt: AttemptClassification) -> None:
     assert decide_retry(attempt, keyed=False) is RETRY
     assert decide_retry(attempt, repeatable=False) is FINAL
 

@@ -11,12 +11,12 @@ import pytest
 from botocore.config import Config
 
 from raftfs import Client, Node, NodeConfig
-from raftfs.client.blocking.loop_thread import LoopThread
+from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.options import Options
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.config import AuthConfig, MemberConfig, RaftTimes
 from raftfs.net.tokens import digest_of, make_token
-from raftfs.s3.auth.access_keys import AccessKeys
+from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.server import S3Config, S3Server
 from raftfs.testing.ports import free_ports
 from tests.support.clusters import SMALL_RESERVE_BYTES
@@ -60,10 +60,10 @@ def run_endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]
         reserve_bytes=SMALL_RESERVE_BYTES,
         auth=AuthConfig(root_tokens=[digest.hex()]),
     )
-    thread = LoopThread()
+    thread = EventLoopThread()
     node = Node(config)
     thread.run(node.__aenter__())
-    server = S3Server(S3Config("127.0.0.1:0"), AccessKeys(Options((node.url,), token=root)))
+    server = S3Server(S3Config("127.0.0.1:0"), AccessKeyCache(Options((node.url,), token=root)))
     try:
         with Client(node.url, token=root) as fs:
             while fs.cluster_status().format != FORMAT_VERSION:  # a new cluster starts at the first format

@@ -17,10 +17,10 @@ from botocore.auth import S3SigV4Auth, S3SigV4QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from raftfs.client.blocking.loop_thread import LoopThread
+from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.options import Options
 from raftfs.http.fast_path import FAST_PATH_VARIABLE, Continuation, FastPathCall
-from raftfs.s3.auth.access_keys import AccessKeys
+from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.gateway import S3Gateway
 from raftfs.s3.server import S3Config, S3Server
 from tests.s3.conftest import Endpoint
@@ -94,9 +94,9 @@ class GatewayPair(NamedTuple):
 @pytest.fixture(scope="module")
 def ways(endpoint: Endpoint) -> Iterator[GatewayPair]:
     token = endpoint.fs.token_create("gateways", ["admin:/"])
-    thread, options = LoopThread(), Options(endpoint.fs.options.endpoints, token=token)
+    thread, options = EventLoopThread(), Options(endpoint.fs.options.endpoints, token=token)
     config = S3Config("127.0.0.1:0")
-    fast, slow = CountingServer(config, AccessKeys(options)), S3Server(config, AccessKeys(options))
+    fast, slow = CountingServer(config, AccessKeyCache(options)), S3Server(config, AccessKeyCache(options))
     with pytest.MonkeyPatch.context() as environment:
         thread.run(fast.__aenter__())
         environment.setenv(FAST_PATH_VARIABLE, "off")

@@ -23,10 +23,10 @@ from minio import Minio
 from minio.notificationconfig import NotificationConfig, PrefixFilterRule, QueueConfig, SuffixFilterRule
 from minio.xml import marshal
 
-from raftfs.client.blocking.loop_thread import LoopThread
+from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.options import Options
 from raftfs.outgoing.webhook import Webhook
-from raftfs.s3.auth.access_keys import AccessKeys
+from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.notify.position import STATE_DIRECTORY
 from raftfs.s3.server import S3Config, S3Server
 from raftfs.testing.ports import free_ports
@@ -96,7 +96,7 @@ def notifying_gateway(
     """Run another gateway for the same cluster, with these receivers."""
     options = Options(endpoint.fs.options.endpoints, token=token or endpoint.fs.options.token)
     config = S3Config("127.0.0.1:0", receivers={name: Webhook(url, secret) for name, url in urls.items()})
-    thread, server = LoopThread(), S3Server(config, AccessKeys(options))
+    thread, server = EventLoopThread(), S3Server(config, AccessKeyCache(options))
     thread.run(server.__aenter__())
     try:
         yield endpoint._replace(url=server.url)

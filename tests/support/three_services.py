@@ -87,7 +87,7 @@ class FakeCluster:
             open_reader=lambda: Reader(data_dir / "state.db"),
             clock=self.clock,
             space=self.spaces[name],
-            hashes=lambda: self.machines[name].recent_hashes,
+            hashes=lambda: self.machines[name].recent_state_hashes,
         )
 
     async def restart(self, name: str) -> Service:

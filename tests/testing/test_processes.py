@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.testing.processes import Process, raftfs_command, raftfs_environment, stop_all
+from raftfs.testing.processes import Process, raftfs_command, raftfs_environment, stop_processes
 
 SLEEP_SCRIPT = "import time; print('here', flush=True); time.sleep(600)"
 IGNORE_SIGTERM = (
@@ -54,7 +54,7 @@ def test_reused_pid_is_not_signalled(sleeper: subprocess.Popen[bytes]) -> None:
     former = Process(sleeper.pid, "some-boot:1")
     assert not former.alive
     assert not former.send(signal.SIGKILL)
-    stop_all([former], timeout_s=0.1)
+    stop_processes([former], timeout_s=0.1)
     assert _find(sleeper).alive
 
 
@@ -73,7 +73,7 @@ def test_suspended_process_is_detected_and_can_be_stopped(sleeper: subprocess.Po
     while not process.stopped:
         time.sleep(0.01)
     assert process.alive
-    stop_all([process], timeout_s=10)
+    stop_processes([process], timeout_s=10)
     assert not process.alive
 
 
@@ -82,7 +82,7 @@ def test_process_that_ignores_sigterm_is_killed() -> None:
         assert child.stdout is not None
         assert child.stdout.readline() == b"deaf\n"
         process = _find(child)
-        stop_all([process], timeout_s=0.2)
+        stop_processes([process], timeout_s=0.2)
         assert not process.alive
 
 

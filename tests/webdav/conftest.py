@@ -14,12 +14,12 @@ from xml.etree import ElementTree
 import pytest
 
 from raftfs import Client, Node, NodeConfig
-from raftfs.client.blocking.loop_thread import LoopThread
+from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.options import Options
 from raftfs.config import AuthConfig, MemberConfig, RaftTimes
 from raftfs.net.tokens import digest_of, make_token
 from raftfs.testing.ports import free_ports
-from raftfs.webdav.callers import CallerAuth
+from raftfs.webdav.callers import CallerAuthenticator
 from raftfs.webdav.server import WebdavConfig, WebdavServer
 from tests.support.clusters import SMALL_RESERVE_BYTES
 
@@ -104,14 +104,14 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DavCluster]:
         auth=AuthConfig(root_tokens=[digest.hex()]),
     )
     with ExitStack() as stack:
-        thread = LoopThread()
+        thread = EventLoopThread()
         stack.callback(thread.stop)
         node = Node(config)
         thread.run(node.__aenter__())
         stack.callback(lambda: thread.run(node.__aexit__(None, None, None)))
         urls = []
         for _ in range(2):
-            server = WebdavServer(WebdavConfig("127.0.0.1:0"), CallerAuth(Options((node.url,), token=root)))
+            server = WebdavServer(WebdavConfig("127.0.0.1:0"), CallerAuthenticator(Options((node.url,), token=root)))
             thread.run(server.__aenter__())
             stack.callback(lambda server=server: thread.run(server.__aexit__(None, None, None)))
             urls.append(server.url)

@@ -7,11 +7,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from raftfs.client.blocking.loop_thread import LoopThread
+from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.options import Options
 from raftfs.net.tokens import make_token
 from raftfs.testing.ports import free_ports
-from raftfs.webdav.callers import CallerAuth
+from raftfs.webdav.callers import CallerAuthenticator
 from raftfs.webdav.server import WebdavConfig, WebdavServer
 from tests.webdav.conftest import DavClient, DavCluster
 
@@ -83,15 +83,15 @@ def test_lock_applies_to_a_caller_who_may_not_see_it(cluster: DavCluster, folder
 
 
 @pytest.fixture
-def thread() -> Iterator[LoopThread]:
-    found = LoopThread()
+def thread() -> Iterator[EventLoopThread]:
+    found = EventLoopThread()
     yield found
     found.stop()
 
 
-def test_unreachable_cluster_yields_503_but_the_server_stays_live(thread: LoopThread) -> None:
+def test_unreachable_cluster_yields_503_but_the_server_stays_live(thread: EventLoopThread) -> None:
     (port,) = free_ports(1)
-    callers = CallerAuth(Options((f"http://127.0.0.1:{port}",), deadline_s=0.2))
+    callers = CallerAuthenticator(Options((f"http://127.0.0.1:{port}",), deadline_s=0.2))
     server = WebdavServer(WebdavConfig("127.0.0.1:0"), callers)
     thread.run(server.__aenter__())
     try:

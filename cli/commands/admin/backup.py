@@ -16,7 +16,7 @@ from raftfs.errors import InvalidRequest
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.terminal import exit_codes, output
-from raftfs_cli.terminal.progress import Quiet, open_meter
+from raftfs_cli.terminal.progress import Quiet, open_progress_meter
 
 if TYPE_CHECKING:
     from raftfs.backup import Created, Report, Restored
@@ -53,7 +53,7 @@ def create(
     """
     from raftfs import backup
 
-    with open_meter("saved", quiet=quiet, to_stdout=True) as meter:
+    with open_progress_meter("saved", quiet=quiet, to_stdout=True) as meter:
         report = meter.add_transfer()
 
         async def work(client: AsyncClient) -> Created:
@@ -162,7 +162,10 @@ def restore(
         raise typer.BadParameter("--to, --replace and --skip require --path")
     if replace and skip:
         raise typer.BadParameter("--replace and --skip are mutually exclusive")
-    with closing(backups.open_source(source)) as opened, open_meter("restored", quiet=quiet, to_stdout=True) as meter:
+    with (
+        closing(backups.open_source(source)) as opened,
+        open_progress_meter("restored", quiet=quiet, to_stdout=True) as meter,
+    ):
         report = meter.add_transfer()
 
         async def work(client: AsyncClient) -> Restored:

@@ -48,7 +48,7 @@ class WorkerPlan:
 
 
 @dataclass(frozen=True)
-class WorkerResult:
+class BenchWorkerResult:
     """The measurements of one benchmark process. ``latencies_s`` covers only successful calls."""
 
     latencies_s: list[float]
@@ -95,7 +95,7 @@ def bench(
         connection.run_with_client(lambda client: _remove_directory(client, top))
     parameters = {"size": size, "clients": clients, "processes": processes, "seconds": seconds}
     headings = ("OPERATION", "OPS/S", "MIB/S", "P50 MS", "P90 MS", "P99 MS", "MAX MS", "ERRORS")
-    lines = output.align_columns([headings, *map(_table_row, found)], right=range(1, len(headings)))
+    lines = output.align_columns([headings, *map(_result_table_row, found)], right=range(1, len(headings)))
     output.result({**parameters, "results": found}, *lines)
     if not output.is_json_mode() and any(one["client_busy"] >= _CPU_SATURATED for one in found):
         output.say(
@@ -136,7 +136,7 @@ def _run_benchmark(plan: WorkerPlan, processes: int) -> list[dict[str, Any]]:
         return found
 
 
-def _summarize_samples(work: str, plan: WorkerPlan, samples: Sequence[WorkerResult]) -> dict[str, Any]:
+def _summarize_samples(work: str, plan: WorkerPlan, samples: Sequence[BenchWorkerResult]) -> dict[str, Any]:
     latencies_ms = sorted(latency_s * 1000 for sample in samples for latency_s in sample.latencies_s)
     first = next((sample.first_error for sample in samples if sample.first_error is not None), None)
     if not latencies_ms:
@@ -158,17 +158,17 @@ def _summarize_samples(work: str, plan: WorkerPlan, samples: Sequence[WorkerResu
     }
 
 
-def _table_row(result: dict[str, Any]) -> tuple[object, ...]:
+def _result_table_row(result: dict[str, Any]) -> tuple[object, ...]:
     times = (f"{value:.2f}" for value in result["latency_ms"].values())
     rate, mib = f"{result['rate_per_s']:.0f}", f"{result['bytes_per_s'] / 2**20:.1f}"
     return (result["what"], rate, mib, *times, result["errors"])
 
 
-def _run_worker(plan: WorkerPlan) -> WorkerResult:
+def _run_worker(plan: WorkerPlan) -> BenchWorkerResult:
     return asyncio.run(_run_clients(plan))
 
 
-async def _run_clients(plan: WorkerPlan) -> WorkerResult:
+async def _run_clients(plan: WorkerPlan) -> BenchWorkerResult:
     from raftfs.client import AsyncClient
 
     latencies_s: list[float] = []
@@ -199,7 +199,7 @@ async def _run_clients(plan: WorkerPlan) -> WorkerResult:
         await asyncio.gather(*map(client, turns))
         took_s = time.monotonic() - started_s
         busy = (time.process_time() - cpu_s) / took_s
-    return WorkerResult(latencies_s, took_s, len(errors), errors[0] if errors else None, busy)
+    return BenchWorkerResult(latencies_s, took_s, len(errors), errors[0] if errors else None, busy)
 
 
 def _create_writer(plan: WorkerPlan, fs: AsyncClient, number: int, block: bytes) -> Callable[[], Awaitable[None]]:

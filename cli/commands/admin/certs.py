@@ -74,7 +74,7 @@ def show(
         for file, c in found
     ]
     headings = ("FILE", "SUBJECT", "NAMES", "ISSUER", "EXPIRES", "DAYS LEFT")
-    output.result([_as_json(*one) for one in found], *output.align_columns([headings, *rows], right=[5]))
+    output.result([_certificate_as_json(*one) for one in found], *output.align_columns([headings, *rows], right=[5]))
 
 
 def _print_created_certificate(path: Path) -> None:
@@ -83,10 +83,10 @@ def _print_created_certificate(path: Path) -> None:
     certificate = read(path)[0]
     key = path.with_suffix(".key")
     message = f"created {path} and {key}, valid until {output.utc_date(certificate.not_after_ms)}"
-    output.result(_as_json(path, certificate) | {"key": str(key)}, message)
+    output.result(_certificate_as_json(path, certificate) | {"key": str(key)}, message)
 
 
-def _as_json(file: Path, certificate: Certificate) -> dict[str, Any]:
+def _certificate_as_json(file: Path, certificate: Certificate) -> dict[str, Any]:
     return {"file": str(file)} | asdict(certificate) | {"names": list(certificate.names)}
 
 

@@ -38,7 +38,7 @@ def status() -> None:
     chunks that the member has yet to fetch. FORMATS: data format versions that the member's release supports.
     """
     found = connection.run_with_client(lambda client: client.cluster_status())
-    output.result(found, *_status_lines(found))
+    output.result(found, *_cluster_status_lines(found))
 
 
 @app.command()
@@ -78,7 +78,7 @@ def place(
     """
     if without and with_all:
         raise typer.BadParameter("--without and --with-all cannot be used together")
-    number, draining = _parse_copies(copies), [] if with_all else without or None
+    number, draining = _parse_replication_factor(copies), [] if with_all else without or None
     report = connection.run_with_client(
         lambda client: (
             client.cluster_placement(copies=number, without=draining, with_members=with_members or (), plan=True)
@@ -89,7 +89,7 @@ def place(
     output.result(report, *_placement_lines(report))
 
 
-def _parse_copies(text: str | None) -> int | None:
+def _parse_replication_factor(text: str | None) -> int | None:
     if text is None:
         return None
     if text == "all":
@@ -124,7 +124,7 @@ def add(
 ) -> None:
     """Add a member to the cluster. Start its node with an empty data directory. It joins as a learner, and becomes a
     voter once it has caught up."""
-    _add_and_await_voter(lambda client: client.cluster_add(member, peer, url), wait)
+    _add_member_and_await_promotion(lambda client: client.cluster_add(member, peer, url), wait)
 
 
 @app.command()
@@ -138,7 +138,7 @@ def replace(
 ) -> None:
     """Replace a lost member with a node that has an empty data directory. The cluster permanently rejects the old data
     directory."""
-    _add_and_await_voter(
+    _add_member_and_await_promotion(
         lambda client: client.cluster_replace(member, peer, url, force=force, on_wait=_WaitReasonPrinter().show), wait
     )
 
@@ -256,7 +256,7 @@ class _WaitReasonPrinter:
             output.say(f"waiting: {reason}")
 
 
-def _add_and_await_voter(change: Callable[[AsyncClient], Awaitable[Member]], wait: bool) -> None:
+def _add_member_and_await_promotion(change: Callable[[AsyncClient], Awaitable[Member]], wait: bool) -> None:
     """Apply a membership change and, with ``wait``, print the new member's progress until it becomes a voter."""
 
     async def work(client: AsyncClient) -> Member:
@@ -295,7 +295,7 @@ def _catch_up_progress_text(member: Member) -> str:
     return f"{member.id}: {behind} and {plural(member.missing_chunks, 'chunk')} behind{full}"
 
 
-def _status_lines(found: ClusterStatus) -> list[str]:
+def _cluster_status_lines(found: ClusterStatus) -> list[str]:
     leader = found.leader.id if found.leader else "none"
     health = "yes" if found.quorum else "NO (writes are unavailable; only stale reads are served)"
     rows: list[tuple[object, ...]] = [
@@ -315,11 +315,11 @@ def _status_lines(found: ClusterStatus) -> list[str]:
         f"format {'-' if found.format is None else found.format}, quorum {health}"
         + (f", identity {found.identity}" if found.identity else ""),
         *output.align_columns([_STATUS_HEADINGS, *rows], right=[3, 4, 5]),
-        *_problem_lines(found),
+        *_cluster_problem_lines(found),
     ]
 
 
-def _problem_lines(found: ClusterStatus) -> list[str]:
+def _cluster_problem_lines(found: ClusterStatus) -> list[str]:
     reachable, rejecting = {m.id for m in found.members if m.reachable}, {m.id for m in found.members if m.refused}
     return [
         *(f"{m.id} rejects connections from the responding node: {m.refused}" for m in found.members if m.refused),

@@ -30,7 +30,7 @@ def doctor(
     This host must be able to reach the client port of every member. Problems that may be transient are checked again
     before they are reported.
     """
-    local = [] if config is None else _check_local_node_config(config)
+    local = [] if config is None else _find_node_config_problems(config)
     try:
         found = connection.run_with_client(lambda client: _diagnose(client, local))
     except (Unavailable, DeadlineExceeded):
@@ -48,7 +48,7 @@ async def _diagnose(client: AsyncClient, local: list[HealthProblem]) -> Diagnosi
     return await diagnose(client, local)
 
 
-def _check_local_node_config(config: Path) -> list[HealthProblem]:
+def _find_node_config_problems(config: Path) -> list[HealthProblem]:
     from raftfs.client.doctor import HealthProblem
     from raftfs.config import NodeConfig
     from raftfs.server.offline.check import check_files

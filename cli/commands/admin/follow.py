@@ -20,7 +20,7 @@ from raftfs_cli.terminal import exit_codes, output
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
-    from raftfs.follow import FailedPath, FollowStatus, Lag, Marker, Rate
+    from raftfs.follow import FailedPath, FollowStatus, Lag, Marker, ScheduledRateLimit
 
 _REPLICATION_OPTIONS: Final = {"--from", "--to", "PATH", "--rate", "--with", "--once"}
 _OPTIONS_BY_MODE: Final = {
@@ -124,11 +124,11 @@ def follow(
     how |= {"change_paths": change_paths, "reseed": reseed, "delete_before": delete_before, "rates": rate or ()}
     secrets = {"token": to_token, "ca": to_ca, "cert": to_cert, "key": to_key}
     connection.run_with_client(
-        partial(_run_follow_mode, mode=mode, given=given, secrets=secrets, how=how), show_hint=False
+        partial(_run_replication_command, mode=mode, given=given, secrets=secrets, how=how), show_hint=False
     )
 
 
-async def _run_follow_mode(
+async def _run_replication_command(
     client: AsyncClient, *, mode: str | None, given: dict[str, Any], secrets: dict[str, Any], how: dict[str, Any]
 ) -> None:
     """Run the action that the option ``mode`` selects, such as ``--promote``, or replicate if it is None. ``given`` has
@@ -137,17 +137,17 @@ async def _run_follow_mode(
     logging.getLogger("raftfs.follow").setLevel(logging.INFO)
     to, paths, has_source = given["--to"], given["PATH"] or ["/"], given["--from"] is not None
     if to is None:
-        return await _show_lag_reports(client, given["--forget"])
-    how["rates"] = [_parse_rate(text) for text in how["rates"]]
+        return await _forget_target_and_print_lags(client, given["--forget"])
+    how["rates"] = [_parse_bandwidth_limit(text) for text in how["rates"]]
     if to.lower().startswith("s3://"):
         unsupported = {f"--to-{name}": secrets[name] for name in ("token", "cert", "key")}
         unsupported |= {name: given[name] for name in ("--with", "--back", "--delete-before")}
         unsupported |= {"--promote with --from": given["--promote"] and has_source}
         if names := [name for name, value in unsupported.items() if value]:
             raise typer.BadParameter(f"a bucket target does not support {', '.join(names)}")
-        return await _run_with_bucket_target(client, to, secrets["ca"], mode, paths, how, has_source=has_source)
-    async with _target_client(client, to, **secrets) as target:
-        return await _ClusterPair(client, target, has_source).run_mode(mode, paths, how, force=given["--force"])
+        return await _run_bucket_replication_action(client, to, secrets["ca"], mode, paths, how, has_source=has_source)
+    async with _create_target_client(client, to, **secrets) as target:
+        return await _SourceAndStandby(client, target, has_source).run_mode(mode, paths, how, force=given["--force"])
 
 
 def _selected_mode_option(given: set[str]) -> str | None:
@@ -162,7 +162,7 @@ def _selected_mode_option(given: set[str]) -> str | None:
     return mode
 
 
-def _target_client(source: AsyncClient, url: str, *, ca: str | None, **secrets: Any) -> AsyncClient:
+def _create_target_client(source: AsyncClient, url: str, *, ca: str | None, **secrets: Any) -> AsyncClient:
     """Return a client for the standby at ``url``. The source's token and certificate are never sent to it."""
     from raftfs.client.options import create_client_ignoring_env, resolve_endpoints
 
@@ -171,7 +171,7 @@ def _target_client(source: AsyncClient, url: str, *, ca: str | None, **secrets: 
 
 
 @dataclass
-class _ClusterPair:
+class _SourceAndStandby:
     """A source cluster and its standby. ``has_source`` is True if --from was given, so the source is reachable."""
 
     source: AsyncClient
@@ -184,20 +184,20 @@ class _ClusterPair:
         if mode == "--status":
             return await self._show_status()
         if mode == "--promote":
-            return await self._promote(how["jobs"])
+            return await self._switch_or_fail_over(how["jobs"])
         if mode == "--detach":
             marker = await following.detach(self.target, self.source if self.has_source else None)
             lines = [] if self.has_source else ["if the source is still running, repeat this command with --from"]
-            return _show_standby_state(marker, await self._failed_paths(), *lines)
+            return _show_standby_state(marker, await self._fetch_failed_paths(), *lines)
         if mode == "--back":
             paths = await following.fail_back(self.source, self.target, force=force)
         marker = await following.follow(self.source, self.target, paths, **how)
-        _show_standby_state(marker, failures := await self._failed_paths())
+        _show_standby_state(marker, failures := await self._fetch_failed_paths())
         if failures and how["once"]:
             raise typer.Exit(exit_codes.FAILURE)
         return None
 
-    async def _failed_paths(self) -> list[FailedPath]:
+    async def _fetch_failed_paths(self) -> list[FailedPath]:
         from raftfs.follow import read_status
 
         return (await read_status(self.target)).failures or []
@@ -219,22 +219,22 @@ class _ClusterPair:
             lines.append(f"NO replicator has reached both clusters for {age_s:.0f} s")
         _show_standby_state(marker, status.failures or [], *lines, lag=lag, report_age_s=age_s)
 
-    async def _promote(self, jobs: int) -> None:
+    async def _switch_or_fail_over(self, jobs: int) -> None:
         from raftfs.follow import promote, read_status, switch_over
 
         if self.has_source:
             marker = await switch_over(self.source, self.target, jobs=jobs)
             line = f"the cluster {marker.source} is now read-only; use --back to make it a standby"
-            return _show_standby_state(marker, await self._failed_paths(), line)
+            return _show_standby_state(marker, await self._fetch_failed_paths(), line)
         lag, age_s = _reported_lag_and_age_s(await read_status(self.target))
         when = output.local_time(round((time.time() - (age_s or 0)) * 1000))
         lines = [] if lag is None else [f"last report, at {when}: {_describe_lag_report(lag)}"]
         return _show_standby_state(
-            await promote(self.target), await self._failed_paths(), *lines, lag=lag, report_age_s=age_s
+            await promote(self.target), await self._fetch_failed_paths(), *lines, lag=lag, report_age_s=age_s
         )
 
 
-async def _run_with_bucket_target(
+async def _run_bucket_replication_action(
     source: AsyncClient, url: str, ca: str | None, mode: str | None, paths: list[str], how: dict[str, Any], *,
     has_source: bool,
 ) -> None:  # fmt: skip
@@ -264,7 +264,7 @@ async def _run_with_bucket_target(
         raise typer.Exit(exit_codes.FAILURE)
 
 
-async def _show_lag_reports(source: AsyncClient, forget: str | None) -> None:
+async def _forget_target_and_print_lags(source: AsyncClient, forget: str | None) -> None:
     """Print the lag reports stored on a cluster, after deleting the report for the target ``forget``, if given."""
     from raftfs.follow import forget_target, read_status
 
@@ -283,8 +283,8 @@ def _reported_lag_and_age_s(status: FollowStatus) -> tuple[Lag, float] | tuple[N
     return next(((one.lag, one.age_s) for one in status.lags if one.target == status.cluster_id), (None, None))
 
 
-def _parse_rate(text: str) -> Rate:
-    from raftfs.follow import Rate
+def _parse_bandwidth_limit(text: str) -> ScheduledRateLimit:
+    from raftfs.follow import ScheduledRateLimit
 
     found = re.fullmatch(r"(?:([01]?[0-9]|2[0-3]):([0-5][0-9])-([01]?[0-9]|2[0-4]):([0-5][0-9])=)?(.*)", text)
     if found is None or not (size := amounts.parse_size(found[5].upper())):
@@ -292,7 +292,7 @@ def _parse_rate(text: str) -> Rate:
             f"--rate {text} is not a valid rate: specify bytes per second, such as 50M or 08:00-18:00=5M"
         )
     first, minute, last, last_minute = (int(number or 0) for number in found.groups()[:4])
-    return Rate(size, datetime.time(first, minute), datetime.time(last % 24, last_minute))
+    return ScheduledRateLimit(size, datetime.time(first, minute), datetime.time(last % 24, last_minute))
 
 
 def _describe_lag_report(lag: Lag) -> str:

@@ -53,7 +53,7 @@ def fsck(
             raise typer.BadParameter(
                 "--repair and --chunks apply only to a stopped node: specify it with --config or --data-dir"
             )
-        return _check_cluster()
+        return _scrub_cluster_and_report()
     directory, values = resolve_data_dir(config, data_dir)
     if not directory.is_dir():
         raise FileNotFoundError(f"the data directory {directory} does not exist")
@@ -63,12 +63,12 @@ def fsck(
         done = repair_all(report, values) if repair and report.findings else []
     finally:
         os.close(lock_fd)
-    output.result(as_json(report, done), *_offline_report_lines(report, done))
+    output.result(as_json(report, done), *_offline_check_report_lines(report, done))
     if report.findings and not repair:
         raise typer.Exit(exit_codes.CORRUPT_DATA)
 
 
-def _check_cluster() -> None:
+def _scrub_cluster_and_report() -> None:
     reports = connection.run_with_client(_scrub_members)
     output.result({"members": reports}, *(line for report in reports for line in _scrub_report_lines(report)))
     if any(report.lost_chunks or _count_unrepaired(report) for report in reports):
@@ -132,7 +132,7 @@ def _scrub_report_lines(report: ScrubReport) -> list[str]:
     return lines
 
 
-def _offline_report_lines(report: Report, done: list[str]) -> list[str]:
+def _offline_check_report_lines(report: Report, done: list[str]) -> list[str]:
     lines = [f"corrupt {finding.part}: {finding.detail}" for finding in report.findings]
     lines += [f"note: {note}" for note in report.notes]
     if report.log is not None:

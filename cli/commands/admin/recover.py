@@ -62,7 +62,7 @@ def recover(
     if join:
         if dry_run or verify or compare:
             raise typer.BadParameter("--join cannot be combined with --dry-run, --verify or --compare")
-        _prepare_to_join(where, yes)
+        _set_state_aside_for_join(where, yes)
         return
     with _log_errors_only(), survivor(where, values) as found:
         if found.pending is not None:
@@ -72,10 +72,10 @@ def recover(
         survey = found.survey(read_chunks=verify, others=others)
         surveys = [survey, *others]
         if not json:
-            output.emit(*_survey_lines(survey, found.last_recovery))
+            output.print_lines(*_recovery_survey_lines(survey, found.last_recovery))
         best = choose(surveys)
         if not json:
-            output.emit(*_node_comparison_lines(surveys, best))
+            output.print_lines(*_node_comparison_lines(surveys, best))
         if dry_run:
             if json:
                 seen = msgspec.to_builtins(survey)
@@ -135,7 +135,7 @@ def _resume_recovery(found: Survivor, pending: Recovery, dry_run: bool) -> None:
     _print_recovery_result(found.resume())
 
 
-def _prepare_to_join(data_dir: Path, yes: bool) -> None:
+def _set_state_aside_for_join(data_dir: Path, yes: bool) -> None:
     from raftfs.server.offline.joining import open_joining_node
 
     with _log_errors_only(), open_joining_node(data_dir) as found:
@@ -146,8 +146,8 @@ def _prepare_to_join(data_dir: Path, yes: bool) -> None:
                 f"recovered cluster is running.\nType the name of the cluster ({found.identity.cluster_id}) to "
                 "continue:"
             )
-            _prompt_for_cluster_id(found.identity.cluster_id)
-        aside = found.move_state_aside()
+            _confirm_by_typing_cluster_id(found.identity.cluster_id)
+        aside = found.move_aside_all_but_chunks()
     output.result(
         {"ready": found.identity.id, "aside": str(aside)},
         f"{found.identity.id} is ready to join. Its old Raft log and state database are in {aside}; delete that "
@@ -165,10 +165,10 @@ def _confirm_recovery(survey: Survey) -> None:
         "acknowledge writes that this one will never have.\n"
         f"Type the name of the cluster ({survey.cluster_id}) to continue:"
     )
-    _prompt_for_cluster_id(survey.cluster_id)
+    _confirm_by_typing_cluster_id(survey.cluster_id)
 
 
-def _prompt_for_cluster_id(cluster_id: str) -> None:
+def _confirm_by_typing_cluster_id(cluster_id: str) -> None:
     if not sys.stdin.isatty():
         text_files.set_detected_encoding(sys.stdin)
     if sys.stdin.readline().strip() != cluster_id:
@@ -190,7 +190,7 @@ def _print_recovery_result(done: Recovery) -> None:
     )
 
 
-def _survey_lines(survey: Survey, last: Recovery | None) -> list[str]:
+def _recovery_survey_lines(survey: Survey, last: Recovery | None) -> list[str]:
     lines = [
         f"node {survey.id} of cluster {survey.cluster_id}, uuid {survey.uuid}, data in {survey.data_dir}",
         f"log: term {survey.term}; last entry (term {survey.last_term}, index {survey.last_index}); applied up to "
@@ -212,10 +212,10 @@ def _survey_lines(survey: Survey, last: Recovery | None) -> list[str]:
         lines.append(
             f"CAUTION: {survey.id} had been removed from the cluster. It is missing all writes since its removal"
         )
-    return [*lines, *_uncommitted_lines(survey), *_loss_lines(survey), *_recovery_warning_lines(survey)]
+    return [*lines, *_uncommitted_entries_lines(survey), *_data_loss_lines(survey), *_recovery_warning_lines(survey)]
 
 
-def _uncommitted_lines(survey: Survey) -> list[str]:
+def _uncommitted_entries_lines(survey: Survey) -> list[str]:
     if not survey.open_entries:
         return ["in doubt: nothing. All log entries were applied, so all were committed"]
     head = (
@@ -228,7 +228,7 @@ def _uncommitted_lines(survey: Survey) -> list[str]:
     return [head, *_truncate_lines(shown)]
 
 
-def _loss_lines(survey: Survey) -> list[str]:
+def _data_loss_lines(survey: Survey) -> list[str]:
     verified = "checksums verified" if survey.chunks_read else "checksums not verified; use --verify"
     if not (survey.missing_chunks or survey.lost_files or survey.lost_versions):
         return [f"lost: nothing that this node's log and state refer to. All chunks are present ({verified})"]

@@ -140,9 +140,9 @@ def revoke(
     revoked: dict[str, list[ShareEntry]] = {}
     kept: dict[str, list[ShareEntry]] = {}
     for name in names:
-        found = connection.run_with_client(partial(_find_shares, name))
+        found = connection.run_with_client(partial(_list_token_share_links, name))
         with_shares = bool(shares) or (should_prompt and bool(found) and _confirm_revoking_shares(name, found))
-        connection.run_with_client(partial(_revoke, name, with_shares))
+        connection.run_with_client(partial(_revoke_token, name, with_shares))
         revoked[name], kept[name] = (found, []) if with_shares else ([], found)
     fields = {
         "revoked": names,
@@ -160,14 +160,14 @@ def revoke(
     _warn_if_auth_disabled(has_auth)
 
 
-async def _find_shares(name: str, client: AsyncClient) -> list[ShareEntry]:
+async def _list_token_share_links(name: str, client: AsyncClient) -> list[ShareEntry]:
     return await client.shares(token=name)
 
 
-async def _revoke(name: str, with_shares: bool, client: AsyncClient) -> None:
-    from raftfs.client.api.shares import revoke_with_shares
+async def _revoke_token(name: str, with_shares: bool, client: AsyncClient) -> None:
+    from raftfs.client.api.shares import revoke_token_and_its_shares
 
-    await (revoke_with_shares(client, name) if with_shares else client.token_revoke(name))
+    await (revoke_token_and_its_shares(client, name) if with_shares else client.token_revoke(name))
 
 
 def _confirm_revoking_shares(name: str, found: list[ShareEntry]) -> bool:

@@ -97,7 +97,7 @@ def quota(
         _print_quotas(connection.run_with_client(lambda client: client.quota_list()))
         return
     updates = {
-        name: _parse_limit(text) for name, text in (("files_max", files), ("bytes_max", size)) if text is not None
+        name: _parse_quota_limit(text) for name, text in (("files_max", files), ("bytes_max", size)) if text is not None
     }
 
     async def change(client: AsyncClient) -> Quota:
@@ -122,7 +122,7 @@ def _print_quotas(quotas: list[Quota]) -> None:
     output.result({"quotas": quotas}, *table)
 
 
-def _parse_limit(text: str) -> int | None:
+def _parse_quota_limit(text: str) -> int | None:
     if text == "none":
         return None
     found = parse_size(text)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 _HEADINGS = ("DELETED", "SIZE", "REVISION", "PATH")
 
 
-def show_deleted(path: str, glob: str | None, *, human: bool, null: bool) -> None:
+def print_deleted_entries(path: str, glob: str | None, *, human: bool, null: bool) -> None:
     async def show(client: AsyncClient) -> None:
         as_json, before, revision, is_first = output.JsonListPrinter() if output.is_json_mode() else None, None, 0, True
         while True:
@@ -26,9 +26,9 @@ def show_deleted(path: str, glob: str | None, *, human: bool, null: bool) -> Non
             if as_json:
                 as_json.add(one.model_dump() for one in found)
             elif null:
-                output.emit_nul_terminated(one.path for one in found)
+                output.print_nul_terminated(one.path for one in found)
             elif found:
-                output.emit(*_table_lines(found, human=human)[not is_first :])
+                output.print_lines(*_deleted_table_lines(found, human=human)[not is_first :])
                 is_first = False
             if before is None:
                 break
@@ -40,7 +40,7 @@ def show_deleted(path: str, glob: str | None, *, human: bool, null: bool) -> Non
     connection.run_with_client(show)
 
 
-def _table_lines(found: list[Version], *, human: bool) -> list[str]:
+def _deleted_table_lines(found: list[Version], *, human: bool) -> list[str]:
     rows = [
         (
             output.local_time(one.ended_ms),

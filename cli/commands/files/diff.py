@@ -17,11 +17,11 @@ import typer
 from raftfs import paths
 from raftfs.errors import ConfigError, InvalidRequest, NotFound
 from raftfs_cli.arguments import connection, revisions
-from raftfs_cli.arguments.completion import complete_remote
+from raftfs_cli.arguments.completion import complete_store_path
 from raftfs_cli.commands.files.sync import SyncSide
-from raftfs_cli.commands.files.transfer import SkippedFiles
+from raftfs_cli.commands.files.transfer import SkippedFileReporter
 from raftfs_cli.terminal import output
-from raftfs_cli.terminal.file_names import to_store_path
+from raftfs_cli.terminal.file_names import parse_prefixed_store_path
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient, SyncSummary
@@ -31,7 +31,7 @@ _EXIT_DIFFERENT: Final = 1  # the same exit code as diff(1)
 
 @connection.with_client_options
 def diff(
-    old: Annotated[str, typer.Argument(metavar="OLD", help="A file or directory.", autocompletion=complete_remote)],
+    old: Annotated[str, typer.Argument(metavar="OLD", help="A file or directory.", autocompletion=complete_store_path)],
     new: Annotated[
         str | None,
         typer.Argument(metavar="[NEW]", help="The path to compare with. Default: the current version of OLD."),
@@ -52,7 +52,7 @@ def diff(
     directories, + marks added files, - deleted files and ~ modified files. Exits with code 1 if there are differences
     or if some local files cannot be compared.
     """
-    sides = _parse_sides(old, new)
+    sides = _parse_diff_operands(old, new)
     if (since, at) != (None, None) and sides[0].local is not None:
         raise InvalidRequest(f"--revision and --at require OLD to be in the store, but {old} is a local path")
 
@@ -65,24 +65,24 @@ def diff(
                 )
             from raftfs.client.synchronization import remote_sync  # imported lazily: few commands hash files
 
-            return _print_differences(
+            return _print_diff_and_return_equal(
                 await remote_sync.diff_since_revision(client, paths.normalize(sides[0].path), revision)
             )
         if new is None or not await _is_directory(client, sides[0]):
-            return await _compare_files(client, *sides, same_file=new is None, revision=revision)
+            return await _diff_files_and_return_equal(client, *sides, same_file=new is None, revision=revision)
         if revision is not None:
             raise InvalidRequest(
                 "--revision and --at compare a directory with its own past state: omit the second directory"
             )
-        return await _compare_trees(client, *sides)
+        return await _diff_trees_and_return_equal(client, *sides)
 
     if not connection.run_with_client(compare):
         raise typer.Exit(_EXIT_DIFFERENT)
 
 
-def _parse_sides(old: str, new: str | None) -> tuple[SyncSide, SyncSide]:
+def _parse_diff_operands(old: str, new: str | None) -> tuple[SyncSide, SyncSide]:
     words = [old] if new is None else [old, new]
-    named = [to_store_path(word) for word in words]
+    named = [parse_prefixed_store_path(word) for word in words]
     if any(path is not None for path in named):
         found = [
             SyncSide(Path(word)) if path is None else SyncSide(path=path)
@@ -107,7 +107,7 @@ async def _is_or_was_directory(client: AsyncClient, path: str, revision: int | N
         return (await client.stat(path, revision=revision)).type == "directory"
 
 
-async def _compare_files(
+async def _diff_files_and_return_equal(
     client: AsyncClient, old: SyncSide, new: SyncSide, *, same_file: bool, revision: int | None
 ) -> bool:
     """Print the output of diff(1) for two files, and return True if they are equal."""
@@ -143,10 +143,10 @@ async def _compare_files(
     return done.returncode == 0
 
 
-async def _compare_trees(client: AsyncClient, old: SyncSide, new: SyncSide) -> bool:
+async def _diff_trees_and_return_equal(client: AsyncClient, old: SyncSide, new: SyncSide) -> bool:
     """Print the changes that ``raftfs sync`` would make, and return True if the directories are equal."""
     how: dict[str, Any] = {"delete": True, "dry_run": True}
-    skipped = SkippedFiles("compared")
+    skipped = SkippedFileReporter("compared")
     found: SyncSummary
     if new.local is not None:
         found = await client.sync_put(new.local, old.path, on_error=skipped.add, **how)
@@ -155,10 +155,10 @@ async def _compare_trees(client: AsyncClient, old: SyncSide, new: SyncSide) -> b
         found = replace(back, added=[*back.removed, *back.kept], removed=back.added, kept=[])
     else:
         found = await client.sync_copy(new.path, old.path, **how)
-    return _print_differences(found, skipped.entries) and not skipped.entries
+    return _print_diff_and_return_equal(found, skipped.entries) and not skipped.entries
 
 
-def _print_differences(found: SyncSummary, skipped: Sequence[dict[str, str]] = ()) -> bool:
+def _print_diff_and_return_equal(found: SyncSummary, skipped: Sequence[dict[str, str]] = ()) -> bool:
     """Print the differences, and return True if there are none."""
     removed = sorted({*found.removed, *found.kept})
     marks = dict.fromkeys(found.added, "+") | dict.fromkeys(removed, "-")

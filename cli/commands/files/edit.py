@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from raftfs import paths
-from raftfs.client.local.names import local_path
+from raftfs.client.local.names import safe_local_path
 from raftfs.disk import portability
 from raftfs.errors import InvalidRequest, IsADirectory, NotFound, RaftfsError
 from raftfs_cli.arguments import connection, store_paths
@@ -44,7 +44,7 @@ def edit(path: Annotated[str, store_paths.path_argument(help="A file. If it does
     local file, which the error message names.
     """
     name = paths.normalize(path)
-    copy = local_path(_create_edit_directory(), paths.split(name)[1] or "root")
+    copy = safe_local_path(_create_edit_directory(), paths.split(name)[1] or "root")
     try:
         before = connection.run_with_client(lambda client: _download_for_edit(client, name, copy))
     except BaseException:

@@ -51,7 +51,7 @@ def history(
     if (as_replicator or wait) and forget is None:
         raise typer.BadParameter("this option requires --forget", param_hint="--wait" if wait else "--as-replicator")
     if forget is not None:
-        _forget_version(path, forget, as_replicator=as_replicator, wait=wait)
+        _delete_version_permanently(path, forget, as_replicator=as_replicator, wait=wait)
         return
 
     async def fetch_versions(client: AsyncClient) -> VersionList:
@@ -63,14 +63,15 @@ def history(
     if not found.versions and found.next is None and before is None:
         raise NotFound(f"no history for {path}: the path never existed, or its history has expired")
     rows = [
-        (one.at, one.size, output.local_time_or_dash(one.modified_ms), _version_end_text(one)) for one in found.versions
+        (one.at, one.size, output.format_local_time_or_dash(one.modified_ms), _version_end_text(one))
+        for one in found.versions
     ]
     output.result(found, *output.format_table(("REVISION", "SIZE", "MODIFIED", "UNTIL"), rows, right=[0, 1]))
     if found.next is not None and not output.is_json_mode():
         output.say(f"to see older versions, add --before {found.next}")
 
 
-def _forget_version(path: str, revision: int, *, as_replicator: bool, wait: bool) -> None:
+def _delete_version_permanently(path: str, revision: int, *, as_replicator: bool, wait: bool) -> None:
     async def forget(client: AsyncClient) -> Forgotten:
         try:
             exact = (await client.stat(path, revision=revision)).revision

@@ -143,7 +143,7 @@ class ProcessTree:
 
     def signal_all(self, number: int) -> None:
         for child in self._running_descendants():
-            _send_signal(child, number)
+            _try_send_signal(child, number)
 
     async def terminate(self) -> None:
         """Send SIGTERM to all descendants, later SIGKILL, and wait for their exit, except those of other users."""
@@ -151,9 +151,9 @@ class ProcessTree:
         signalled: set[int] = set()
         while running := self._running_descendants():
             if time.monotonic() < kill_s:
-                signalled |= {child for child in running - signalled if _send_signal(child, signal.SIGTERM)}
+                signalled |= {child for child in running - signalled if _try_send_signal(child, signal.SIGTERM)}
             else:
-                signalled = {child for child in running if _send_signal(child, signal.SIGKILL)}
+                signalled = {child for child in running if _try_send_signal(child, signal.SIGKILL)}
             if not running & signalled:
                 break
             await asyncio.sleep(_POLL_S)
@@ -174,7 +174,7 @@ class ProcessTree:
         return {child for child in found if processes[child].state not in "ZX"}
 
 
-def _send_signal(child: int, number: int) -> bool:
+def _try_send_signal(child: int, number: int) -> bool:
     """Signal a process, and return False if it belongs to another user. A process that has just exited counts as
     signalled, because it may have left children."""
     try:

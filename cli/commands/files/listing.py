@@ -14,7 +14,7 @@ from raftfs.disk.file_attributes import modification_ms
 from raftfs.errors import InvalidRequest, NotADirectory
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.amounts import parse_duration, parse_size
-from raftfs_cli.commands.files.deleted import show_deleted
+from raftfs_cli.commands.files.deleted import print_deleted_entries
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.file_names import display_name
 
@@ -62,19 +62,19 @@ def ls(
     if null and (long or output.is_json_mode()):
         raise InvalidRequest("-0 prints only names and cannot be combined with -l or --json")
     if deleted:
-        if len(listed or []) > 1 or connection.read_options():
+        if len(listed or []) > 1 or connection.read_option_kwargs():
             raise InvalidRequest(
                 "--deleted takes a single directory and cannot be combined with --at, --revision, --consistency or "
                 "--max-staleness"
             )
-        show_deleted((listed or ["/"])[0], glob, human=human, null=null)
+        print_deleted_entries((listed or ["/"])[0], glob, human=human, null=null)
         return
     style, options = _ListFormat(long, human, by_time, null), {"recursive": recursive, "glob": glob}
 
     async def show(client: AsyncClient) -> None:
-        given = await store_paths.expand_globs(client, listed or ["/"], **connection.read_options())
+        given = await store_paths.expand_globs(client, listed or ["/"], **connection.read_option_kwargs())
         if output.is_json_mode():
-            await _emit_json(_list_pages_of_paths(client, given, **options))
+            await _print_pages_as_json(_list_pages_of_paths(client, given, **options))
         elif len(given) == 1:
             await _print_listing(client, given[0], style, options)
         else:
@@ -84,32 +84,32 @@ def ls(
 
 
 async def _print_listing(client: AsyncClient, path: str, style: _ListFormat, options: dict[str, Any]) -> None:
-    pages = _list_pages(client, path, **options, **connection.read_options())
+    pages = _list_pages(client, path, **options, **connection.read_option_kwargs())
     if style.by_time:
         entries = [entry async for page in pages for entry in page.entries]
-        _emit_entries(entries, paths.normalize(path), style)
+        _print_entries(entries, paths.normalize(path), style)
         return
     async for page in pages:
-        _emit_entries(page.entries, paths.normalize(path), style)
+        _print_entries(page.entries, paths.normalize(path), style)
 
 
 async def _print_listings(client: AsyncClient, given: list[str], style: _ListFormat, options: dict[str, Any]) -> None:
     """Print the files first, then each directory under a heading with its path, as Unix ls does."""
-    found = [await client.stat(path, **connection.read_options()) for path in given]
+    found = [await client.stat(path, **connection.read_option_kwargs()) for path in given]
     files = [entry for entry in found if entry.type == "file"]
-    _emit_entries(files, "", style)
+    _print_entries(files, "", style)
     is_first = not files
     for entry in found:
         if entry.type == "directory":
             if not style.null:
-                output.emit(*([] if is_first else [""]), f"{entry.path}:")
+                output.print_lines(*([] if is_first else [""]), f"{entry.path}:")
             is_first = False
             await _print_listing(client, entry.path, style, options)
 
 
 async def _list_pages_of_paths(client: AsyncClient, given: list[str], **options: Any) -> AsyncIterator[EntryList]:
     for path in given:
-        async for page in _list_pages(client, path, **options, **connection.read_options()):
+        async for page in _list_pages(client, path, **options, **connection.read_option_kwargs()):
             yield page
 
 
@@ -129,7 +129,7 @@ async def _list_pages(client: AsyncClient, path: str, **options: Any) -> AsyncIt
         yield EntryList(entries=[entry], next=None, revision=entry.revision)
 
 
-async def _emit_json(pages: AsyncIterator[EntryList]) -> None:
+async def _print_pages_as_json(pages: AsyncIterator[EntryList]) -> None:
     """Print the entries page by page, because a complete listing may not fit in memory."""
     shown, revision = output.JsonListPrinter(), 0
     async for page in pages:
@@ -142,7 +142,7 @@ def _modified_ms(entry: Entry) -> int:
     return modification_ms(entry.metadata, entry.modified_ms)
 
 
-def _emit_entries(entries: list[Entry], top: str, style: _ListFormat) -> None:
+def _print_entries(entries: list[Entry], top: str, style: _ListFormat) -> None:
     """Print entries relative to ``top``, the normalized path being listed, or with full paths if ``top`` is empty."""
     if not entries:
         return
@@ -150,10 +150,10 @@ def _emit_entries(entries: list[Entry], top: str, style: _ListFormat) -> None:
         entries = sorted(entries, key=_modified_ms, reverse=True)
     names = [display_name(entry, top) if top else entry.path for entry in entries]
     if style.null:
-        output.emit_nul_terminated(names)
+        output.print_nul_terminated(names)
         return
     if not style.long:
-        output.emit(*names)
+        output.print_lines(*names)
         return
     rows = [
         (
@@ -165,7 +165,7 @@ def _emit_entries(entries: list[Entry], top: str, style: _ListFormat) -> None:
         )
         for entry, name in zip(entries, names, strict=True)
     ]
-    output.emit(*output.align_columns(rows, right=[1, 2]))
+    output.print_lines(*output.align_columns(rows, right=[1, 2]))
 
 
 @connection.with_read_options
@@ -173,12 +173,12 @@ def tree(path: Annotated[str, store_paths.path_argument(help="A directory.")] = 
     """Show a directory and its contents as a tree."""
 
     async def show(client: AsyncClient) -> None:
-        pages = _list_pages(client, path, recursive=True, **connection.read_options())
+        pages = _list_pages(client, path, recursive=True, **connection.read_option_kwargs())
         if output.is_json_mode():
-            await _emit_json(pages)
+            await _print_pages_as_json(pages)
             return
         entries = [entry async for page in pages for entry in page.entries]
-        output.emit(paths.normalize(path), *_tree_lines(entries, paths.normalize(path)))
+        output.print_lines(paths.normalize(path), *_tree_lines(entries, paths.normalize(path)))
 
     connection.run_with_client(show)
 
@@ -188,16 +188,16 @@ def _tree_lines(entries: list[Entry], top: str) -> list[str]:
     for entry in entries:
         children.setdefault(paths.split(entry.path)[0], []).append(entry)
     lines: list[str] = []
-    stack = [(entry, "", last) for entry, last in _sort_siblings(children.get(top, []))]
+    stack = [(entry, "", last) for entry, last in _reversed_with_is_last(children.get(top, []))]
     while stack:
         entry, indent, last = stack.pop()
         lines.append(f"{indent}{'└── ' if last else '├── '}{entry.name}{'/' if entry.type == 'directory' else ''}")
         deeper = indent + ("    " if last else "│   ")
-        stack += [(child, deeper, is_last) for child, is_last in _sort_siblings(children.get(entry.path, []))]
+        stack += [(child, deeper, is_last) for child, is_last in _reversed_with_is_last(children.get(entry.path, []))]
     return lines
 
 
-def _sort_siblings(siblings: list[Entry]) -> list[tuple[Entry, bool]]:
+def _reversed_with_is_last(siblings: list[Entry]) -> list[tuple[Entry, bool]]:
     """Return (entry, is_last_by_name) pairs in reverse name order, so that a stack pops them in name order."""
     ordered = sorted(siblings, key=lambda entry: entry.name, reverse=True)
     return [(entry, number == 0) for number, entry in enumerate(ordered)]
@@ -206,14 +206,14 @@ def _sort_siblings(siblings: list[Entry]) -> list[tuple[Entry, bool]]:
 @connection.with_read_options
 def stat(path: Annotated[str, store_paths.path_argument(help="A file or directory.")]) -> None:
     """Show the details of a file or directory, with its metadata."""
-    entry = connection.run_with_client(lambda client: client.stat(path, **connection.read_options()))
+    entry = connection.run_with_client(lambda client: client.stat(path, **connection.read_option_kwargs()))
     rows: list[tuple[str, object]] = [
         ("path", entry.path),
         ("type", entry.type),
         ("size", entry.size),
         ("revision", entry.revision),
-        ("created", output.local_time_or_dash(entry.created_ms)),
-        ("modified", output.local_time_or_dash(entry.modified_ms)),
+        ("created", output.format_local_time_or_dash(entry.created_ms)),
+        ("modified", output.format_local_time_or_dash(entry.modified_ms)),
     ]
     if entry.content_type:
         rows.append(("content type", entry.content_type))
@@ -247,18 +247,20 @@ def du(
         if as_json is not None:
             as_json.add({"path": one.path, "files": one.files, "bytes": one.bytes} for one in visible)
         else:
-            output.emit(*(f"{output.human_bytes(one.bytes) if human else one.bytes}\t{one.path}" for one in visible))
+            output.print_lines(
+                *(f"{output.human_bytes(one.bytes) if human else one.bytes}\t{one.path}" for one in visible)
+            )
 
     async def show(client: AsyncClient) -> None:
-        for path in await store_paths.expand_globs(client, measured or ["/"], **connection.read_options()):
-            if levels == 0 and not connection.read_options() and await client.isdir(path):
+        for path in await store_paths.expand_globs(client, measured or ["/"], **connection.read_option_kwargs()):
+            if levels == 0 and not connection.read_option_kwargs() and await client.isdir(path):
                 usage, total = await client.quota(path), _DirectorySize(paths.normalize(path), 0)
                 total.files, total.bytes = usage.files, usage.bytes
                 emit([total])
                 continue
             stack: list[_DirectorySize] = [_DirectorySize(paths.normalize(path), 0)]
-            async for page in _list_pages(client, path, recursive=True, **connection.read_options()):
-                emit([left for entry in page.entries for left in _add_to_totals(stack, entry)])
+            async for page in _list_pages(client, path, recursive=True, **connection.read_option_kwargs()):
+                emit([left for entry in page.entries for left in _add_to_directory_totals(stack, entry)])
             emit(_pop_finished_directories(stack, None))
 
     connection.run_with_client(show)
@@ -266,7 +268,7 @@ def du(
         as_json.finish(next=None)
 
 
-def _add_to_totals(stack: list[_DirectorySize], entry: Entry) -> Iterator[_DirectorySize]:
+def _add_to_directory_totals(stack: list[_DirectorySize], entry: Entry) -> Iterator[_DirectorySize]:
     """Add an entry's size to its parent's total, and yield the directories whose totals are final. ``stack`` holds the
     unfinished directories; this relies on a listing in which contents follow their directory."""
     yield from _pop_finished_directories(stack, entry.path)
@@ -319,8 +321,8 @@ def find(
     if name is not None and "/" in name:
         raise InvalidRequest(f"the --name pattern {name} cannot contain a slash: pass the directory to search as PATH")
     sizes, ages = (
-        _parse_range(size, parse_size, "--size"),
-        _parse_range(age, lambda text: parse_duration(text, "d"), "--age"),
+        _parse_size_or_age_range(size, parse_size, "--size"),
+        _parse_size_or_age_range(age, lambda text: parse_duration(text, "d"), "--age"),
     )
     now_ms = time.time() * 1000
 
@@ -333,14 +335,14 @@ def find(
 
     async def show(client: AsyncClient) -> None:
         shown, revision = output.JsonListPrinter(), 0
-        for top in await store_paths.expand_globs(client, tops or ["/"], **connection.read_options()):
+        for top in await store_paths.expand_globs(client, tops or ["/"], **connection.read_option_kwargs()):
             async for page in _search_by_name(client, top, name):
                 found = [entry for entry in page.entries if matches(entry)]
                 revision = page.revision
                 if output.is_json_mode():
                     shown.add(entry.model_dump() for entry in found)
                 else:
-                    (output.emit_nul_terminated if null else _emit_lines)(entry.path for entry in found)
+                    (output.print_nul_terminated if null else _emit_lines)(entry.path for entry in found)
         if output.is_json_mode():
             shown.finish(next=None, revision=revision)
 
@@ -348,22 +350,22 @@ def find(
 
 
 def _emit_lines(names: Iterable[str]) -> None:
-    output.emit(*names)
+    output.print_lines(*names)
 
 
 async def _search_by_name(client: AsyncClient, top: str, name: str | None) -> AsyncIterator[EntryList]:
     """Yield pages of the entries under ``top``. The server filters by name, to keep the responses small."""
     pattern = None if name is None else f"**/{name}"
     try:
-        async for page in _list_pages(client, top, recursive=True, glob=pattern, **connection.read_options()):
+        async for page in _list_pages(client, top, recursive=True, glob=pattern, **connection.read_option_kwargs()):
             yield page
     except NotADirectory:
-        async for page in _list_pages(client, top, **connection.read_options()):
+        async for page in _list_pages(client, top, **connection.read_option_kwargs()):
             if name is None or fnmatchcase(page.entries[0].name, name):
                 yield page
 
 
-def _parse_range(text: str | None, parse: Any, option: str) -> range | None:
+def _parse_size_or_age_range(text: str | None, parse: Any, option: str) -> range | None:
     """Return the range that ``+10M`` (more than), ``-10M`` (less than) or ``10M`` (exactly) selects."""
     if text is None:
         return None

@@ -12,7 +12,7 @@ import typer
 from raftfs import paths
 from raftfs.errors import InvalidRequest, IsADirectory, NotFound
 from raftfs_cli.arguments import connection, store_paths, targets
-from raftfs_cli.arguments.completion import complete_remote
+from raftfs_cli.arguments.completion import complete_store_path
 from raftfs_cli.commands.files import transfer
 from raftfs_cli.commands.files.transfer import Recursive, is_store_directory
 from raftfs_cli.terminal import output
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from raftfs.models import Entry
 
 SourcesAndTarget = Annotated[
-    list[str], typer.Argument(metavar="SRC... DST", help="Paths in the store.", autocompletion=complete_remote)
+    list[str], typer.Argument(metavar="SRC... DST", help="Paths in the store.", autocompletion=complete_store_path)
 ]
 _COMPOSE_PART: Final = re.compile(r"(.*?)(?:@([0-9]{1,15})(?:\+([0-9]{1,15}))?)?", re.DOTALL)
 NoReplace = Annotated[bool, typer.Option("--no-replace", "-n", help="Fail if DST is an existing file.")]
@@ -62,7 +62,7 @@ def rm(
     """
 
     async def remove(client: AsyncClient) -> AsyncIterator[str]:
-        for path in await _expand_patterns(client, removed, recursive=recursive, force=force):
+        for path in await _expand_paths_to_delete(client, removed, recursive=recursive, force=force):
             try:
                 await client.remove(path, recursive=recursive, if_match=if_match)
             except NotFound:
@@ -74,7 +74,7 @@ def rm(
     _apply_and_print_changes(remove, "removed", "removed")
 
 
-async def _expand_patterns(client: AsyncClient, words: list[str], *, recursive: bool, force: bool) -> list[str]:
+async def _expand_paths_to_delete(client: AsyncClient, words: list[str], *, recursive: bool, force: bool) -> list[str]:
     """Return the paths to delete. All patterns are expanded before anything is deleted."""
     found = []
     for word in words:
@@ -100,7 +100,7 @@ def mv(arguments: SourcesAndTarget, no_replace: NoReplace = False) -> None:
     replacing any existing file. Missing parent directories are created. Each SRC is moved atomically.
     """
 
-    stored = targets.as_store_paths(arguments)
+    stored = targets.store_paths_unless_mixed(arguments)
     if stored is None:
         raise InvalidRequest("mv works only within the store: use `raftfs cp` to upload or download files")
 
@@ -123,7 +123,7 @@ def cp(arguments: SourcesAndTarget, recursive: Recursive = False, no_replace: No
     If only one side starts with `raftfs:`, the other side is local: `cp a.txt raftfs:/docs/` is equivalent to `put`,
     and `cp raftfs:/docs/a.txt .` to `get`.
     """
-    stored = targets.as_store_paths(arguments)
+    stored = targets.store_paths_unless_mixed(arguments)
     if stored is None:
         if targets.is_upload(arguments):
             transfer.put(arguments=arguments, recursive=recursive, if_absent=no_replace)
@@ -134,7 +134,7 @@ def cp(arguments: SourcesAndTarget, recursive: Recursive = False, no_replace: No
         return
 
     async def copy(client: AsyncClient) -> AsyncIterator[Entry]:
-        if not recursive and (directory := next(filter(None, map(targets.strip_slash_dot, stored[:-1])), None)):
+        if not recursive and (directory := next(filter(None, map(targets.directory_of_slash_dot, stored[:-1])), None)):
             raise IsADirectory(f"{directory} is a directory")
         moves = await _plan_targets(client, stored, contents=True)
         for source, _ in moves:
@@ -183,15 +183,15 @@ async def _plan_targets(client: AsyncClient, arguments: list[str], *, contents: 
     """Return the (source, target) pairs for ``mv`` or ``cp``. With ``contents``, ``dir/.`` means the entries of dir."""
     if len(arguments) < 2:
         raise InvalidRequest("two paths are required: SRC and DST")
-    sources, target = targets.split_off_target(arguments, "")
+    sources, target = targets.split_sources_and_target(arguments, "")
     sources = await store_paths.expand_globs(client, sources)
     into = targets.target_must_be_directory(sources, target) or await is_store_directory(client, target)
     plan = []
     for source in sources:
-        if contents and (directory := targets.strip_slash_dot(source)) is not None:
+        if contents and (directory := targets.directory_of_slash_dot(source)) is not None:
             plan += await _plan_directory_merge(client, paths.normalize(directory), paths.normalize(target))
         else:
-            plan.append((paths.normalize(source), targets.remote_target(source, target, into=into)))
+            plan.append((paths.normalize(source), targets.resolve_store_target(source, target, into=into)))
     targets.reject_duplicate_targets(goal for _, goal in plan)
     return plan
 

@@ -16,11 +16,11 @@ from raftfs.errors import InvalidRequest
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection, revisions
 from raftfs_cli.arguments.completion import complete_local_or_remote
-from raftfs_cli.commands.files.transfer import IncompleteTransfer, Jobs, SkippedFiles
+from raftfs_cli.commands.files.transfer import IncompleteTransfer, Jobs, SkippedFileReporter
 from raftfs_cli.terminal import output
-from raftfs_cli.terminal.file_names import to_store_path
+from raftfs_cli.terminal.file_names import parse_prefixed_store_path
 from raftfs_cli.terminal.help_text import RAW_ARGS_KEY
-from raftfs_cli.terminal.progress import ProgressMeter, Quiet, open_meter
+from raftfs_cli.terminal.progress import ProgressMeter, Quiet, open_progress_meter
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient, BothSummary, SyncSummary
@@ -125,10 +125,10 @@ def sync(
     The first matching pattern of --exclude, --include and --exclude-from wins. `*.tmp` matches at any depth, `/cache`
     only at the top level, and `cache/` only directories. `*` and `?` do not match a slash; `**` does.
     """
-    sides = parse_side(source), parse_side(target)
+    sides = parse_sync_side(source), parse_sync_side(target)
     if not source or not target or ((delete or both) and any("//" in side.path for side in sides)):
         raise InvalidRequest("SRC or DST is empty or contains //; check for an unset shell variable")
-    _check_option_conflicts(sides, both=both, changes=delete or update, at=at)
+    _reject_conflicting_options(sides, both=both, changes=delete or update, at=at)
     if not both and (resync or trash_days is not None):
         raise InvalidRequest("--resync and --trash-days require --both")
     if max_delete is not None and not (both or delete):
@@ -141,20 +141,20 @@ def sync(
         how |= {"resync": resync} | ({} if trash_days is None else {"trash_days": trash_days})
         _sync_two_way(sides, other_token, how, dry_run=dry_run, quiet=quiet)
         return
-    with open_meter("sent" if sides[1].local is None else "fetched", quiet=quiet) as meter:
-        skipped = SkippedFiles()
+    with open_progress_meter("sent" if sides[1].local is None else "fetched", quiet=quiet) as meter:
+        skipped = SkippedFileReporter()
         how |= {"delete": delete, "update": update, "progress": meter.add_transfer()}
         done = connection.run_with_client(lambda client: _sync_one_way(client, *sides, other_token, at, skipped, how))
-    _print_result(done, skipped, meter, "fetch" if sides[1].local else "send", dry_run=dry_run, quiet=quiet)
+    _print_one_way_result(done, skipped, meter, "fetch" if sides[1].local else "send", dry_run=dry_run, quiet=quiet)
     if done.newer and not quiet and not output.is_json_mode():
         _warn_about_newer_files(done.newer, update=update, dry_run=dry_run)
     if skipped.entries:
         raise IncompleteTransfer(
-            f"{plural(len(skipped.entries), 'path')} could not be uploaded{_sync_outcome_suffix(done)}"
+            f"{plural(len(skipped.entries), 'path')} could not be uploaded{_incomplete_sync_message_suffix(done)}"
         )
 
 
-def _check_option_conflicts(sides: tuple[SyncSide, SyncSide], *, both: bool, changes: bool, at: str | None) -> None:
+def _reject_conflicting_options(sides: tuple[SyncSide, SyncSide], *, both: bool, changes: bool, at: str | None) -> None:
     if at is not None and (both or sides[0].local is not None):
         raise InvalidRequest("--at requires SRC to be in a store, and cannot be combined with --both")
     if both and changes:
@@ -167,13 +167,13 @@ def _sync_two_way(
     local, remote = sides if sides[0].local is not None else sides[::-1]
     if local.local is None or remote.local is not None:
         raise InvalidRequest("--both requires one local directory and one directory in a store")
-    root, skipped = local.local, SkippedFiles("synced")
+    root, skipped = local.local, SkippedFileReporter("synced")
 
     async def run_sync(client: AsyncClient) -> BothSummary:
         async with _client_for_side(client, remote, other_token, only_store=True) as store:
             return await store.sync_both(root, remote.path, progress=meter.add_transfer(), on_error=skipped.add, **how)
 
-    with open_meter("", quiet=quiet, to_stdout=True) as meter:  # results are printed at the end
+    with open_progress_meter("", quiet=quiet, to_stdout=True) as meter:  # results are printed at the end
         done = connection.run_with_client(run_sync)
     lines = [] if quiet and not dry_run else _two_way_result_lines(done, "would " if dry_run else "")
     if not quiet and not dry_run:
@@ -223,7 +223,7 @@ def _two_way_result_lines(done: BothSummary, would: str) -> list[str]:
 
 def _collect_filter_patterns(words: Iterable[str]) -> list[str]:
     """Return the --exclude, --include and --exclude-from patterns in command-line order, formatted for ``sync_put``."""
-    from raftfs.client.local.filters import read_patterns
+    from raftfs.client.local.filters import parse_pattern_file
 
     patterns: list[str] = []
     remaining = iter(words)
@@ -237,13 +237,13 @@ def _collect_filter_patterns(words: Iterable[str]) -> list[str]:
         elif name == "--exclude-from":
             file = value if equals else next(remaining)
             data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
-            patterns += read_patterns(data, "standard input" if file == "-" else file)
+            patterns += parse_pattern_file(data, "standard input" if file == "-" else file)
     return patterns
 
 
-def parse_side(word: str) -> SyncSide:
+def parse_sync_side(word: str) -> SyncSide:
     """Parse a local path, ``raftfs:/PATH`` or ``URL:/PATH``. Raises InvalidPath."""
-    if (path := to_store_path(word)) is not None:
+    if (path := parse_prefixed_store_path(word)) is not None:
         return SyncSide(path=path)
     if found := _URL_AND_PATH.fullmatch(word):
         return SyncSide(path=found[2], url=found[1])
@@ -256,7 +256,7 @@ async def _sync_one_way(
     target: SyncSide,
     other_token: str | None,
     at: str | None,
-    skipped: SkippedFiles,
+    skipped: SkippedFileReporter,
     how: dict[str, Any],
 ) -> SyncSummary:
     if source.local is not None and target.local is not None:
@@ -289,21 +289,21 @@ def _client_for_side(client: AsyncClient, side: SyncSide, other_token: str | Non
     )
 
 
-def _print_result(
-    done: SyncSummary, skipped: SkippedFiles, meter: ProgressMeter, verb: str, *, dry_run: bool, quiet: bool
+def _print_one_way_result(
+    done: SyncSummary, skipped: SkippedFileReporter, meter: ProgressMeter, verb: str, *, dry_run: bool, quiet: bool
 ) -> None:
     if output.is_json_mode():
         output.result({**asdict(done), "skipped": skipped.entries, "dry_run": dry_run})
         return
     if dry_run:
-        output.emit(*(f"would {verb} {name}" for name in sorted([*done.added, *done.changed])))
+        output.print_lines(*(f"would {verb} {name}" for name in sorted([*done.added, *done.changed])))
     if dry_run or not quiet:
-        output.emit(*(f"{'would remove' if dry_run else 'removed'} {name}" for name in done.removed))
+        output.print_lines(*(f"{'would remove' if dry_run else 'removed'} {name}" for name in done.removed))
     if done.refusal is not None:
         output.say(f"raftfs: without --dry-run, the sync would abort: {done.refusal}")
     if not quiet and not dry_run:
         files = len(done.added) + len(done.changed)
-        output.emit(f"{meter.summary(files, done.size)}; {done.unchanged} unchanged")
+        output.print_lines(f"{meter.summary(files, done.size)}; {done.unchanged} unchanged")
 
 
 def _warn_about_newer_files(names: list[str], *, update: bool, dry_run: bool) -> None:
@@ -321,7 +321,7 @@ def _join_first_names(names: list[str]) -> str:
     return ", ".join(names[:_NAMES_SHOWN_MAX]) + (", ..." if len(names) > _NAMES_SHOWN_MAX else "")
 
 
-def _sync_outcome_suffix(done: SyncSummary) -> str:
+def _incomplete_sync_message_suffix(done: SyncSummary) -> str:
     if not done.kept:
         return "; everything else was synced"
     more = ", ..." if len(done.kept) > 1 else ""

@@ -15,10 +15,10 @@ from raftfs import limits, paths
 from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, NotFound, RaftfsError
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection, store_paths, targets
-from raftfs_cli.arguments.completion import complete_remote
+from raftfs_cli.arguments.completion import complete_store_path
 from raftfs_cli.terminal import output
-from raftfs_cli.terminal.file_names import to_store_path
-from raftfs_cli.terminal.progress import ProgressMeter, Quiet, open_meter
+from raftfs_cli.terminal.file_names import parse_prefixed_store_path
+from raftfs_cli.terminal.progress import ProgressMeter, Quiet, open_progress_meter
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
@@ -61,19 +61,21 @@ def put(
 
     With -r, files that are unreadable or have invalid names are reported and skipped, and all other files are uploaded.
     """
-    sources, target = targets.split_off_target(arguments, "/")
-    if stored := next((source for source in sources if to_store_path(source) and not os.path.lexists(source)), None):
+    sources, target = targets.split_sources_and_target(arguments, "/")
+    if stored := next(
+        (source for source in sources if parse_prefixed_store_path(source) and not os.path.lexists(source)), None
+    ):
         raise InvalidRequest(
             f"{stored} is a path in the store: download it with `raftfs get`, or copy it with `raftfs cp`"
         )
-    sources, target = targets.expand_local_globs(sources), to_store_path(target) or target
+    sources, target = targets.expand_local_globs(sources), parse_prefixed_store_path(target) or target
     options = {"if_absent": if_absent, "if_match": if_match, "content_type": content_type}
     options = {key: value for key, value in options.items() if value is not None and value is not False}
-    with open_meter("sent", quiet=quiet) as meter:
+    with open_progress_meter("sent", quiet=quiet) as meter:
         command = _PutCommand(sources, target, recursive, ack, jobs, options, meter)
         sent = connection.run_with_client(command.run)
     skipped = command.skipped.entries
-    _print_summary(sent, meter, quiet, skipped=skipped)
+    _print_transfer_summary(sent, meter, quiet, skipped=skipped)
     if skipped:
         raise IncompleteTransfer(f"{plural(len(skipped), 'path')} could not be uploaded; everything else was uploaded")
 
@@ -85,7 +87,7 @@ class IncompleteTransfer(RaftfsError):
     title = "Some files could not be transferred"
 
 
-class SkippedFiles:
+class SkippedFileReporter:
     """Collects the local files that could not be sent, synced or compared, and prints each with its reason."""
 
     def __init__(self, verb: str = "sent") -> None:
@@ -110,12 +112,12 @@ class _PutCommand:
     jobs: int
     options: dict[str, Any]
     meter: ProgressMeter
-    skipped: SkippedFiles = field(default_factory=SkippedFiles)
+    skipped: SkippedFileReporter = field(default_factory=SkippedFileReporter)
 
     async def run(self, client: AsyncClient) -> list[dict[str, Any]]:
         """Validate all sources, upload them, and return the resulting entries. With ``-r``, unreadable files and files
         with invalid names are added to ``skipped``."""
-        from raftfs.client.api.transfer import for_each, is_local_error
+        from raftfs.client.api.transfer import for_each, is_local_file_error
 
         into = targets.target_must_be_directory(self.sources, self.target)
         if not into:
@@ -127,7 +129,7 @@ class _PutCommand:
         if self.options and any(upload.is_directory for upload in plan):
             raise InvalidRequest("--if-absent, --if-match and --content-type apply only to files, not to directories")
         if targets.target_looks_like_source(self.sources, self.target):
-            self.meter.say(
+            self.meter.print_unless_quiet(
                 f"{self.target} is treated as the destination in the store; the local {self.target} is not uploaded "
                 "(to upload it too, add a destination directory such as /)"
             )
@@ -137,7 +139,7 @@ class _PutCommand:
             try:
                 results[upload] = await self._send(client, upload)
             except Exception as error:
-                if not self.recursive or len(self.sources) == 1 or not is_local_error(error):
+                if not self.recursive or len(self.sources) == 1 or not is_local_file_error(error):
                     raise
                 self.skipped.add(upload.source, error)
 
@@ -202,7 +204,7 @@ def get(
     arguments: Annotated[
         list[str],
         typer.Argument(
-            metavar="SRC... [DST]", help="Paths in the store, then a local path.", autocompletion=complete_remote
+            metavar="SRC... [DST]", help="Paths in the store, then a local path.", autocompletion=complete_store_path
         ),
     ],
     recursive: Recursive = False,
@@ -216,8 +218,8 @@ def get(
 
     A pattern such as '/logs/*.txt' selects all matching files, unless a file has exactly that name.
     """
-    sources, target = targets.split_off_target(arguments, ".")
-    if to_store_path(target):
+    sources, target = targets.split_sources_and_target(arguments, ".")
+    if parse_prefixed_store_path(target):
         sources, target = arguments, "."
     sources = store_paths.strip_store_prefix(sources)
     if target == targets.STDIO or _is_stdout(target):
@@ -227,26 +229,26 @@ def get(
         return
 
     async def fetch(client: AsyncClient) -> list[dict[str, Any]]:
-        options = connection.read_options()
+        options = connection.read_option_kwargs()
         found = await store_paths.expand_globs(client, sources, **options)
         into = targets.target_must_be_directory(found, target.replace(os.sep, "/")) or Path(target).is_dir()
-        entries = [await client.stat(targets.strip_slash_dot(source) or source, **options) for source in found]
+        entries = [await client.stat(targets.directory_of_slash_dot(source) or source, **options) for source in found]
         for entry in entries:
             if entry.type == "directory" and not recursive:
                 raise IsADirectory(f"{entry.path} is a directory")
-        local_paths = [targets.local_target(source, target, into=into) for source in found]
+        local_paths = [targets.resolve_local_target(source, target, into=into) for source in found]
         targets.reject_duplicate_targets(local_paths)
         return [
-            await _download_entry(client, entry, local, options, jobs, meter)
+            await _download_file_or_tree(client, entry, local, options, jobs, meter)
             for entry, local in zip(entries, local_paths, strict=True)
         ]
 
-    with open_meter("fetched", quiet=quiet) as meter:
+    with open_progress_meter("fetched", quiet=quiet) as meter:
         fetched = connection.run_with_client(fetch)
-    _print_summary(fetched, meter, quiet)
+    _print_transfer_summary(fetched, meter, quiet)
 
 
-async def _download_entry(
+async def _download_file_or_tree(
     client: AsyncClient, entry: Entry, local: Path, options: dict[str, Any], jobs: int, meter: ProgressMeter
 ) -> dict[str, Any]:
     report = meter.add_transfer()
@@ -277,11 +279,11 @@ def cat(
 
 def _download_to_stdout(sources: list[str], quiet: bool) -> None:
     async def fetch(client: AsyncClient) -> None:
-        options = connection.read_options()
+        options = connection.read_option_kwargs()
         for source in await store_paths.expand_globs(client, sources, **options):
             await client.get(source, sys.stdout.buffer, progress=meter.add_transfer(), **options)
 
-    with output.exit_on_broken_pipe(), open_meter("fetched", quiet=quiet, to_stdout=True) as meter:
+    with output.exit_on_broken_pipe(), open_progress_meter("fetched", quiet=quiet, to_stdout=True) as meter:
         connection.run_with_client(fetch)
         sys.stdout.buffer.flush()
 
@@ -302,7 +304,7 @@ async def is_store_directory(client: AsyncClient, path: str) -> bool:
         return False
 
 
-def _print_summary(done: list[dict[str, Any]], meter: ProgressMeter, quiet: bool, **more: Any) -> None:
+def _print_transfer_summary(done: list[dict[str, Any]], meter: ProgressMeter, quiet: bool, **more: Any) -> None:
     files = sum(each.get("files", 1) for each in done)
     size = sum(each["size"] for each in done)
     summary = [] if quiet or files == 1 else [meter.summary(files, size)]

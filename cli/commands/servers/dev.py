@@ -95,7 +95,7 @@ def _run_in_foreground(cluster: LocalCluster, dir: Path) -> None:
     if running := _running_servers(cluster):
         output.say(
             f"raftfs: a cluster is already running in {dir} ({', '.join(running)}): inspect it with "
-            f"`raftfs dev status{_dir_option(dir)}`, or stop it with `raftfs dev down{_dir_option(dir)}`"
+            f"`raftfs dev status{_dir_option_suffix(dir)}`, or stop it with `raftfs dev down{_dir_option_suffix(dir)}`"
         )
         raise typer.Exit(exit_codes.CONFLICT)
     previous = [signal.signal(number, _on_stop_signal) for number in (signal.SIGINT, signal.SIGTERM)]
@@ -124,7 +124,7 @@ def _report_server_state_changes(cluster: LocalCluster, dir: Path) -> None:
         time.sleep(0.5)
         now = set(_running_servers(cluster))
         for name in sorted(running - now):
-            output.say(f"{name} exited; restart it with `raftfs dev start {name}{_dir_option(dir)}`")
+            output.say(f"{name} exited; restart it with `raftfs dev start {name}{_dir_option_suffix(dir)}`")
         for name in sorted(now - running):
             output.say(f"{name} is running again")
         running = now
@@ -200,7 +200,7 @@ def logs(
     ends = {name: path.stat().st_size if path.exists() else 0 for name, path in paths.items()}
     for name in selected:
         if len(selected) > 1 and not json:
-            output.emit(f"==> {paths[name]} <==")
+            output.print_lines(f"==> {paths[name]} <==")
         _emit_log(name, cluster.log_tail(name, lines), with_name=False)
     while follow:
         time.sleep(0.2)
@@ -283,22 +283,22 @@ def _show_next_steps(cluster: LocalCluster, dir: Path, *, foreground: bool) -> N
     if output.is_json_mode():
         return
     where = ", in another terminal" if foreground else ""
-    output.emit("", f"Logs and data are in {cluster.dir}. Try these commands next{where}:")
+    output.print_lines("", f"Logs and data are in {cluster.dir}. Try these commands next{where}:")
     default_url = f"http://127.0.0.1:{DEFAULT_PORT}"
-    option = _dir_option(dir)
+    option = _dir_option_suffix(dir)
     steps = [f"export {name}={value}" for name, value in cluster.environment.items() if value != default_url]
     steps += ["echo hello | raftfs put - /hello.txt", "raftfs cat /hello.txt", "raftfs ls /", "raftfs cluster status"]
     steps += [f"raftfs dev kill n1{option}", f"raftfs dev start n1{option}"]
-    output.emit(*(f"  {step}" for step in steps), "")
+    output.print_lines(*(f"  {step}" for step in steps), "")
     if found := cluster.s3_environment:
-        output.emit("To use S3 clients:", *(f"  export {name}={value}" for name, value in found.items()), "")
+        output.print_lines("To use S3 clients:", *(f"  export {name}={value}" for name, value in found.items()), "")
     if sys.platform == "linux":
-        output.emit("To mount the cluster with FUSE:", "  mkdir -p files && raftfs mount files", "")
-    output.emit("To serve it as a network drive (WebDAV):", "  raftfs webdav run", "")
-    output.emit("Ctrl-C stops all servers." if foreground else f"`raftfs dev down{option}` stops all servers.")
+        output.print_lines("To mount the cluster with FUSE:", "  mkdir -p files && raftfs mount files", "")
+    output.print_lines("To serve it as a network drive (WebDAV):", "  raftfs webdav run", "")
+    output.print_lines("Ctrl-C stops all servers." if foreground else f"`raftfs dev down{option}` stops all servers.")
 
 
-def _dir_option(dir: Path) -> str:
+def _dir_option_suffix(dir: Path) -> str:
     from raftfs.testing.layout import format_dir_option
 
     return "" if dir == DEFAULT_DIR else f" {format_dir_option(dir)}"

@@ -18,7 +18,7 @@ from raftfs_cli.arguments import connection, revisions
 from raftfs_cli.commands.servers.node_and_frontend import LogFormat
 from raftfs_cli.process.startup import speed_up_server_imports
 from raftfs_cli.terminal import exit_codes, output
-from raftfs_cli.terminal.file_names import to_store_path
+from raftfs_cli.terminal.file_names import parse_prefixed_store_path
 
 _MOUNT_SOURCE: Final = re.compile(r"(?P<urls>.*?)(:(?P<path>/(?!/).*))?")
 _CONNECTION_OPTIONS: Final = frozenset({"ca", "cert", "key", "token"})
@@ -85,7 +85,7 @@ def mount(
             "FUSE mounts require Linux. On this system, connect to a WebDAV gateway (`raftfs webdav run`) instead"
         )
     if status:
-        _show_unsaved_files(words or [])
+        _list_unsaved_and_fail_if_any(words or [])
         return
     if not words or len(words) > 2:
         raise typer.BadParameter("specify the source and the mount point: [URL][:/PATH] DIR")
@@ -104,7 +104,7 @@ def mount(
     mounted = Mount(
         Path(words[-1]).absolute(), path, owner=owner, soft_s=tenths / 10 if parsed.soft else None,
         writeback=parsed.writeback, copy_links=parsed.copy_links, options=parsed.kernel,
-        **_revision_arguments(revision, at, arguments), **arguments,
+        **_resolve_mount_revision_kwargs(revision, at, arguments), **arguments,
     )  # fmt: skip
     background = None if foreground else _Daemonizer()
     set_up_logging("INFO", log_format, "mount")
@@ -118,7 +118,7 @@ def mount(
     serve(mounted, until_unmounted, exit_with_stdin=False)
 
 
-def _revision_arguments(revision: str | None, at: str | None, arguments: dict[str, Any]) -> dict[str, Any]:
+def _resolve_mount_revision_kwargs(revision: str | None, at: str | None, arguments: dict[str, Any]) -> dict[str, Any]:
     """Return the ``Mount`` arguments for --revision and --at. Only a snapshot name needs a lookup first."""
     if not revisions.is_snapshot_name(revision, at):
         return {"revision": None if revision is None else int(revision), "at": at}
@@ -133,7 +133,7 @@ def _revision_arguments(revision: str | None, at: str | None, arguments: dict[st
     return {"revision": asyncio.run(look_up())}
 
 
-def _show_unsaved_files(words: list[str]) -> None:
+def _list_unsaved_and_fail_if_any(words: list[str]) -> None:
     """List the unsaved files of the given mounts, or of all of this user's mounts. Exit with 1 if there are any."""
     from raftfs.mount.content.unsaved_files import default_unsaved_directory, list_unsaved
 
@@ -148,7 +148,7 @@ def _show_unsaved_files(words: list[str]) -> None:
 
 
 def _parse_urls_and_path(text: str) -> tuple[str, str]:
-    if (path := to_store_path(text)) is not None:
+    if (path := parse_prefixed_store_path(text)) is not None:
         return "", path
     found = _MOUNT_SOURCE.fullmatch(text)
     assert found is not None, "it matches every text"

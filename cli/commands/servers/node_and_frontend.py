@@ -89,7 +89,7 @@ def check_node(
     from raftfs.config import NodeConfig
 
     values = NodeConfig.load(config)
-    _fail_on_warnings(config, config_warnings.for_node(values))
+    _fail_on_warnings(config, config_warnings.find_node_warnings(values))
     notes: list[str] = []
     if files:
         from raftfs.server.offline.check import check_files
@@ -123,7 +123,7 @@ def check_frontend(
     from raftfs.config import FrontendConfig
 
     values = FrontendConfig.load(config)
-    _fail_on_warnings(config, config_warnings.for_frontend(values))
+    _fail_on_warnings(config, config_warnings.find_frontend_warnings(values))
     if files:
         from raftfs.server.frontend.app import load_certificates
 

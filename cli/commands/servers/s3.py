@@ -49,16 +49,16 @@ def run(
     """
     with speed_up_server_imports():
         from raftfs.client.gateway_client import GatewayClient
-        from raftfs.s3.auth.access_keys import AccessKeys
-        from raftfs.s3.call import S3Settings
+        from raftfs.s3.auth.access_keys import AccessKeyCache
+        from raftfs.s3.call import S3GatewaySettings
         from raftfs.s3.server import S3Config, S3Server
         from raftfs_cli.process.serving import set_up_logging
 
     tls = load_tls_credentials(listen, tls_cert, tls_key, insecure=insecure)
     receivers = _parse_webhooks(notify or [], notify_secret)
     set_up_logging("INFO", log_format, "s3")
-    keys = AccessKeys(GatewayClient(**connection.client_kwargs()).options)
-    settings = S3Settings(region, tuple(name.lower() for name in domain or ["localhost"]))
+    keys = AccessKeyCache(GatewayClient(**connection.client_kwargs()).options)
+    settings = S3GatewaySettings(region, tuple(name.lower() for name in domain or ["localhost"]))
     serve_gateway(S3Server(S3Config(listen, settings, tls, receivers=receivers), keys), keys.endpoints, exit_with_stdin)
 
 

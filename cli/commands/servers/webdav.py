@@ -33,12 +33,12 @@ def run(
     """
     with speed_up_server_imports():
         from raftfs.client.gateway_client import GatewayClient
-        from raftfs.webdav.callers import CallerAuth
+        from raftfs.webdav.callers import CallerAuthenticator
         from raftfs.webdav.server import WebdavConfig, WebdavServer
         from raftfs_cli.process.serving import set_up_logging
 
     tls = load_tls_credentials(listen, tls_cert, tls_key, insecure=insecure)
     set_up_logging("INFO", log_format, "webdav")
-    callers = CallerAuth(GatewayClient(**connection.client_kwargs()).options)
+    callers = CallerAuthenticator(GatewayClient(**connection.client_kwargs()).options)
     config = WebdavConfig(listen, tls, host_names=tuple(host_name or ()))
     serve_gateway(WebdavServer(config, callers), callers.endpoints, exit_with_stdin)

@@ -98,15 +98,15 @@ async def _run_exec_or_webhook(
     settle_s: int | None, *, retry: bool,
 ) -> None:  # fmt: skip
     """Watch ``path`` and run the shell command ``action`` per change. With ``secret``, ``action`` is a webhook URL."""
-    from raftfs.client.synchronization.remote_sync import find_cluster_id
+    from raftfs.client.synchronization.remote_sync import fetch_cluster_id
     from raftfs.outgoing.webhook import Webhook
-    from raftfs_cli.commands.watch.exec_runner import CommandRunner, UnchangedFileFinder
+    from raftfs_cli.commands.watch.exec_runner import SettledFileFinder, WatchCommandRunner
     from raftfs_cli.commands.watch.position import WatchPosition
     from raftfs_cli.commands.watch.retry_queue import RetryQueue
 
     async with AsyncExitStack() as stack:
         hook = None if secret is None else await stack.enter_async_context(Webhook(action, secret))
-        cluster = await find_cluster_id(client)
+        cluster = await fetch_cluster_id(client)
         file = stack.enter_context(locked_state_file("watches", cluster, path, action))
         position, retries = WatchPosition(file), RetryQueue(file.with_suffix(".retries"))
         start = await _start_position(client, since, position)
@@ -119,9 +119,9 @@ async def _run_exec_or_webhook(
             retries.load()
         else:
             retries.discard_saved_jobs()
-        settled = None if settle_s is None else UnchangedFileFinder(client, settle_s)
-        runner = CommandRunner(action, position, retries if retry else None, settled)
-        await _consume_events(client, path, start, count, position, runner.handle, runner.retry_due)
+        settled = None if settle_s is None else SettledFileFinder(client, settle_s)
+        runner = WatchCommandRunner(action, position, retries if retry else None, settled)
+        await _consume_events(client, path, start, count, position, runner.handle, runner.retry_due_jobs)
 
 
 async def _print_events(client: AsyncClient, path: str, since: int | None, count: int | None) -> None:
@@ -149,7 +149,7 @@ async def _consume_events(
     from raftfs.models import Bookmark
 
     seen, saved_s = 0, time.monotonic()
-    async with aclosing(client._watch_bookmarks(path, start)) as steps:
+    async with aclosing(client._watch_with_bookmarks(path, start)) as steps:
         async for reached, events in steps:
             if isinstance(start, int):  # saved only after the server has accepted it
                 position.advance(start := Bookmark(revision=start))

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from raftfs_cli.commands.watch.position import WatchPosition
 
 
-class UnchangedFileFinder:
+class SettledFileFinder:
     """Finds the files that a change wrote or moved into place, once they have stayed unchanged for ``settle_s``. A file
     that changes again is left to that later event, so no per-file state is needed."""
 
@@ -28,7 +28,7 @@ class UnchangedFileFinder:
         self._client, self._settle_s = client, settle_s
         self._settled_revision = 0  # changes up to this revision are at least ``settle_s`` old
 
-    async def jobs_for(self, event: WatchEvent, change: Change) -> AsyncIterator[ExecJob]:
+    async def jobs_for_settled_files(self, event: WatchEvent, change: Change) -> AsyncIterator[ExecJob]:
         if change.change in ("removed", "metadata") or (change.change, change.type) == ("created", "directory"):
             return
         if event.revision > self._settled_revision:
@@ -44,12 +44,12 @@ class UnchangedFileFinder:
                 yield ExecJob(event.revision, change.change, change.path, "file", change.source or "")
 
 
-class CommandRunner:
+class WatchCommandRunner:
     """Runs the ``--exec`` command for one change at a time. Failed runs are queued in ``retries``, or skipped if it is
     None. With ``settled``, the command runs only for files that have stopped changing."""
 
     def __init__(
-        self, command: str, position: WatchPosition, retries: RetryQueue | None, settled: UnchangedFileFinder | None
+        self, command: str, position: WatchPosition, retries: RetryQueue | None, settled: SettledFileFinder | None
     ) -> None:
         self._command, self._position, self._retries, self._settled_finder = command, position, retries, settled
         self._next_retries_s = 0.0
@@ -63,7 +63,7 @@ class CommandRunner:
                     ExecJob(event.revision, change.change, change.path, change.type or "", change.source or "")
                 )
             else:
-                async for job in self._settled_finder.jobs_for(event, change):
+                async for job in self._settled_finder.jobs_for_settled_files(event, change):
                     await self._run_new_job(job)
                 if change.change in ("removed", "renamed"):
                     await self._retry_superseded_jobs_once(
@@ -71,13 +71,13 @@ class CommandRunner:
                     )
             self._position.mark_handled(event, number + 1)
 
-    async def retry_due(self) -> None:
+    async def retry_due_jobs(self) -> None:
         """Retry the jobs whose backoff has elapsed. Retries alternate with new changes, so neither starves."""
         if self._retries is None or time.monotonic() < self._next_retries_s:
             return
         ends_s = time.monotonic() + limits.WATCH_HEARTBEAT_S
         for failure in self._retries.due_jobs():
-            await self._retry(self._retries, failure)
+            await self._retry_failed_job(self._retries, failure)
             if time.monotonic() > ends_s:
                 break
         self._next_retries_s = time.monotonic() + limits.WATCH_RETRY_S_MIN
@@ -102,10 +102,10 @@ class CommandRunner:
                     output.say(f"no more retries for {failure.job}, which is superseded by {job}")
                 self._retries.remove(failure)
 
-    async def _retry(self, retries: RetryQueue, failure: FailedJob) -> None:
+    async def _retry_failed_job(self, retries: RetryQueue, failure: FailedJob) -> None:
         if code := await _run_shell_command(self._command, failure.job):
             output.say(f"the command exited with code {code} for {failure.job}; next retry in {failure.backoff_s:g} s")
-            retries.postpone(failure)
+            retries.postpone_with_backoff(failure)
         else:
             retries.remove(failure)
 

@@ -98,9 +98,9 @@ class RetryQueue:
         failure = FailedJob(job, self._directory / f"{self._last_number:012}.json")
         fsync.write_durably(failure.file, msgspec.json.encode(job))
         self._insert(failure)
-        self.postpone(failure)
+        self.postpone_with_backoff(failure)
 
-    def postpone(self, failure: FailedJob) -> None:
+    def postpone_with_backoff(self, failure: FailedJob) -> None:
         failure.due_s = time.monotonic() + failure.backoff_s
         failure.backoff_s = min(2 * failure.backoff_s, limits.WATCH_RETRY_S_MAX)
 

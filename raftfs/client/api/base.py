@@ -7,12 +7,12 @@ from functools import cached_property, partial
 from typing import Self
 
 from raftfs.client.http.request import Request
-from raftfs.client.http.responses import Model, read_model, read_response
+from raftfs.client.http.responses import Model, read_response, read_response_as_model
 from raftfs.client.http.transport import Transport
 from raftfs.client.options import Configured
 
 
-class BaseCalls(Configured):
+class BaseClientMixin(Configured):
     @cached_property
     def _transport(self) -> Transport:
         return Transport(self.options)
@@ -34,7 +34,7 @@ class BaseCalls(Configured):
         await self.close()
 
     async def _fetch_json(self, request: Request, model: type[Model]) -> Model:
-        return await self._transport.send(request, partial(read_model, model))
+        return await self._transport.send(request, partial(read_response_as_model, model))
 
     async def _send_delete(
         self,

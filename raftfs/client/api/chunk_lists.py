@@ -12,16 +12,16 @@ if TYPE_CHECKING:
     from raftfs.client.http.body import SeekableBody
 
 
-class LocatedChunk(NamedTuple):
+class ChunkWithOffset(NamedTuple):
     start: int
     digest: str
     length: int
 
 
-def locate_chunks(chunks: Iterable[tuple[str, int]]) -> list[LocatedChunk]:
+def chunks_with_offsets(chunks: Iterable[tuple[str, int]]) -> list[ChunkWithOffset]:
     chunks = list(chunks)
     ends = accumulate(length for _, length in chunks)
-    return [LocatedChunk(end - length, digest, length) for end, (digest, length) in zip(ends, chunks, strict=True)]
+    return [ChunkWithOffset(end - length, digest, length) for end, (digest, length) in zip(ends, chunks, strict=True)]
 
 
 async def hash_body(body: SeekableBody) -> str:

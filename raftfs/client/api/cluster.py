@@ -10,7 +10,7 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from raftfs import limits
-from raftfs.client.api.base import BaseCalls
+from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.erasure_status import ErasureTracker
 from raftfs.client.http import encoding
 from raftfs.client.http.request import Request, json_request
@@ -41,7 +41,7 @@ from raftfs.wording import plural
 _ROLES: Final = ("reader", "writer", "admin")
 
 
-class ClusterCalls(BaseCalls):
+class ClusterAdminMixin(BaseClientMixin):
     async def cluster_status(self, *, timeout: float | None = None) -> ClusterStatus:
         """Return the leader, the members and their health, as seen by the responding node. Works without a quorum."""
         return await self._fetch_json(Request("GET", "/v1/cluster", timeout_s=timeout), ClusterStatus)
@@ -83,7 +83,7 @@ class ClusterCalls(BaseCalls):
         uuid, left_s = await self._find_data_directory_uuid(member, timeout)
         target = f"{_member_url_path(member)}/replace"
         body = build_model(MoveMemberRequest, peer=peer, url=url, uuid=uuid)
-        request = json_request("POST", target, body, left_s, query=encoding.query_from_flags(force=force))
+        request = json_request("POST", target, body, left_s, query=encoding.flag_query_params(force=force))
         return await self._fetch_json(replace(request, on_retry=on_wait), Member)
 
     async def cluster_move(
@@ -110,7 +110,7 @@ class ClusterCalls(BaseCalls):
         ``cluster_replace``. Raises NotFound, Conflict if it is the only voter or must be drained first, Unavailable.
         """
         uuid, left_s = await self._find_data_directory_uuid(member, timeout)
-        query = encoding.query_from_flags(force=force) | ({} if uuid is None else {"uuid": uuid})
+        query = encoding.flag_query_params(force=force) | ({} if uuid is None else {"uuid": uuid})
         request = Request(
             "DELETE", _member_url_path(member), query=query, mutation=True, timeout_s=left_s, on_retry=on_wait
         )
@@ -174,7 +174,7 @@ class ClusterCalls(BaseCalls):
         while (left_s := end_s - time_s()) > 0:
             with suppress(Unavailable, DeadlineExceeded):
                 status = await self.cluster_status(timeout=min(left_s, self._transport.options.deadline_s))
-                if not (reasons := watch.describe_pending(status)):
+                if not (reasons := watch.describe_pending_members(status)):
                     return status
             await asyncio.sleep(limits.SETTLED_POLL_S)
         raise DeadlineExceeded(f"permanently deleted versions have not been erased yet: {'; '.join(reasons)}")
@@ -196,7 +196,7 @@ class ClusterCalls(BaseCalls):
         Raises InvalidRequest for unknown members, and Conflict if there is not enough capacity for the replication
         factor.
         """
-        query = encoding.query_from_flags(plan=plan) | ({} if copies is None else {"copies": str(copies)})
+        query = encoding.flag_query_params(plan=plan) | ({} if copies is None else {"copies": str(copies)})
         query |= {} if without is None else {"without": ",".join(without)}
         query |= {"with_members": ",".join(with_members)} if with_members else {}
         request = Request("GET", "/v1/cluster/placement", query=query, timeout_s=timeout)
@@ -332,7 +332,7 @@ def reasons_not_to_stop(status: ClusterStatus, away: Collection[str] = (), log_i
             continue
         if not member.reachable:
             yield f"{member.id} is not reachable"
-        elif outages := [text for peer, text in describe_outages(status, member) if peer not in away]:
+        elif outages := [text for peer, text in describe_unreachable_peers(status, member) if peer not in away]:
             yield from outages
         elif member.rejoining:
             yield f"{member.id} is rejoining: {member.rejoining}"
@@ -344,7 +344,7 @@ def reasons_not_to_stop(status: ClusterStatus, away: Collection[str] = (), log_i
             yield _describe_missing_chunks(member, log_index)
 
 
-def describe_outages(status: ClusterStatus, member: Member) -> Iterator[tuple[str, str]]:
+def describe_unreachable_peers(status: ClusterStatus, member: Member) -> Iterator[tuple[str, str]]:
     """Yield the ID and a message for each running member that ``member`` cannot connect to."""
     up = {other.id for other in status.members if other.reachable}
     for peer, reason in (member.cannot_connect or {}).items():

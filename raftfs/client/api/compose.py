@@ -8,7 +8,7 @@ from typing import TypeAlias, cast
 
 from raftfs import limits, paths
 from raftfs.client.api import transfer
-from raftfs.client.api.base import BaseCalls
+from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.staging import ContentStager
 from raftfs.client.http import encoding
@@ -57,7 +57,7 @@ def to_file_part(part: Part) -> FilePart:
     return build_model(FilePart, **asdict(part) | {"path": paths.normalize(part.path)})
 
 
-class ComposeCalls(BaseCalls):
+class ComposeMixin(BaseClientMixin):
     async def compose(
         self,
         path: StorePath,
@@ -106,12 +106,12 @@ class ComposeCalls(BaseCalls):
                 body.on_progress(body.size)  # the stager reports no progress for batched contents
 
             await transfer.for_each(new_bodies, add_part, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
-            await stager.finish()
+            await stager.flush_last_batch()
             request = build_model(
                 ComposeRequest, path=target, parts=file_parts, content_type=content_type,
                 metadata=encoding.check_metadata(metadata), if_match=if_match, if_absent=if_absent, parents=parents,
             )  # fmt: skip
-            query = encoding.ack_query(ack)
+            query = encoding.ack_query_params(ack)
             headers = encoding.condition_headers(None, lease=lease)
             with (
                 translate_if_absent_failure(if_absent),

@@ -10,7 +10,7 @@ from operator import itemgetter
 from typing import Any, Final
 
 from raftfs import limits
-from raftfs.client.api.chunk_lists import hash_body, locate_chunks
+from raftfs.client.api.chunk_lists import chunks_with_offsets, hash_body
 from raftfs.client.api.compose import Slice
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.http.body import LocalFileModified, PathBody, SeekableBody
@@ -21,13 +21,13 @@ _COMPOSE_ERRORS: Final = (NotFound, Pruned, Conflict, LocalFileModified, NoSuchR
 """Errors that mean the file cannot be composed from the stored version's chunks, and must be uploaded in full."""
 
 
-class _FileSlice(SeekableBody):
+class _LocalFileRangeBody(SeekableBody):
     def __init__(self, file: PathBody, start: int, size: int) -> None:
         self._file, self._start, self.size = file, start, size
 
-    async def chunks_from(self, start: int) -> AsyncIterator[bytes]:
+    async def iter_data_from_offset(self, start: int) -> AsyncIterator[bytes]:
         left = self.size - start
-        async with aclosing(self._file.chunks_from(self._start + start)) as blocks:  # type: ignore[type-var]
+        async with aclosing(self._file.iter_data_from_offset(self._start + start)) as blocks:  # type: ignore[type-var]
             while left > 0:
                 block = (await anext(blocks))[:left]
                 left -= len(block)
@@ -56,10 +56,10 @@ async def upload_delta(
     if checksum or if_absent:  # a whole-file digest cannot be sent with a composed file
         return None
     try:
-        parts = await _plan_parts(client, path, file)
+        parts = await _plan_delta_parts(client, path, file)
         if parts is None or await _store_may_have_lost_chunks(client):
             return None
-        _report_progress(parts, file.on_progress, on_reused)
+        _attach_progress_callbacks(parts, file.on_progress, on_reused)
         return await client.compose(path, parts, **options)
     except _COMPOSE_ERRORS:
         return None
@@ -72,8 +72,8 @@ async def _store_may_have_lost_chunks(client: StoreCalls) -> bool:
     return any(one.lost_chunks or (one.role == "leader" and not one.complete_index) for one in members)
 
 
-def _report_progress(
-    parts: Sequence[Slice | _FileSlice], on_bytes: Callable[[int], None], on_reused: Callable[[int], None]
+def _attach_progress_callbacks(
+    parts: Sequence[Slice | _LocalFileRangeBody], on_bytes: Callable[[int], None], on_reused: Callable[[int], None]
 ) -> None:
     """Report the combined progress of all parts to ``on_bytes``, as if they were one file."""
     done = {number: part.length or 0 for number, part in enumerate(parts) if isinstance(part, Slice)}
@@ -84,45 +84,45 @@ def _report_progress(
         on_bytes(sum(done.values()))
 
     for number, part in enumerate(parts):
-        if isinstance(part, _FileSlice):
+        if isinstance(part, _LocalFileRangeBody):
             part.on_progress = partial(note, number)
         else:
             note(number, done[number])
 
 
-async def _plan_parts(client: StoreCalls, path: str, file: PathBody) -> list[Slice | _FileSlice] | None:
+async def _plan_delta_parts(client: StoreCalls, path: str, file: PathBody) -> list[Slice | _LocalFileRangeBody] | None:
     """Split the local file into parts for ``compose``: unchanged chunks of the stored version, and ranges to upload.
 
     Return None if no chunk in an evenly spread sample is unchanged. The other chunks have then probably changed too,
     and comparing them would take as long as uploading them.
     """
-    chunks, revision = await _list_chunks(client, path)
-    known = {chunk.start: chunk for chunk in locate_chunks(chunks) if chunk.start + chunk.length <= file.size}
+    chunks, revision = await _fetch_chunk_list_and_revision(client, path)
+    known = {chunk.start: chunk for chunk in chunks_with_offsets(chunks) if chunk.start + chunk.length <= file.size}
     same: dict[int, bool] = {}
 
     async def is_same(start: int) -> bool:
         if start not in same:
-            same[start] = await hash_body(_FileSlice(file, start, known[start].length)) == known[start].digest
+            same[start] = await hash_body(_LocalFileRangeBody(file, start, known[start].length)) == known[start].digest
         return same[start]
 
     samples = list(known)[:: max(1, len(known) // limits.CLIENT_CHUNKS_SAMPLED)]
     if not any([await is_same(start) for start in samples]):
         return None
-    parts: list[Slice | _FileSlice] = []
+    parts: list[Slice | _LocalFileRangeBody] = []
     at = 0
     for equal, group in groupby([(await is_same(start), start) for start in known], key=itemgetter(0)):
         starts = [start for _, start in group]
         if equal:
             if starts[0] > at:
-                parts.append(_FileSlice(file, at, starts[0] - at))
+                parts.append(_LocalFileRangeBody(file, at, starts[0] - at))
             at = starts[-1] + known[starts[-1]].length
             parts.append(Slice(path, starts[0], at - starts[0], revision))
     if at < file.size:
-        parts.append(_FileSlice(file, at, file.size - at))
+        parts.append(_LocalFileRangeBody(file, at, file.size - at))
     return parts
 
 
-async def _list_chunks(client: StoreCalls, path: str) -> tuple[list[tuple[str, int]], int]:
+async def _fetch_chunk_list_and_revision(client: StoreCalls, path: str) -> tuple[list[tuple[str, int]], int]:
     """Return the digest and length of each chunk of a file, and the file's revision. A directory has no chunks."""
     chunks, cursor = list[tuple[str, int]](), None
     while True:

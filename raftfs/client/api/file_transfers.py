@@ -19,7 +19,7 @@ from raftfs.client.http.body import Body, PathBody, open_local_body
 from raftfs.client.http.download import open_download
 from raftfs.client.http.encoding import Ack
 from raftfs.client.http.upload_records import find_or_create_upload
-from raftfs.client.progress import ProgressCallback, Tally
+from raftfs.client.progress import ProgressCallback, TransferProgress
 from raftfs.disk.file_attributes import metadata_for_mode
 from raftfs.errors import DeadlineExceeded, Forbidden, RaftfsError, Unauthorized, Unavailable
 from raftfs.models import Consistency, Entry
@@ -29,12 +29,12 @@ if TYPE_CHECKING:
     from raftfs.models.transactions import OperationResult
 
 
-class TransferCalls(StoreCalls):
+class FileTransferMixin(StoreCalls):
     async def _upload_file(
         self,
         name: str,
         body: Body,
-        tally: Tally,
+        tally: TransferProgress,
         timeout: float | None,
         content_type: str | None = None,
         metadata: Mapping[str, str] | None = None,
@@ -44,7 +44,7 @@ class TransferCalls(StoreCalls):
         an upload that an earlier process left unfinished."""
         options |= {"content_type": content_type or encoding.guess_content_type(name), "timeout": timeout}
         options["metadata"] = metadata_for_mode(body.mode) | dict(metadata or {})
-        body.on_progress = tally.file_callback(name)
+        body.on_progress = tally.progress_callback_for_file(name)
         try:
             entry = None
             if isinstance(body, PathBody) and body.size >= limits.CLIENT_COMPARED_BYTES_MIN:
@@ -61,17 +61,19 @@ class TransferCalls(StoreCalls):
         return entry
 
     async def _download_file(
-        self, name: str, local: Path | IO[bytes], query: Mapping[str, str], tally: Tally, timeout: float | None,
-        changed_ns: int | None = None,
+        self, name: str, local: Path | IO[bytes], query: Mapping[str, str], tally: TransferProgress, timeout: float
+        | None, changed_ns: int | None = None,
     ) -> int:  # fmt: skip
         """Download one file and return its size. ``changed_ns``: the modification time to set, or None for now."""
         download = await open_download(self._transport, name, query, timeout)
         tally.set_total_if_unknown(download.stop)
         try:
             if isinstance(local, Path):
-                await transfer.save_to_path(download, local, tally.file_callback(name), changed_ns)
+                await transfer.save_download_to_path(
+                    download, local, tally.progress_callback_for_file(name), changed_ns
+                )
             else:
-                await transfer.save_to_file(download, local, tally.file_callback(name))
+                await transfer.save_download_to_file(download, local, tally.progress_callback_for_file(name))
         finally:
             await download.aclose()
         tally.add(name, 0, 1)
@@ -92,7 +94,7 @@ class TransferCalls(StoreCalls):
         """
         conditions = conditions or {}
         sent: dict[str, int] = {}
-        tally = Tally(report, sum(size for _, _, size in files), len(files))
+        tally = TransferProgress(report, sum(size for _, _, size in files), len(files))
         batcher, time_s = transfer.FileBatcher(files), asyncio.get_running_loop().time
 
         def record_sent(name: str, result: Entry | OperationResult) -> None:
@@ -110,7 +112,7 @@ class TransferCalls(StoreCalls):
                     name, body, tally, None, metadata=metadata, parents=True, ack=ack, **options
                 )
             except Exception as error:
-                is_expected = transfer.is_local_error(error) or (
+                is_expected = transfer.is_local_file_error(error) or (
                     conditions and isinstance(error, transfer.CONDITION_ERRORS)
                 )
                 if on_error is None or not is_expected:
@@ -139,7 +141,7 @@ class TransferCalls(StoreCalls):
     async def _upload_batch(
         self,
         files: list[LocalFile],
-        tally: Tally,
+        tally: TransferProgress,
         get_metadata: transfer.MetadataFromStat,
         conditions: Mapping[str, Mapping[str, Any]],
     ) -> dict[str, OperationResult]:
@@ -169,7 +171,7 @@ class TransferCalls(StoreCalls):
         return dict(zip(contents, results, strict=True))
 
     async def fetch_files(
-        self, top: str, sizes: dict[str, int], place: Callable[[str], Path], tally: Tally, concurrency: int,
+        self, top: str, sizes: dict[str, int], place: Callable[[str], Path], tally: TransferProgress, concurrency: int,
         *, revision: int | None, consistency: Consistency = "linearizable", together: bool = True,
         changed_ns: Mapping[str, int] | None = None,
     ) -> None:  # fmt: skip
@@ -182,7 +184,7 @@ class TransferCalls(StoreCalls):
         - ``changed_ns``: the modification times to set on the local files, keyed by path in the store.
         """
         times = changed_ns or {}
-        remaining, query = set(sizes), encoding.query_for_read(consistency, None, revision)
+        remaining, query = set(sizes), encoding.read_query_params(consistency, None, revision)
 
         async def save(entries: list[TreeEntry]) -> None:
             for path, length in await asyncio.to_thread(transfer.write_small_files, entries, place, times):

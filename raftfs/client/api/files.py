@@ -8,7 +8,7 @@ from typing import Any, Final, Literal, overload
 
 from raftfs import limits, paths
 from raftfs.client.api.leases import HeldLease
-from raftfs.client.api.listing import ListingCalls
+from raftfs.client.api.listing import ListingMixin
 from raftfs.client.api.open_files import (
     AsyncReader,
     AsyncTextReader,
@@ -22,7 +22,7 @@ from raftfs.client.api.open_files import (
 )
 from raftfs.client.http import encoding
 from raftfs.client.http.body import SeekableBody, Source, make_body
-from raftfs.client.http.download import call_timeout, check_byte_range, open_download, pin_version
+from raftfs.client.http.download import check_byte_range, enforce_call_timeout, open_download, pin_file_version
 from raftfs.client.http.encoding import Ack
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import adding_hints_to_errors, translate_if_absent_failure
@@ -38,7 +38,7 @@ _LIST_HINT: Final = "use list to see its contents"
 _NAME_HINT: Final = "include the file name in the target path"
 
 
-class FileCalls(ListingCalls):
+class FileOperationsMixin(ListingMixin):
     async def read(
         self,
         path: StorePath,
@@ -64,11 +64,11 @@ class FileCalls(ListingCalls):
         """
         check_byte_range(start, stop)
         revision = await self._resolve_revision(revision, at, timeout)
-        query = encoding.query_for_read(consistency, max_staleness, revision)
+        query = encoding.read_query_params(consistency, max_staleness, revision)
         with adding_hints_to_errors(is_a_directory=_LIST_HINT):
-            async with call_timeout(timeout):
+            async with enforce_call_timeout(timeout):
                 if start == stop:
-                    await pin_version(self._transport, path, query, timeout)
+                    await pin_file_version(self._transport, path, query, timeout)
                     return b""
                 download = await open_download(self._transport, path, query, timeout, start, stop)
                 return b"".join([chunk async for chunk in download.chunks()])
@@ -122,7 +122,7 @@ class FileCalls(ListingCalls):
         headers = encoding.content_headers(content_type, metadata)
         headers |= encoding.condition_headers(if_match, if_absent, lease)
         with translate_if_absent_failure(if_absent):
-            return await self._upload("PUT", path, data, headers, parents, ack, checksum, timeout)
+            return await self._send_write_request("PUT", path, data, headers, parents, ack, checksum, timeout)
 
     async def write_text(
         self,
@@ -148,7 +148,7 @@ class FileCalls(ListingCalls):
             metadata=metadata, parents=parents, lease=lease, timeout=timeout,
         )  # fmt: skip
 
-    async def _upload(
+    async def _send_write_request(
         self, method: str, path: StorePath, data: Source, headers: dict[str, str], parents: bool, ack: Ack,
         checksum: bool, timeout: float | None,
     ) -> Entry:  # fmt: skip
@@ -157,8 +157,8 @@ class FileCalls(ListingCalls):
             with adding_hints_to_errors(no_directory=_PARENTS_HINT):
                 await self._check_parent_directory(path)
         if checksum:
-            headers |= await encoding.digest_header(body.chunks())
-        query = encoding.query_from_flags(parents=parents) | encoding.ack_query(ack)
+            headers |= await encoding.compute_digest_header(body.chunks())
+        query = encoding.flag_query_params(parents=parents) | encoding.ack_query_params(ack)
         large = body.size is None or body.size > limits.BUFFERED_BODY_BYTES_MAX
         resumable = large and method == "PUT" and isinstance(body, SeekableBody)
         request = Request(
@@ -212,7 +212,7 @@ class FileCalls(ListingCalls):
         headers |= encoding.condition_headers(if_match, lease=lease)
         if offset is not None:
             headers["Raftfs-Offset"] = str(offset)
-        return await self._upload("PATCH", path, data, headers, parents, ack, checksum, timeout)
+        return await self._send_write_request("PATCH", path, data, headers, parents, ack, checksum, timeout)
 
     async def mkdir(
         self, path: StorePath, *, parents: bool = False, exist_ok: bool = False, lease: HeldLease | None = None,
@@ -224,7 +224,7 @@ class FileCalls(ListingCalls):
         directory does not exist, NotADirectory.
         """
         request = Request(
-            "PUT", encoding.directory_url_path(path), query=encoding.query_from_flags(parents=parents),
+            "PUT", encoding.directory_url_path(path), query=encoding.flag_query_params(parents=parents),
             headers=encoding.condition_headers(None, not exist_ok, lease), mutation=True, timeout_s=timeout,
         )  # fmt: skip
         hint = "it is a file" if exist_ok else "pass exist_ok=True to accept an existing directory"
@@ -256,7 +256,7 @@ class FileCalls(ListingCalls):
             if not recursive:
                 with adding_hints_to_errors(is_a_directory="pass recursive=True to delete it with its contents"):
                     raise
-            query = encoding.query_from_flags(recursive=True)
+            query = encoding.flag_query_params(recursive=True)
             await self._send_delete(encoding.directory_url_path(path), timeout, query=query, headers=headers)
 
     async def rename(
@@ -403,7 +403,7 @@ class FileCalls(ListingCalls):
         as ``open``."""
         query = {} if revision is None else {"revision": str(revision)}
         with adding_hints_to_errors(is_a_directory=_LIST_HINT):
-            return AsyncReader(self._transport, await pin_version(self._transport, path, query, None))
+            return AsyncReader(self._transport, await pin_file_version(self._transport, path, query, None))
 
     async def open_writer(
         self,

@@ -8,7 +8,7 @@ from urllib.parse import quote
 
 from raftfs import limits, paths
 from raftfs.client.api.leases import HeldLease
-from raftfs.client.api.listing import ListingCalls
+from raftfs.client.api.listing import ListingMixin
 from raftfs.client.http.encoding import condition_headers, quote_path
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import adding_hints_to_errors
@@ -30,7 +30,7 @@ from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
 
 
-class HistoryCalls(ListingCalls):
+class HistoryMixin(ListingMixin):
     async def history(
         self,
         path: StorePath,

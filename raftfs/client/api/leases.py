@@ -13,7 +13,7 @@ from typing import Self
 from urllib.parse import quote
 
 from raftfs import limits, paths
-from raftfs.client.api.base import BaseCalls
+from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.http.encoding import quote_path
 from raftfs.client.http.request import Request, json_request
 from raftfs.errors import LeaseHeld, LeaseLost, RaftfsError
@@ -58,7 +58,7 @@ class HeldLease:
         return f"<lease {self.name}, token {self.token}{', lost' if self.lost else ''}>"
 
 
-class LeaseCalls(BaseCalls):
+class LeaseMixin(BaseClientMixin):
     def lease(
         self, name: str, *, ttl_s: float = limits.LEASE_S_DEFAULT, holder: str | None = None,
         timeout: float | None = None,
@@ -109,7 +109,7 @@ class LeaseCalls(BaseCalls):
 class AsyncLease(HeldLease):
     """The asynchronous context manager returned by ``AsyncClient.lease``. It can be entered only once."""
 
-    def __init__(self, calls: LeaseCalls, name: str, ttl_s: float, holder: str | None, wait_s: float | None) -> None:
+    def __init__(self, calls: LeaseMixin, name: str, ttl_s: float, holder: str | None, wait_s: float | None) -> None:
         super().__init__(paths.normalize(name))
         self._calls, self._ttl_s, self._holder, self._wait_s = calls, ttl_s, holder, wait_s
         self._renewal_task: asyncio.Task[None] | None = None

@@ -11,12 +11,12 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from raftfs import limits, paths
-from raftfs.client.api.base import BaseCalls
+from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.http import encoding, responses
-from raftfs.client.http.download import call_timeout
+from raftfs.client.http.download import enforce_call_timeout
 from raftfs.client.http.request import Request
 from raftfs.client.signatures import flatten_batches
-from raftfs.client.time_parsing import Moment, to_datetime
+from raftfs.client.time_parsing import Moment, to_past_datetime
 from raftfs.errors import InvalidPath, InvalidRequest, IsADirectory, NotADirectory, NotFound
 from raftfs.models import Consistency, Entry, EntryList, EntryType, ExportPage
 from raftfs.outgoing.sessions import NodeResponse
@@ -30,7 +30,7 @@ T = TypeVar("T")
 _WILDCARD: Final = re.compile(r"[*?[]")
 
 
-class ListingCalls(BaseCalls):
+class ListingMixin(BaseClientMixin):
     async def revision(self, *, timeout: float | None = None) -> int:
         """Return the current revision of the store."""
         return (await self.list_page(paths.ROOT, limit=1, timeout=timeout)).revision
@@ -42,7 +42,7 @@ class ListingCalls(BaseCalls):
         Raises InvalidRequest if the string is not a time or the time is in the future, and Pruned if the history no
         longer reaches back that far.
         """
-        time_ms = int(to_datetime(moment, datetime.now().astimezone()).timestamp() * 1000)
+        time_ms = int(to_past_datetime(moment, datetime.now().astimezone()).timestamp() * 1000)
         query = {"time_ms": str(max(0, time_ms)), "limit": "1"}
         return (await self._fetch_json(Request("GET", "/v1/dirs/", query=query, timeout_s=timeout), EntryList)).revision
 
@@ -67,13 +67,13 @@ class ListingCalls(BaseCalls):
     ) -> Entry:
         """Return the entry for a path: its type, size in bytes, revision, timestamps and metadata. Raises NotFound."""
         revision = await self._resolve_revision(revision, at, timeout)
-        query = encoding.query_for_read(consistency, max_staleness, revision)
+        query = encoding.read_query_params(consistency, max_staleness, revision)
         normal = paths.normalize(path)
 
         async def consume(response: NodeResponse) -> Entry:
             return responses.parse_entry(normal, response.headers, str(response.url))
 
-        async with call_timeout(timeout):
+        async with enforce_call_timeout(timeout):
             return await self._send_head(
                 normal, consume, is_directory=normal == paths.ROOT, query=query, timeout=timeout
             )
@@ -153,8 +153,8 @@ class ListingCalls(BaseCalls):
         NotADirectory, InvalidRequest.
         """
         revision = await self._resolve_revision(revision, at, timeout)
-        query = encoding.query_for_read(consistency, max_staleness, revision)
-        query |= {"limit": str(limit), **encoding.query_from_flags(recursive=recursive)}
+        query = encoding.read_query_params(consistency, max_staleness, revision)
+        query |= {"limit": str(limit), **encoding.flag_query_params(recursive=recursive)}
         query |= {name: value for name, value in (("cursor", cursor), ("glob", glob)) if value is not None}
         request = Request("GET", encoding.directory_url_path(path), query=query, timeout_s=timeout)
         with responses.adding_hints_to_errors(not_a_directory="use stat for a file"):
@@ -271,7 +271,7 @@ class ListingCalls(BaseCalls):
         ``data_since``: also include the contents of small files that changed after this revision. Raises NotFound,
         InvalidRequest.
         """
-        request = _export_request(
+        request = _build_export_request(
             path, timeout, "linearizable", revision, cursor=cursor, data_since=data_since, limit=limit
         )
         return await self._fetch_json(request, ExportPage)
@@ -291,13 +291,13 @@ class ListingCalls(BaseCalls):
 
         async def fetch_page(cursor: str | None) -> tuple[bytes, str]:
             page_revision = revision if cursor is None else None
-            request = _export_request(
+            request = _build_export_request(
                 path, None, consistency, page_revision, cursor=cursor, data_since=data_since, limit=limit
             )
             return await self._transport.send(request, _read_body_and_url)
 
         body, url = await fetch_page(None)
-        while (cursor := export_pages.next_cursor(body, url)) is not None:
+        while (cursor := export_pages.decode_next_cursor(body, url)) is not None:
             next_page = asyncio.create_task(fetch_page(cursor))
             try:
                 yield await asyncio.to_thread(export_pages.decode_page, body, url)
@@ -308,7 +308,7 @@ class ListingCalls(BaseCalls):
         yield await asyncio.to_thread(export_pages.decode_page, body, url)
 
 
-async def iter_pages(calls: ListingCalls, path: StorePath, **options: Any) -> AsyncIterator[EntryList]:
+async def iter_pages(calls: ListingMixin, path: StorePath, **options: Any) -> AsyncIterator[EntryList]:
     cursor: str | None = None
     while True:
         page = await calls.list_page(path, cursor=cursor, **options)
@@ -318,11 +318,11 @@ async def iter_pages(calls: ListingCalls, path: StorePath, **options: Any) -> As
             return
 
 
-def _export_request(
+def _build_export_request(
     path: StorePath, timeout_s: float | None, consistency: Consistency, revision: int | None, **more: str | int | None
 ) -> Request:
     """Build the request for one page of an export. ``more``: extra query parameters, omitted if they are None."""
-    query = encoding.query_for_read(consistency, None, revision) | {"path": paths.normalize(path)}
+    query = encoding.read_query_params(consistency, None, revision) | {"path": paths.normalize(path)}
     query |= {name: str(value) for name, value in more.items() if value is not None}
     return Request("GET", "/v1/export", query=query, timeout_s=timeout_s)
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 from urllib.parse import quote
 
 from raftfs import paths
-from raftfs.client.api.cluster import ClusterCalls
+from raftfs.client.api.cluster import ClusterAdminMixin
 from raftfs.client.http import encoding
 from raftfs.client.http.request import Request, json_request
 from raftfs.errors import InvalidRequest, NotFound, UpgradeUnfinished
@@ -18,7 +18,7 @@ from raftfs.paths import StorePath
 _SHARE_LINK_PREFIX = "/s/"
 
 
-class ShareCalls(ClusterCalls):
+class ShareLinkMixin(ClusterAdminMixin):
     async def share(
         self, path: StorePath, *, expires_s: float | None = None, password: str | None = None, public: bool = False,
         revision: int | None = None, timeout: float | None = None,
@@ -84,7 +84,7 @@ class ShareCalls(ClusterCalls):
             await self._send_delete(f"/v1/shares/{quote(name, safe='')}", timeout)
 
 
-async def revoke_with_shares(client: ShareCalls, name: str) -> None:
+async def revoke_token_and_its_shares(client: ShareLinkMixin, name: str) -> None:
     """Revoke a token and its shares. If the cluster cannot do so atomically yet, revoke the token first, so that it
     cannot create further shares. Raises NotFound, Forbidden."""
     with suppress(UpgradeUnfinished, InvalidRequest):  # InvalidRequest comes from nodes of an older release

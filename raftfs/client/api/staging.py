@@ -50,7 +50,7 @@ class ContentStager:
         if isinstance(error, (Unavailable, DeadlineExceeded)):
             return  # no server is reachable; the uploads will expire
         if isinstance(error, Exception) and getattr(error, "outcome", "not_applied") == "not_applied":
-            drop = partial(delete_upload, self._transport)
+            drop = partial(try_delete_upload, self._transport)
             await transfer.for_each(self._started_uploads, drop, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
 
     async def send(self, path: str, body: SeekableBody, name: str | None = None) -> str:
@@ -66,7 +66,7 @@ class ContentStager:
             await self._send_batch(full)
         return name
 
-    async def finish(self) -> None:
+    async def flush_last_batch(self) -> None:
         if self._batch.contents:
             await self._send_batch(self._batch)
 
@@ -75,7 +75,7 @@ class ContentStager:
         request = Request(
             "PUT", "/v1/uploads", _NO_CONTENT, {"path": path}, {}, body, mutation=True, is_transfer=True, upload=upload
         )
-        await self._send(request)
+        await self._send_upload_request(request)
         return upload.name
 
     async def _send_batch(self, batch: _UploadBatch) -> None:
@@ -86,7 +86,7 @@ class ContentStager:
             body = BytesBody(b"".join(data for _, data in batch.contents))
             request = Request("PUT", "/v1/uploads", _NO_CONTENT, query, {}, body, mutation=True, is_transfer=True)
             try:
-                return await self._send(request)
+                return await self._send_upload_request(request)
             except InvalidRequest:  # an older server rejects "sizes"; any other error will recur below
                 self._supports_batches = False
 
@@ -97,7 +97,7 @@ class ContentStager:
 
         await transfer.for_each(range(len(batch.contents)), send, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
 
-    async def _send(self, request: Request) -> None:
+    async def _send_upload_request(self, request: Request) -> None:
         try:
             await self._transport.send(request, read_response)
         except UnknownOutcome as error:
@@ -106,7 +106,7 @@ class ContentStager:
             ) from error
 
 
-async def delete_upload(transport: Transport, name: str) -> None:
+async def try_delete_upload(transport: Transport, name: str) -> None:
     """Delete an upload, ignoring errors: it will expire anyway."""
     with suppress(RaftfsError):
         await transport.send(Request("DELETE", f"/v1/uploads/{name}", mutation=True), read_response)

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from raftfs.client.api.compose import ComposeCalls
-from raftfs.client.api.files import FileCalls
-from raftfs.client.api.history import HistoryCalls
-from raftfs.client.api.leases import LeaseCalls
-from raftfs.client.api.shares import ShareCalls
-from raftfs.client.api.transactions import TransactionCalls
-from raftfs.client.api.watching import WatchCalls
+from raftfs.client.api.compose import ComposeMixin
+from raftfs.client.api.files import FileOperationsMixin
+from raftfs.client.api.history import HistoryMixin
+from raftfs.client.api.leases import LeaseMixin
+from raftfs.client.api.shares import ShareLinkMixin
+from raftfs.client.api.transactions import TransactionMixin
+from raftfs.client.api.watching import WatchMixin
 
 
-class StoreCalls(FileCalls, ComposeCalls, TransactionCalls, WatchCalls, LeaseCalls, HistoryCalls, ShareCalls):
+class StoreCalls(
+    FileOperationsMixin, ComposeMixin, TransactionMixin, WatchMixin, LeaseMixin, HistoryMixin, ShareLinkMixin
+):
     """The methods of ``AsyncClient`` that use no local files."""

@@ -12,7 +12,7 @@ from typing import IO, Any, Final, ParamSpec, cast
 
 from raftfs import limits, paths
 from raftfs.client.api import transfer
-from raftfs.client.api.base import BaseCalls
+from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.compose import Held, Slice, to_file_part
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.staging import ContentStager
@@ -203,7 +203,7 @@ class Transaction:
         )
 
 
-class TransactionCalls(BaseCalls):
+class TransactionMixin(BaseClientMixin):
     @asynccontextmanager
     async def transaction(
         self, *, lease: HeldLease | None = None, timeout: float | None = None
@@ -280,7 +280,7 @@ async def _inline_or_stage_contents(
 
     smallest_first = await asyncio.to_thread(sorted, tx.bodies, key=lambda n: _content_size(tx.bodies[n]))
     await transfer.for_each(smallest_first, attach, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
-    await stager.finish()
+    await stager.flush_last_batch()
     return operations
 
 

@@ -116,20 +116,20 @@ OnError: TypeAlias = Callable[[Path, Exception], object]
 
 
 @dataclass(slots=True)
-class LocalTree:
+class ScannedLocalTree:
     files: list[LocalFile]
     empty_directories: list[str]  # as paths in the store
     rejected: list[tuple[Path, Exception]]  # local paths that cannot be uploaded, each with the reason
     directory_count: int  # including the top directory
 
 
-def scan_local_tree(top: Path, target: str, excluded: ExcludeRules | None = None) -> LocalTree:
+def scan_local_tree(top: Path, target: str, excluded: ExcludeRules | None = None) -> ScannedLocalTree:
     """List a local tree for upload to ``target``, a normalized path in the store. Symbolic links are followed.
 
     Symbolic link loops, broken links, special files, names that are invalid in the store and unreadable directories are
     listed as ``rejected``. Raises OSError if ``top`` itself is unreadable.
     """
-    tree = LocalTree([], [], [], 0)
+    tree = ScannedLocalTree([], [], [], 0)
     pending: list[tuple[Path, str, frozenset[tuple[int, int]]]] = [(top, target, frozenset())]
     while pending:
         directory, remote, ancestors = pending.pop()
@@ -147,7 +147,7 @@ def scan_local_tree(top: Path, target: str, excluded: ExcludeRules | None = None
             tree.rejected.append((directory, error))
             continue
         if excluded:
-            names = [name for name in names if not excluded.excludes_local(directory / name, top)]
+            names = [name for name in names if not excluded.excludes_local_path(directory / name, top)]
         tree.directory_count += 1
         if not names and directory is not top:
             tree.empty_directories.append(remote)
@@ -169,7 +169,7 @@ CONDITION_ERRORS: Final = (PreconditionFailed, AlreadyExists, Conflict, IsADirec
 """The errors with which a conditional write fails if its path has changed in the store."""
 
 
-def is_local_error(error: Exception) -> bool:
+def is_local_file_error(error: Exception) -> bool:
     """Return True if an upload failed because the local file is unreadable or was modified."""
     return isinstance(error, LocalFileModified) or (isinstance(error, OSError) and not isinstance(error, RaftfsError))
 
@@ -179,18 +179,18 @@ def create_directories(directories: Iterable[Path]) -> None:
         directory.mkdir(parents=True, exist_ok=True)
 
 
-async def save_to_path(
+async def save_download_to_path(
     download: Download, local: Path, on_progress: Callable[[int], None], changed_ns: int | None = None
 ) -> None:
     """Create or replace a local file with a download. ``on_progress`` receives the bytes written so far."""
     with DownloadTargetOpener(local, is_executable=download.pinned.is_executable, changed_ns=changed_ns) as opener:
         target = await asyncio.to_thread(opener.open_target)
         with target.file:
-            await save_to_file(download, target.file, on_progress)
+            await save_download_to_file(download, target.file, on_progress)
         await asyncio.to_thread(target.finish)
 
 
-async def save_to_file(download: Download, file: IO[bytes], on_progress: Callable[[int], None]) -> None:
+async def save_download_to_file(download: Download, file: IO[bytes], on_progress: Callable[[int], None]) -> None:
     done = 0
     async for block in _group_chunks(download.chunks()):
         await asyncio.to_thread(_write_all, file, block)

@@ -9,7 +9,7 @@ from contextlib import aclosing
 import aiohttp
 
 from raftfs import limits, paths
-from raftfs.client.api.listing import ListingCalls
+from raftfs.client.api.listing import ListingMixin
 from raftfs.client.http import encoding, responses
 from raftfs.client.http.request import Request
 from raftfs.client.signatures import flatten_batches
@@ -21,7 +21,7 @@ from raftfs.paths import StorePath
 _CONNECTION_ERRORS = (aiohttp.ClientError, OSError, TimeoutError)
 
 
-class WatchCalls(ListingCalls):
+class WatchMixin(ListingMixin):
     async def bookmark(self, after: Bookmark | None = None, *, timeout: float | None = None) -> Bookmark:
         """Return a bookmark, which identifies the current position in the store's history.
 
@@ -32,7 +32,7 @@ class WatchCalls(ListingCalls):
         """
         try:
             return await self._fetch_json(
-                Request("GET", "/v1/bookmark", query=_resume_query(after), timeout_s=timeout), Bookmark
+                Request("GET", "/v1/bookmark", query=_watch_start_query_params(after), timeout_s=timeout), Bookmark
             )
         except NoSuchRoute:
             if after is not None and after.timeline is not None:
@@ -48,7 +48,7 @@ class WatchCalls(ListingCalls):
     async def _bookmark_at(self, revision: int, after: Bookmark | None = None) -> Bookmark:
         """Return the bookmark of a past revision. Raises Diverged if the store's history lacks it or ``after``."""
         try:
-            query = {"at": str(revision), **_resume_query(after)}
+            query = {"at": str(revision), **_watch_start_query_params(after)}
             return await self._fetch_json(Request("GET", "/v1/bookmark", query=query), Bookmark)
         except NoSuchRoute:
             await self.bookmark(after)
@@ -72,12 +72,12 @@ class WatchCalls(ListingCalls):
         resume from the revision of that listing. Raises Forbidden, and Unavailable if no server is reachable within the
         client's deadline.
         """
-        async with aclosing(self._watch_bookmarks(path, since)) as steps:
+        async with aclosing(self._watch_with_bookmarks(path, since)) as steps:
             async for _, events in steps:
                 if events:
                     yield events
 
-    async def _watch_bookmarks(
+    async def _watch_with_bookmarks(
         self, path: StorePath, since: int | Bookmark | None = None, *, progress: bool = False
     ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
         """Yield (bookmark, events), where ``events`` are all changes between the previous bookmark and this one.
@@ -93,19 +93,19 @@ class WatchCalls(ListingCalls):
                     yield since, events
             await asyncio.sleep(limits.CLIENT_RETRY_DELAY_S_MIN)
 
-    async def _watch_revisions(
+    async def _watch_with_revisions(
         self, path: StorePath, since: int | None = None, *, progress: bool = False
     ) -> AsyncGenerator[tuple[int, list[WatchEvent]], None]:
-        """Like ``_watch_bookmarks``, but yield revisions, for callers that do not save their position."""
-        async with aclosing(self._watch_bookmarks(path, since, progress=progress)) as steps:
+        """Like ``_watch_with_bookmarks``, but yield revisions, for callers that do not save their position."""
+        async with aclosing(self._watch_with_bookmarks(path, since, progress=progress)) as steps:
             async for position, events in steps:
                 yield position.revision, events
 
     async def _watch_until_disconnect(
         self, path: StorePath, since: int | Bookmark | None, *, progress: bool = False
     ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
-        flags = encoding.query_from_flags(progress=progress)
-        query = {"prefix": paths.normalize(path), **flags, **_resume_query(since)}
+        flags = encoding.flag_query_params(progress=progress)
+        query = {"prefix": paths.normalize(path), **flags, **_watch_start_query_params(since)}
         response = await self._transport.send(Request("GET", "/v1/watch", query=query), _pass_response_through)
         url = str(response.url)
         try:
@@ -125,7 +125,7 @@ class WatchCalls(ListingCalls):
             response.close()
 
 
-def _resume_query(since: int | Bookmark | None) -> dict[str, str]:
+def _watch_start_query_params(since: int | Bookmark | None) -> dict[str, str]:
     if not isinstance(since, Bookmark):
         return {} if since is None else {"since": str(since)}
     return {"since": str(since.revision)} | ({} if since.timeline is None else {"timeline": since.timeline})

@@ -17,7 +17,7 @@ from raftfs.client.api.leases import AsyncLease, HeldLease
 from raftfs.client.api.open_files import BinaryMode, TextMode, encoding_for_append, parse_mode
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.async_client import AsyncClient
-from raftfs.client.blocking.loop_thread import LoopThread
+from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.blocking.open_files import RawReader, RawWriter, WritableFile, WritableTextFile
 from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.options import Configured, Options
@@ -54,7 +54,7 @@ def lazy_iterator_method(
         for group in client._iterate_on_loop(lambda c: call_with_usage_hint(groups, c, *args, **kwargs)):
             yield from group
 
-    return _copy_signature(run, call)
+    return _copy_iterator_signature(run, call)
 
 
 def eager_iterator_method(
@@ -72,10 +72,10 @@ def eager_iterator_method(
         for group in remaining:
             yield from group
 
-    return _copy_signature(run, call)
+    return _copy_iterator_signature(run, call)
 
 
-def _copy_signature(
+def _copy_iterator_signature(
     run: Callable[Concatenate[Client, P], Iterator[T]], call: Callable[Concatenate[AsyncClient, P], AsyncIterator[T]]
 ) -> Callable[Concatenate[Client, P], Iterator[T]]:
     run.__name__, run.__qualname__ = call.__name__, f"Client.{call.__name__}"
@@ -97,7 +97,7 @@ class ClientRuntime:
 
     def __init__(self, options: Options) -> None:
         self.pid = os.getpid()
-        self.thread = LoopThread()
+        self.thread = EventLoopThread()
         self.client = AsyncClient.from_options(options)
 
     def stop(self) -> None:

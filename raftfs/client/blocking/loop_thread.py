@@ -14,7 +14,7 @@ T = TypeVar("T")
 _INTERRUPT_POLL_S: Final = 0.2
 
 
-class LoopThread:
+class EventLoopThread:
     """Runs coroutines on behalf of other threads. It is a daemon thread, so it does not keep the program alive."""
 
     def __init__(self) -> None:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from raftfs import limits
 from raftfs.client.api.open_files import AsyncReader, AsyncWriter
-from raftfs.client.blocking.loop_thread import LoopThread
+from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.models import Entry
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 class RawReader(io.RawIOBase):
     """The seekable raw stream under ``io.BufferedReader``. It reads a single version of the file."""
 
-    def __init__(self, thread: LoopThread, reader: AsyncReader, name: str) -> None:
+    def __init__(self, thread: EventLoopThread, reader: AsyncReader, name: str) -> None:
         super().__init__()
         self._thread = thread
         self._reader = reader
@@ -62,7 +62,7 @@ class RawReader(io.RawIOBase):
 class RawWriter(io.RawIOBase):
     """The unseekable raw stream under ``WritableFile``. ``close`` commits the data and ``abort`` discards it."""
 
-    def __init__(self, thread: LoopThread, writer: AsyncWriter, name: str) -> None:
+    def __init__(self, thread: EventLoopThread, writer: AsyncWriter, name: str) -> None:
         super().__init__()
         self._thread = thread
         self._writer = writer

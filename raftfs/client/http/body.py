@@ -24,7 +24,7 @@ from itertools import chain
 from tempfile import SpooledTemporaryFile
 from typing import IO, TYPE_CHECKING, Final, TypeAlias, cast
 
-from raftfs.client.local.files import open_local
+from raftfs.client.local.files import open_existing_unbuffered
 from raftfs.disk import portability
 from raftfs.errors import InvalidRequest
 from raftfs.limits import BUFFERED_BODY_BYTES_MAX, CLIENT_BLOCK_BYTES, INLINE_BYTES_MAX
@@ -73,10 +73,10 @@ class SeekableBody(Body):
     size: int
 
     def chunks(self) -> AsyncIterator[bytes]:
-        return self.chunks_from(0)
+        return self.iter_data_from_offset(0)
 
     @abstractmethod
-    def chunks_from(self, start: int) -> AsyncIterator[bytes]:
+    def iter_data_from_offset(self, start: int) -> AsyncIterator[bytes]:
         """Yield the body from the offset ``start``."""
 
 
@@ -91,7 +91,7 @@ class BufferBody(SeekableBody):
         self._view = memoryview(data)
         self.size = len(data)
 
-    async def chunks_from(self, start: int) -> AsyncIterator[bytes]:
+    async def iter_data_from_offset(self, start: int) -> AsyncIterator[bytes]:
         for begin in range(start, self.size, CLIENT_BLOCK_BYTES):
             yield bytes(self._view[begin : begin + CLIENT_BLOCK_BYTES])
 
@@ -133,7 +133,7 @@ class PathBody(SeekableBody):
         stat = os.fstat(self._fd)
         return stat.st_dev, stat.st_ino, stat.st_size, stat.st_mtime_ns, stat.st_ctime_ns
 
-    async def chunks_from(self, start: int) -> AsyncIterator[bytes]:
+    async def iter_data_from_offset(self, start: int) -> AsyncIterator[bytes]:
         self._is_resumed |= start > self._read_bytes
         while start < self.size:
             block = await asyncio.to_thread(self._read_block, start)
@@ -141,7 +141,7 @@ class PathBody(SeekableBody):
             self._read_bytes = max(self._read_bytes, start)
             # The server may commit when it has the last byte, so nothing may fail after that.
             if start == self.size and self.stat_identity() != self.initial_identity:
-                async for piece in self._yield_last_if_unmodified(block):
+                async for piece in self._verify_then_yield_last_block(block):
                     yield piece
             else:
                 yield block
@@ -161,7 +161,7 @@ class PathBody(SeekableBody):
             raise self._modified_error()
         return block
 
-    async def _yield_last_if_unmodified(self, last: bytes) -> AsyncIterator[bytes]:
+    async def _verify_then_yield_last_block(self, last: bytes) -> AsyncIterator[bytes]:
         """Reread the file to verify that no block has changed, then yield its ``last`` block. While rereading, yield
         single bytes of that block so that the connection does not time out."""
         if self._is_resumed:
@@ -177,7 +177,7 @@ class PathBody(SeekableBody):
         return LocalFileModified(f"{self._path} was modified during the upload", outcome="not_applied")
 
 
-class FileBody(SeekableBody):
+class FileObjectBody(SeekableBody):
     """An open, seekable binary file, from its current position to its end. The caller closes the file."""
 
     def __init__(self, file: IO[bytes]) -> None:
@@ -186,7 +186,7 @@ class FileBody(SeekableBody):
         self.size = max(0, file.seek(0, os.SEEK_END) - self._start)
         file.seek(self._start)
 
-    async def chunks_from(self, start: int) -> AsyncIterator[bytes]:
+    async def iter_data_from_offset(self, start: int) -> AsyncIterator[bytes]:
         self._file.seek(self._start + start)
         left = self.size - start
         while left > 0 and (block := await asyncio.to_thread(self._file.read, min(left, CLIENT_BLOCK_BYTES))):
@@ -194,7 +194,7 @@ class FileBody(SeekableBody):
             yield block
 
 
-class _SpooledBody(FileBody):
+class _SpooledBody(FileObjectBody):
     def close(self) -> None:
         self._file.close()
 
@@ -258,7 +258,7 @@ def make_body(data: Source) -> Body:
         # Polling the descriptor of a buffered file would miss bytes that are already in Python's buffer.
         return StreamBody(_stream_pipe(file) if type(file) is io.FileIO else _iterate_in_thread(_read_blocks(file)))
     with contextlib.suppress(OSError):  # some kernel files cannot seek to their end
-        body = FileBody(file)
+        body = FileObjectBody(file)
         if body.size > _UNRELIABLE_SIZE_MAX:
             return body
     return _body_of_unknown_size(_read_blocks(file))
@@ -318,7 +318,7 @@ def _body_of_unknown_size(blocks: Iterator[bytes]) -> Body:
 
 
 def _read_path_blocks(path: str) -> Iterator[bytes]:
-    with open_local(path, "rb") as file:
+    with open_existing_unbuffered(path, "rb") as file:
         yield from _read_blocks(file)
 
 
@@ -345,7 +345,7 @@ def _wait_readable_if_nonblocking(file: IO[bytes]) -> bool:
 
 
 async def _open_and_stream_pipe(path: str) -> AsyncIterator[bytes]:
-    with await asyncio.to_thread(open_local, path, "rb") as file:
+    with await asyncio.to_thread(open_existing_unbuffered, path, "rb") as file:
         async for block in _stream_pipe(file):
             yield block
 

@@ -28,7 +28,7 @@ from raftfs.disk.file_attributes import MODE, is_executable
 from raftfs.errors import BadAnswer, Conflict, DeadlineExceeded, IsADirectory, RangeNotSatisfiable, Unavailable
 from raftfs.models import Entry
 from raftfs.net.file_parts import SocketPart
-from raftfs.outgoing.sessions import NodeResponse, detach_socket, read_next_piece, response_url
+from raftfs.outgoing.sessions import NodeResponse, detach_socket, read_next_body_bytes, response_url
 from raftfs.paths import StorePath
 
 if TYPE_CHECKING:
@@ -123,7 +123,7 @@ class Download:
                     self._record_activity()
                 self._disconnect()
 
-    def as_response_body(self, *, takes_sockets: bool) -> bytes | AsyncGenerator[bytes | SocketPart, None]:
+    def as_bytes_or_stream(self, *, takes_sockets: bool) -> bytes | AsyncGenerator[bytes | SocketPart, None]:
         """Return the data as the body of a server's response: as bytes if all of it has arrived, otherwise as an
         iterator. ``takes_sockets``: allow ``SocketPart`` items, as in ``zero_copy_parts``."""
         response, size = self._response, self.stop - self.start
@@ -148,10 +148,10 @@ class Download:
     async def _read_piece(self) -> tuple[bytes, str]:
         """Return the next piece, or ``b""`` and the reason for the failure; the next call then sends a new request."""
         if self._response is None:
-            self._response = await self._request_remainder(self._position)
+            self._response = await self._request_remaining_bytes(self._position)
         try:
             async with asyncio.timeout(self._transport.options.attempt_s):
-                piece = await read_next_piece(self._response)
+                piece = await read_next_body_bytes(self._response)
             reason = "the response body was truncated"
         except TimeoutError:
             piece, reason = b"", "timed out waiting for data"
@@ -172,7 +172,7 @@ class Download:
             delay_s = limits.CLIENT_RETRY_DELAY_S_MIN * 2.0**failures
             await asyncio.sleep(min(delay_s, limits.CLIENT_RETRY_DELAY_S_MAX))
 
-    async def _request_remainder(self, position: int) -> NodeResponse:
+    async def _request_remaining_bytes(self, position: int) -> NodeResponse:
         pinned = self.pinned
 
         async def check(response: NodeResponse) -> NodeResponse:
@@ -202,7 +202,7 @@ class Download:
             response.close()
 
 
-async def pin_version(
+async def pin_file_version(
     transport: Transport, path: StorePath, query: Mapping[str, str], timeout_s: float | None
 ) -> PinnedVersion:
     """Return the current version of a file, or the version that ``query`` selects. Raises IsADirectory."""
@@ -229,7 +229,7 @@ async def open_download(
         request = replace(request, ok_statuses=_PARTIAL_CONTENT, headers=headers)
 
     async def consume(response: NodeResponse) -> Download:
-        download = _make_download(transport, request, response, response_url(response))
+        download = _download_from_response(transport, request, response, response_url(response))
         size = download.pinned.size
         if (download.start, download.stop) != (start, size if stop is None else min(stop, size)):
             raise BadAnswer(f"{response.url} returned a different byte range than requested")
@@ -252,7 +252,7 @@ async def open_download_with_entry(
 
     async def consume(response: NodeResponse) -> tuple[Entry, Download]:
         url = response_url(response)
-        download = _make_download(transport, request, response, url)
+        download = _download_from_response(transport, request, response, url)
         size, stable_headers = (
             download.pinned.size,
             None if isinstance(response, aiohttp.ClientResponse) else response.stable_headers,
@@ -264,7 +264,7 @@ async def open_download_with_entry(
     return await transport.send(request, consume)
 
 
-def _make_download(transport: Transport, request: Request, response: NodeResponse, url: str) -> Download:
+def _download_from_response(transport: Transport, request: Request, response: NodeResponse, url: str) -> Download:
     if response.status in _PARTIAL_CONTENT:
         start, stop, size = _parse_content_range(response.headers, url)
     else:
@@ -296,7 +296,7 @@ def _parse_content_range(headers: Mapping[str, str], url: str) -> tuple[int, int
 
 
 @asynccontextmanager
-async def call_timeout(timeout_s: float | None) -> AsyncIterator[None]:
+async def enforce_call_timeout(timeout_s: float | None) -> AsyncIterator[None]:
     """Limit the duration of a whole call, including reading the body. Raises DeadlineExceeded."""
     if timeout_s is not None:
         check_duration("timeout", timeout_s)

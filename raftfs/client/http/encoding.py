@@ -27,7 +27,7 @@ _TYPES_WITH_OWN_CHARSET = frozenset({"text/css", "text/html", "text/xml"})
 _CONSISTENCIES = ("linearizable", "bounded", "stale")
 
 
-class LeaseClaim(Protocol):
+class FencingLease(Protocol):
     """The interface of a lease whose fencing token can be sent with a write, such as ``HeldLease``."""
 
     @property
@@ -49,7 +49,7 @@ def quote_path(path: StorePath) -> str:
     return quote(paths.normalize(path), safe="/")
 
 
-def query_for_read(consistency: Consistency, max_staleness: float | None, revision: int | None) -> dict[str, str]:
+def read_query_params(consistency: Consistency, max_staleness: float | None, revision: int | None) -> dict[str, str]:
     if consistency not in _CONSISTENCIES:
         raise InvalidRequest(f"consistency must be one of {', '.join(_CONSISTENCIES)}, not {consistency!r}")
     query: dict[str, str] = {}
@@ -64,17 +64,19 @@ def query_for_read(consistency: Consistency, max_staleness: float | None, revisi
     return query
 
 
-def query_from_flags(**values: bool) -> dict[str, str]:
+def flag_query_params(**values: bool) -> dict[str, str]:
     return {name: "true" for name, value in values.items() if value}
 
 
-def ack_query(ack: Ack) -> dict[str, str]:
+def ack_query_params(ack: Ack) -> dict[str, str]:
     if ack not in ("quorum", "all"):
         raise InvalidRequest(f"ack must be 'quorum' or 'all', not {ack!r}")
     return {} if ack == "quorum" else {"ack": ack}
 
 
-def condition_headers(if_match: int | None, if_absent: bool = False, lease: LeaseClaim | None = None) -> dict[str, str]:
+def condition_headers(
+    if_match: int | None, if_absent: bool = False, lease: FencingLease | None = None
+) -> dict[str, str]:
     """Return the headers for a write's preconditions. Raises LeaseLost if the lease is known to be lost."""
     if lease is not None:
         if not hasattr(lease, "claim"):
@@ -144,7 +146,7 @@ def _percent_encode(match: re.Match[str]) -> str:
     return "".join(f"%{byte:02x}" for byte in match[0].encode())
 
 
-async def digest_header(chunks: AsyncIterator[bytes]) -> dict[str, str]:
+async def compute_digest_header(chunks: AsyncIterator[bytes]) -> dict[str, str]:
     """Read a body and return its ``Repr-Digest`` header (RFC 9530)."""
     sha = hashlib.sha256()
     async for chunk in chunks:

@@ -81,13 +81,13 @@ class DirectRouter:
     def __repr__(self) -> str:
         return f"<DirectRouter, writes to {self._write_url}, reads from {self._read_url}>"
 
-    async def choose_member(self, request: Request, endpoint: str) -> str | None:
+    async def choose_member_url(self, request: Request, endpoint: str) -> str | None:
         """Return the URL of the member to try first, or None to use ``endpoint``."""
         if not (self._options.direct and _can_route_directly(request)):
             return None
         if not self._has_routes:
             self._unrouted_requests += 1
-            if self._should_discover(request):
+            if self._should_discover_members(request):
                 await self._discover_members(endpoint)
         elif self._leader_reads and not self._is_discovering and self._routes_are_stale():
             # A former leader still serves reads, but has to query the new leader.
@@ -96,12 +96,12 @@ class DirectRouter:
 
     @property
     def cached_read_member_url(self) -> str | None:
-        """The URL of the member that serves reads, or None if ``choose_member`` may have to discover it first."""
+        """The URL of the member that serves reads, or None if ``choose_member_url`` may have to discover it first."""
         if self._read_url is None or (self._routes_are_stale() and not self._is_discovering):
             return None
         return self._read_url
 
-    def record_failure(self) -> None:
+    def clear_routes_and_back_off(self) -> None:
         """Use only the configured endpoints for a backoff period that grows with consecutive failures."""
         if self._has_routes and self._routes_are_stale():
             self._backoff.reset()
@@ -114,7 +114,7 @@ class DirectRouter:
         """Return True if the cached member URLs are older than the maximum backoff."""
         return asyncio.get_running_loop().time() - self._discovered_s > limits.CLIENT_SHORTCUT_REST_S_MAX
 
-    def _should_discover(self, request: Request) -> bool:
+    def _should_discover_members(self, request: Request) -> bool:
         """Return True if looking up the members' URLs pays off: for a large upload, or after several requests."""
         if self._is_discovering or self._backoff.is_active:
             return False
@@ -125,22 +125,22 @@ class DirectRouter:
         try:
             status = await self._query_leader(endpoint)
             if status is None or status.leader is None or not status.members:
-                return self.record_failure()
+                return self.clear_routes_and_back_off()
             leader = MemberAddress(id=status.leader.id, url=status.leader.url)
             # A node that is a configured endpoint serves reads itself. Behind a frontend, each client picks a member.
             is_member = any(member.url.rstrip("/") == endpoint for member in status.members)
             reader = leader if self._leader_reads else None if is_member else self._rng.choice(status.members)
-            confirmed = [self._verify_member(status, leader, must_lead=True)]
+            confirmed = [self._is_member_url_usable(status, leader, must_lead=True)]
             if reader not in (None, leader):
-                confirmed.append(self._verify_member(status, reader, must_lead=False))
+                confirmed.append(self._is_member_url_usable(status, reader, must_lead=False))
             if not all(await asyncio.gather(*confirmed)):
-                return self.record_failure()
+                return self.clear_routes_and_back_off()
             self._write_url, self._read_url = leader.url.rstrip("/"), None if reader is None else reader.url.rstrip("/")
             self._has_routes, self._discovered_s = True, asyncio.get_running_loop().time()
         finally:
             self._is_discovering = False
 
-    async def _verify_member(self, status: LeaderStatus, member: MemberAddress, *, must_lead: bool) -> bool:
+    async def _is_member_url_usable(self, status: LeaderStatus, member: MemberAddress, *, must_lead: bool) -> bool:
         """Return True if ``member`` responds at its URL, and that URL is at least as secure as the endpoints."""
         secure = any(endpoint.startswith("https://") for endpoint in self._options.endpoints)
         if secure and not member.url.startswith("https://"):

@@ -60,7 +60,7 @@ class MultiplexedTransport(Transport):
             deadline = CallDeadline(total_s=deadline_s, idle_s=deadline_s, now_s=now_s)
             headers = {
                 **self._build_headers(Request("GET", "")),
-                "Raftfs-Timeout": self._timeout_header(deadline, mutation=False),
+                "Raftfs-Timeout": self._timeout_header_value(deadline, mutation=False),
             }
             self._cached_headers = encode_headers(list(headers.items()))
         return self._cached_headers
@@ -70,7 +70,7 @@ class MultiplexedTransport(Transport):
         consume: Callable[[NodeResponse], Awaitable[T]], *, direct: bool = False,
     ) -> T:  # fmt: skip
         pending = None if request.pending_read is None or request.pending_read.is_claimed else request.pending_read
-        connection, data = None, _body_for_frame(request)
+        connection, data = None, _multiplexable_body(request)
         if data is not None:
             self.get_session()  # raises RuntimeError if the client is closed; drops another event loop's connections
             connection = self._pool.get(endpoint, self._tls_context(endpoint))
@@ -80,7 +80,7 @@ class MultiplexedTransport(Transport):
         await limiter.acquire(deadline)
         sent = headers
         if not request.is_transfer or request.timeout_s is not None:
-            sent = {**headers, "Raftfs-Timeout": self._timeout_header(deadline, mutation=request.mutation)}
+            sent = {**headers, "Raftfs-Timeout": self._timeout_header_value(deadline, mutation=request.mutation)}
         idle_s = self._idle_timeout_s(request, direct=direct)
         timeout = ResponseDeadline(min(asyncio.get_running_loop().time() + idle_s, deadline.end_s), deadline.end_s)
         try:
@@ -125,7 +125,7 @@ class MultiplexedTransport(Transport):
             await self._pool.close()
 
 
-def _body_for_frame(request: Request) -> bytes | None:
+def _multiplexable_body(request: Request) -> bytes | None:
     """Return the request's body, or None if the request cannot use a multiplexed connection."""
     body = request.body
     if request.upload is not None or not request.target.startswith(_MULTIPLEXED_ROUTES):

@@ -30,7 +30,7 @@ _LISTING_HEADERS: Final = {**_REQUIRED_HEADERS, b"content-type": rb"application/
 _ENCODING_HEADERS: Final = {b"content-encoding", b"transfer-encoding"}
 
 
-class ListedEntry(NamedTuple):
+class ShortListingEntry(NamedTuple):
     """The subset of ``Entry`` that a short listing displays."""
 
     path: str
@@ -43,14 +43,14 @@ def try_read(path: str, endpoints: str | None = None) -> bytes | None:
     return _try_get(file_url_path, path, "", _FILE_HEADERS, endpoints)
 
 
-def try_list(path: str, endpoints: str | None = None) -> list[ListedEntry] | None:
+def try_list(path: str, endpoints: str | None = None) -> list[ShortListingEntry] | None:
     """Return the result of ``AsyncClient(endpoints).list(path)``, or None if one simple request is not enough."""
     body = _try_get(directory_url_path, path, f"?limit={limits.PAGE_ENTRIES_DEFAULT}", _LISTING_HEADERS, endpoints)
     if body is None:
         return None
     try:
         page = json.loads(body)
-        listed = [ListedEntry(entry["path"], entry["name"], entry["type"]) for entry in page["entries"]]
+        listed = [ShortListingEntry(entry["path"], entry["name"], entry["type"]) for entry in page["entries"]]
         is_complete = page["next"] is None and all(isinstance(text, str) for entry in listed for text in entry)
     except (LookupError, RecursionError, TypeError, ValueError):
         return None

@@ -45,7 +45,7 @@ async def read_response(response: NodeResponse) -> bytes:
     return await read_body(response, CLIENT_ANSWER_BYTES_MAX, BadAnswer)
 
 
-async def read_model(model: type[Model], response: NodeResponse) -> Model:
+async def read_response_as_model(model: type[Model], response: NodeResponse) -> Model:
     return parse_model(model, await read_response(response), str(response.url))
 
 

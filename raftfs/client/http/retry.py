@@ -8,7 +8,7 @@ from typing import Final
 
 from raftfs import limits
 from raftfs.errors import BadAnswer, ChunkUnavailable, NotLeader, NotTrusted, RaftfsError, Unavailable, UnknownOutcome
-from raftfs.outgoing.retry_rule import AttemptResult, RetryDecision, decide_retry
+from raftfs.outgoing.retry_rule import AttemptClassification, RetryDecision, decide_retry
 
 UNAVAILABLE_REASON: Final = ContextVar[list[str] | None]("explanations", default=None)
 """Set by a caller with its own timeout: a list that receives the latest reason a server gave for being unavailable."""
@@ -49,7 +49,7 @@ class AttemptFailure(Exception):
     """A failed attempt. ``error`` is raised if the call gives up; ``sent_bytes`` is how much of the body was sent."""
 
     def __init__(
-        self, error: RaftfsError, attempt: AttemptResult, sent_bytes: int = 0, *, from_server: bool = False
+        self, error: RaftfsError, attempt: AttemptClassification, sent_bytes: int = 0, *, from_server: bool = False
     ) -> None:
         super().__init__(error.detail)
         self.error, self.attempt, self.sent_bytes = error, attempt, sent_bytes

@@ -81,7 +81,7 @@ class BodySender:
 
     async def _chunks(self) -> AsyncIterator[bytes]:
         sent = self._start
-        chunks = self._body.chunks_from(sent) if isinstance(self._body, SeekableBody) else self._body.chunks()
+        chunks = self._body.iter_data_from_offset(sent) if isinstance(self._body, SeekableBody) else self._body.chunks()
         try:
             self._watchdog.pause_for_producer()
             async for chunk in chunks:

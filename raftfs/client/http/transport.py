@@ -57,7 +57,7 @@ from raftfs.outgoing.retry_rule import (
     decide_retry,
 )
 from raftfs.outgoing.sessions import CONNECT_ERRORS, NodeConnector, NodeResponse, new_session
-from raftfs.outgoing.uploads import durable_bytes
+from raftfs.outgoing.uploads import parse_upload_offset
 
 T = TypeVar("T")
 _NOT_LEADER_STATUS: Final = 307  # a follower's response to a write that it may not forward
@@ -113,13 +113,13 @@ class Transport:
         retries = RetryState(mutation=request.mutation, endpoints=len(options.endpoints), rng=self._rng)
         headers = self._build_headers(request)
         last: AttemptFailure | None = None
-        member_url = await self._router.choose_member(request, options.endpoints[self._endpoint_index])
+        member_url = await self._router.choose_member_url(request, options.endpoints[self._endpoint_index])
         while deadline.left_s(loop.time()) > 0:
             index = self._endpoint_index
             endpoint = member_url or options.endpoints[index]
             try:
                 if member_url is None and endpoint not in self._checked_endpoints:
-                    await self._check_endpoint(request, endpoint, deadline)
+                    await self._require_root_endpoint(request, endpoint, deadline)
                 return await self._attempt(request, headers, endpoint, deadline, consume, direct=member_url is not None)
             except AttemptFailure as failure:
                 last = failure.with_traceback(None)  # the traceback would keep this frame, and thus the body, alive
@@ -135,7 +135,7 @@ class Transport:
             fallback = last.attempt._replace(retryable=last.attempt.retryable or last.error.status >= 500)
             if member_url is not None and decide_retry(fallback) is RetryDecision.RETRY:
                 retries.record_failure(last, direct=True)
-                self._router.record_failure()
+                self._router.clear_routes_and_back_off()
                 member_url = None
                 continue
             retries.record_failure(last)
@@ -152,7 +152,7 @@ class Transport:
         late = DeadlineExceeded("the deadline passed before the request was sent")
         raise retries.final_error(last or AttemptFailure(late, _NOT_SENT))
 
-    async def _check_endpoint(self, request: Request, endpoint: str, deadline: CallDeadline) -> None:
+    async def _require_root_endpoint(self, request: Request, endpoint: str, deadline: CallDeadline) -> None:
         """Raise AttemptFailure if the endpoint URL points to a path inside a raftfs server instead of its root."""
         try:
             await check_endpoint_path(
@@ -190,7 +190,7 @@ class Transport:
     ) -> T:
         """Send a request once. With ``direct``, use a shorter timeout and forbid forwarding a write to the leader."""
         if request.upload is not None:
-            await self._query_upload_offset(request, request.upload, endpoint, deadline, direct=direct)
+            await self._refresh_upload_offset(request, request.upload, endpoint, deadline, direct=direct)
         start = 0 if request.upload is None else request.upload.offset
         body = request.body
         sender = None
@@ -208,7 +208,7 @@ class Transport:
                 headers = {**headers, "Content-Length": str(body.size - start)}
         await limiter.acquire(deadline)
         if not request.is_transfer or request.timeout_s is not None:
-            headers = {**headers, "Raftfs-Timeout": self._timeout_header(deadline, mutation=request.mutation)}
+            headers = {**headers, "Raftfs-Timeout": self._timeout_header_value(deadline, mutation=request.mutation)}
         try:
             async with watchdog:
                 try:
@@ -290,7 +290,7 @@ class Transport:
         if direct and response.status == _NOT_LEADER_STATUS:
             raise Unavailable(f"{endpoint} is no longer the leader", outcome="not_applied")
         if not request.expects_status(response.status):
-            raise await _read_error(response, endpoint)
+            raise await _read_error_response(response, endpoint)
         return await consume(response)
 
     async def _send_http(
@@ -301,7 +301,7 @@ class Transport:
             method, url, headers=headers, data=data, allow_redirects=False, ssl=self._tls_context(endpoint)
         )
 
-    async def _query_upload_offset(
+    async def _refresh_upload_offset(
         self, request: Request, upload: ResumableUpload, endpoint: str, deadline: CallDeadline, *, direct: bool
     ) -> None:
         """Set the upload's offset to the number of bytes that the store holds durably. Raises AttemptFailure."""
@@ -310,7 +310,7 @@ class Transport:
             return
 
         async def consume(response: NodeResponse) -> int:
-            return durable_bytes(response.headers)
+            return parse_upload_offset(response.headers)
 
         head = Request("HEAD", upload.target)
         try:
@@ -327,7 +327,9 @@ class Transport:
         """Query a server for the leader. No token is sent, because the URL may belong to another server."""
         deadline = CallDeadline(total_s=limits.CLIENT_LOOK_S_MAX, idle_s=0.0, now_s=asyncio.get_running_loop().time())
         try:
-            return await self._attempt(LEADER_REQUEST, {}, url, deadline, partial(responses.read_model, LeaderStatus))
+            return await self._attempt(
+                LEADER_REQUEST, {}, url, deadline, partial(responses.read_response_as_model, LeaderStatus)
+            )
         except (AttemptFailure, NoFreeConnection):
             return None
 
@@ -344,7 +346,7 @@ class Transport:
                 raise ConfigError(explain_certificate_error(error, cert, key, ca)) from error
         return self._cached_tls
 
-    def _timeout_header(self, deadline: CallDeadline, *, mutation: bool) -> str:
+    def _timeout_header_value(self, deadline: CallDeadline, *, mutation: bool) -> str:
         """Return the Raftfs-Timeout value: slightly less than the client's limit, so that the response arrives in time.
         A single attempt of a read may use all of the call's remaining time."""
         max_s = self.options.attempt_s if mutation else limits.REQUEST_DEADLINE_S_MAX
@@ -415,7 +417,7 @@ def _has_long_body(response: NodeResponse) -> bool:
     return response.content_length is None or response.content_length > limits.CLIENT_BLOCK_BYTES
 
 
-async def _read_error(response: NodeResponse, endpoint: str) -> RaftfsError:
+async def _read_error_response(response: NodeResponse, endpoint: str) -> RaftfsError:
     if response.method == "HEAD":  # no body names the path, so report the whole URL
         return responses.parse_error(response.status, response.headers, b"", response.url.human_repr())
     return responses.parse_error(response.status, response.headers, await read_response(response), endpoint)

@@ -57,7 +57,7 @@ class DownloadTarget:
         except OSError as error:
             if error.errno not in _CANNOT_RENAME_ERRNOS or not self.target.is_file():
                 raise
-            with self.temporary.open("rb") as new, open_local(str(self.target), "wb") as old:
+            with self.temporary.open("rb") as new, open_existing_unbuffered(str(self.target), "wb") as old:
                 shutil.copyfileobj(new, old, CLIENT_BLOCK_BYTES)
             self.temporary.unlink()
 
@@ -111,27 +111,27 @@ def open_download_target(local: Path, mode: int = 0o666) -> DownloadTarget:
     """Open the file that a download to ``local`` is written to. A new file gets ``mode`` minus the umask. For a named
     pipe, block until another process opens it for reading. Raises OSError."""
     if descriptor_for_path(str(local)) is not None:
-        return DownloadTarget(local, open_local(str(local), "wb"))
+        return DownloadTarget(local, open_existing_unbuffered(str(local), "wb"))
     try:
         old = os.stat(local)
     except FileNotFoundError:
         created = Path(os.path.realpath(local)) if local.is_symlink() else local
-        return _create_temporary(created, created.parent, mode)
+        return _create_temporary_target(created, created.parent, mode)
     target = Path(os.path.realpath(local))
     if not stat_flags.S_ISREG(old.st_mode) or not target.exists():  # the latter: an open file that was deleted
-        return DownloadTarget(local, open_local(str(local), "wb"))
+        return DownloadTarget(local, open_existing_unbuffered(str(local), "wb"))
     try:
-        download = _create_temporary(target, target.parent, 0o600)
+        download = _create_temporary_target(target, target.parent, 0o600)
     except OSError as error:
         if error.errno not in _CANNOT_RENAME_ERRNOS:
             raise
         os.close(os.open(target, os.O_WRONLY))  # fail before the download if overwriting is impossible as well
-        return _create_temporary(target, Path(tempfile.gettempdir()), 0o600)
+        return _create_temporary_target(target, Path(tempfile.gettempdir()), 0o600)
     copy_permissions(download.file.fileno(), target, old)
     return replace(download, mode=None)
 
 
-def _create_temporary(target: Path, directory: Path, mode: int) -> DownloadTarget:
+def _create_temporary_target(target: Path, directory: Path, mode: int) -> DownloadTarget:
     """Create the temporary file for a download. Only its owner can read the file until it is complete."""
     # A name is limited to 255 bytes, and a character takes up to 4.
     temporary = directory / f".{target.name[:50]}.{secrets.token_hex(6)}.part"
@@ -146,9 +146,9 @@ def _create_temporary(target: Path, directory: Path, mode: int) -> DownloadTarge
     return DownloadTarget(target, file, temporary, mode=usual)
 
 
-def default_mode(target: Path) -> int:
+def default_file_mode(target: Path) -> int:
     """Return the mode that the umask or default ACL gives a new file in the target's directory. Raises OSError."""
-    probe = _create_temporary(target, target.parent, 0o666)
+    probe = _create_temporary_target(target, target.parent, 0o666)
     probe.discard()
     assert probe.mode is not None
     return probe.mode
@@ -175,7 +175,7 @@ def copy_permissions(new: int, target: Path, old: os.stat_result) -> None:
     portability.set_mode(new, mode)  # last, or the group would get the ACL's permissions
 
 
-def open_local(path: str, mode: Literal["rb", "wb"]) -> io.FileIO:
+def open_existing_unbuffered(path: str, mode: Literal["rb", "wb"]) -> io.FileIO:
     """Open an existing path unbuffered. Opening a named pipe for writing blocks until it is read. Raises OSError."""
     number = descriptor_for_path(path)
     if number is not None:

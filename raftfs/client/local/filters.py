@@ -35,7 +35,7 @@ class ExcludeRules:
         shown = f"/{name}/" if is_directory else f"/{name}"
         return next((is_excluded for regex, is_excluded in self._rules if regex.fullmatch(shown)), False)
 
-    def excludes_local(self, path: Path, top: Path) -> bool:
+    def excludes_local_path(self, path: Path, top: Path) -> bool:
         """Like ``excludes``, for a local path below ``top``. A symbolic link to a directory counts as a directory."""
         return self.excludes(path.relative_to(top).as_posix(), is_directory=path.is_dir())
 
@@ -50,7 +50,7 @@ class ExcludeRules:
         return found
 
 
-def read_patterns(data: bytes, source: str) -> list[str]:
+def parse_pattern_file(data: bytes, source: str) -> list[str]:
     """Parse a file with one pattern per line, ignoring blank lines, lines that start with ``#`` or ``;``, and
     surrounding whitespace. Raises InvalidRequest, which names ``source`` and the line."""
     try:
@@ -93,7 +93,7 @@ def _compile_rule(pattern: str) -> tuple[re.Pattern[str], bool]:
     else:
         glob, end = glob.removesuffix("/"), "/" if glob.endswith("/") else "/?"
     try:
-        return re.compile(f"{start}{_GLOB_TOKEN.sub(_token_to_regex, glob)}(?<!/){end}", re.DOTALL), sign == "-"
+        return re.compile(f"{start}{_GLOB_TOKEN.sub(_glob_token_to_regex, glob)}(?<!/){end}", re.DOTALL), sign == "-"
     except re.error as error:
         raise InvalidRequest(f"the pattern {pattern!r} is invalid: {error.msg}", outcome="not_applied") from None
 
@@ -101,7 +101,7 @@ def _compile_rule(pattern: str) -> tuple[re.Pattern[str], bool]:
 _GLOB_TOKEN: Final = re.compile(r"(\*\*+)|(\*)|(\?)|\[([!^]?)(\](?:\\.|[^\]\\])*|(?:\\.|[^\]\\])+)\]|\\?(.)", re.DOTALL)
 
 
-def _token_to_regex(found: re.Match[str]) -> str:
+def _glob_token_to_regex(found: re.Match[str]) -> str:
     """Return the regular expression for one token of a glob pattern. Only ``**`` matches a slash."""
     everything, some, one, negated, listed, text = found.groups()
     if listed is not None:

@@ -20,7 +20,7 @@ _INVALID_ON_WINDOWS: Final = re.compile(
 """Matches what Windows forbids or reinterprets: reserved characters, a trailing dot or space, and device names."""
 
 
-def local_path(top: Path, relative: str) -> Path:
+def safe_local_path(top: Path, relative: str) -> Path:
     """Return the local path below ``top`` for a relative path in the store. Raises InvalidPath if the path would escape
     from ``top`` or would be misinterpreted on Windows."""
     names = paths.components(paths.normalize(relative))
@@ -34,7 +34,7 @@ def local_path(top: Path, relative: str) -> Path:
     return top.joinpath(*names)
 
 
-def parents_of(name: str) -> list[str]:
+def ancestor_paths(name: str) -> list[str]:
     """Return the ancestors of a path: ``["a/b", "a"]`` for ``a/b/c``."""
     parts = name.split("/")
     return ["/".join(parts[:length]) for length in range(len(parts) - 1, 0, -1)]
@@ -45,12 +45,12 @@ def casefold_name(name: str) -> str:
     return unicodedata.normalize("NFD", unicodedata.normalize("NFD", name).casefold())
 
 
-def check_collisions(top: Path, names: Iterable[str]) -> None:
+def check_name_collisions(top: Path, names: Iterable[str]) -> None:
     """Raise InvalidPath unless all these relative paths can coexist below ``top``. Blocks briefly. Raises OSError."""
     seen: dict[str, str] = {}
     for name in names:
         if sys.platform == "win32":
-            local_path(top, name)
+            safe_local_path(top, name)
         other = seen.setdefault(casefold_name(name), name)
         if other != name and _file_system_conflates_names(top, other, name):
             raise InvalidPath(

@@ -9,10 +9,10 @@ import sys
 from collections.abc import Iterable
 from pathlib import Path
 
-from raftfs.client.local.names import parents_of
+from raftfs.client.local.names import ancestor_paths
 
 
-def is_link(path: Path) -> bool:
+def is_symlink_or_junction(path: Path) -> bool:
     try:
         found = os.lstat(path)
     except OSError:
@@ -23,16 +23,16 @@ def is_link(path: Path) -> bool:
 
 
 def has_link_ancestor(top: Path, name: str) -> bool:
-    return any(is_link(top / above) for above in parents_of(name))
+    return any(is_symlink_or_junction(top / above) for above in ancestor_paths(name))
 
 
-def find_links(top: Path, names: Iterable[str]) -> dict[str, str]:
+def map_paths_to_first_symlink(top: Path, names: Iterable[str]) -> dict[str, str]:
     """Map each name that is a symbolic link or lies below one to the first link on its path. ``names`` are relative to
     ``top``, and must include all parent directories."""
     found: dict[str, str] = {}
     for name in sorted(names) if top.is_dir() else ():  # a directory comes before its entries
         if (above := name.rpartition("/")[0]) in found:
             found[name] = found[above]
-        elif is_link(top / name):
+        elif is_symlink_or_junction(top / name):
             found[name] = name
     return found

@@ -24,7 +24,7 @@ PARTIAL_FILE_PATTERNS: Final = (f".*.{'[0-9a-f]' * 12}.part", ".*.sync.part")
 _PARTIAL_FILE_NAME: Final = re.compile(r"\..*\.([0-9a-f]{12}|sync)\.part", re.DOTALL)
 
 
-def internal_path_patterns(top: Path) -> list[str]:
+def internal_exclude_patterns(top: Path) -> list[str]:
     """Return exclude patterns for the trash, the staging directories and raftfs's state directory inside ``top``."""
     patterns = [f"{STAGED}*", TRASH_DIR]
     with suppress(RuntimeError, ValueError):  # there is no state directory, or it is outside ``top``
@@ -39,7 +39,7 @@ def is_partial_download(name: str) -> bool:
 
 
 def mark_in_use(file: int) -> None:
-    """Protect an unfinished download from ``remove_abandoned`` for as long as it is open."""
+    """Protect an unfinished download from ``remove_abandoned_downloads`` for as long as it is open."""
     if sys.platform != "win32":  # on Windows, an open file cannot be deleted anyway
         import fcntl
 
@@ -58,7 +58,7 @@ def find_abandoned(directories: Iterable[Path]) -> list[Path]:
     return [path for path in found if not _is_in_use(path)]
 
 
-def remove_abandoned(found: Iterable[Path]) -> None:
+def remove_abandoned_downloads(found: Iterable[Path]) -> None:
     """Delete the files that ``find_abandoned`` returned at the start of a run, if they are still unlocked. One check
     would not be enough, because an active download is briefly unlocked just before its rename."""
     for path in found:

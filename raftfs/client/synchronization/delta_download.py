@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
 from blake3 import blake3
 
 from raftfs.client.api import transfer
-from raftfs.client.api.chunk_lists import LocatedChunk, locate_chunks
+from raftfs.client.api.chunk_lists import ChunkWithOffset, chunks_with_offsets
 from raftfs.client.api.store import StoreCalls
-from raftfs.client.local.files import DownloadTarget, copy_permissions, default_mode
+from raftfs.client.local.files import DownloadTarget, copy_permissions, default_file_mode
 
 assert sys.platform != "win32"  # Windows cannot replace an open file
 
@@ -40,27 +40,27 @@ async def download_delta(
     is downloading it or the partial file cannot be created. Raises OSError and the errors of ``AsyncClient.read``."""
     target = Path(os.path.realpath(local))
     with ExitStack() as stack:
-        opened = await _run_shielded(_open_partial_and_old_file, target, stack)
+        opened = await _run_in_thread_shielded(_open_partial_and_old_file, target, stack)
         if opened is None:
             return False
         partial, new, old = opened
         done = 0
 
-        async def get(chunk: LocatedChunk) -> None:
+        async def get(chunk: ChunkWithOffset) -> None:
             nonlocal done
             start, digest, length = chunk
-            if not await _run_shielded(_reuse_chunk, new, old, start, digest, length):
+            if not await _run_in_thread_shielded(_try_reuse_chunk, new, old, start, digest, length):
                 data = await client.read(entry.path, start=start, stop=start + length, revision=revision)
-                await _run_shielded(_write_at, new, data, start)
+                await _run_in_thread_shielded(_write_at, new, data, start)
             done += length
             on_bytes(done)
 
-        await transfer.for_each(locate_chunks(entry.chunks), get, _CONCURRENT_CHUNKS)
-        await _run_shielded(_install_download, target, partial, new, entry.size, mtime_ns)
+        await transfer.for_each(chunks_with_offsets(entry.chunks), get, _CONCURRENT_CHUNKS)
+        await _run_in_thread_shielded(_install_download, target, partial, new, entry.size, mtime_ns)
     return True
 
 
-async def _run_shielded(call: Callable[P, T], *args: P.args, **options: P.kwargs) -> T:
+async def _run_in_thread_shielded(call: Callable[P, T], *args: P.args, **options: P.kwargs) -> T:
     """Run a function in a thread. On cancellation, wait for it to finish, because its files are closed afterwards."""
     running = asyncio.create_task(asyncio.to_thread(call, *args, **options))
     try:
@@ -89,7 +89,7 @@ def _open_partial_and_old_file(target: Path, stack: ExitStack) -> tuple[Path, in
     return partial, new, old
 
 
-def _reuse_chunk(new: int, old: int | None, start: int, digest: str, length: int) -> bool:
+def _try_reuse_chunk(new: int, old: int | None, start: int, digest: str, length: int) -> bool:
     """Return True if the new file already has the chunk, or if it could be copied from the old version."""
     if blake3(os.pread(new, length, start)).hexdigest() == digest:
         return True
@@ -114,6 +114,6 @@ def _install_download(target: Path, partial: Path, new: int, size: int, mtime_ns
         copy_permissions(new, target, os.stat(target))
     except FileNotFoundError:
         with suppress(OSError):
-            os.fchmod(new, default_mode(target))
+            os.fchmod(new, default_file_mode(target))
     with os.fdopen(os.dup(new), "rb") as file:
         DownloadTarget(target, file, partial, mtime_ns).finish()

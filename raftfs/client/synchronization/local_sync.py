@@ -23,15 +23,15 @@ from blake3 import blake3
 
 from raftfs import limits, paths
 from raftfs.client.api import transfer
-from raftfs.client.api.file_transfers import TransferCalls
+from raftfs.client.api.file_transfers import FileTransferMixin
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import OnError, SyncSummary
 from raftfs.client.local import names as local_names
 from raftfs.client.local import symlinks, temporary_files
 from raftfs.client.local.filters import ExcludeRules
-from raftfs.client.local.names import parents_of
-from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
+from raftfs.client.local.names import ancestor_paths
+from raftfs.client.progress import ProgressCallback, TransferProgress, progress_reporter
 from raftfs.client.synchronization import deletion_limit
 from raftfs.disk.file_attributes import execution_changes, is_executable, metadata_for_stat, read_attributes
 from raftfs.errors import (
@@ -68,7 +68,7 @@ class SyncOptions(NamedTuple):
 
 
 @dataclass
-class OneWayPlan:
+class OneWaySyncPlan:
     """The differences between the source and the target of a one-way sync. Paths are relative to the sync roots."""
 
     type_conflicts: list[str]  # a file on one side, a directory on the other
@@ -123,7 +123,7 @@ class OneWayPlan:
         if not source:
             return "the source is empty, which may mean that a disk is not mounted"
         removed = {*self.extra, *self.type_conflicts}
-        deleted = {name for name in target if not removed.isdisjoint((name, *parents_of(name)))}
+        deleted = {name for name in target if not removed.isdisjoint((name, *ancestor_paths(name)))}
         files = [name for name, is_directory in source.items() if not is_directory]
         if self.extra and deletion_limit.looks_unmounted(files, target):
             return (
@@ -145,19 +145,19 @@ class OneWayPlan:
         )  # fmt: skip
 
 
-def plan_from_paths(
+def plan_from_path_differences(
     source: Mapping[str, bool],
     target: Mapping[str, bool],
     unreadable: Container[str] = (),
     hidden: Collection[str] = (),
-) -> OneWayPlan:
+) -> OneWaySyncPlan:
     """Start a plan by comparing the paths of two trees, each given as a map from path to whether it is a directory.
 
     Target entries at or below the ``unreadable`` source paths are not considered extra. ``hidden`` are the excluded
     paths of the target, which are preserved with their parent directories. Raises Conflict if a file would replace such
     a directory.
     """
-    above_hidden = {above for name in hidden for above in parents_of(name)}
+    above_hidden = {above for name in hidden for above in ancestor_paths(name)}
     target = {name: is_directory for name, is_directory in target.items() if name not in hidden}
     type_conflicts = [name for name, is_directory in source.items() if target.get(name, is_directory) != is_directory]
     blocked = set(type_conflicts)
@@ -169,12 +169,12 @@ def plan_from_paths(
         )
     extra = [
         name for name in sorted(target.keys() - source.keys() - above_hidden)
-        if not any(above in blocked or above in unreadable for above in (name, *parents_of(name)))
+        if not any(above in blocked or above in unreadable for above in (name, *ancestor_paths(name)))
     ]  # fmt: skip
-    return OneWayPlan(type_conflicts, extra)
+    return OneWaySyncPlan(type_conflicts, extra)
 
 
-async def list_remote(
+async def list_remote_tree(
     client: StoreCalls, top: str, *, missing_ok: bool = False, revision: int | None = None,
     excluded: ExcludeRules | None = None,
 ) -> tuple[RemoteEntries, int]:  # fmt: skip
@@ -220,7 +220,7 @@ def entry_mtime_ns(entry: TreeEntry) -> int:
 
 
 async def sync_to_store(
-    client: TransferCalls, local: Path, top: str, options: SyncOptions, on_error: OnError | None
+    client: FileTransferMixin, local: Path, top: str, options: SyncOptions, on_error: OnError | None
 ) -> SyncSummary:
     unread: list[Path] = []
 
@@ -232,21 +232,21 @@ async def sync_to_store(
         on_error(path, error)
 
     excluded = options.excluded.with_priority_patterns(
-        [*temporary_files.internal_path_patterns(local), *temporary_files.PARTIAL_FILE_PATTERNS]
+        [*temporary_files.internal_exclude_patterns(local), *temporary_files.PARTIAL_FILE_PATTERNS]
     )
     tree = await asyncio.to_thread(transfer.scan_local_tree, local, top, excluded)
     for path, error in tree.rejected:
         handle_error(path, error)
-    stored, _ = await list_remote(client, top, missing_ok=True)
+    stored, _ = await list_remote_tree(client, top, missing_ok=True)
     target = is_directory_by_path(stored)
     files = {paths.relative_to(file[1], top): file for file in tree.files}
     skipped = {path.relative_to(local).as_posix() for path, _ in tree.rejected}
-    source = {above: True for name in (*files, *skipped) for above in parents_of(name)}
+    source = {above: True for name in (*files, *skipped) for above in ancestor_paths(name)}
     for name in (paths.relative_to(empty, top) for empty in tree.empty_directories):
-        source |= dict.fromkeys((name, *parents_of(name)), True)
+        source |= dict.fromkeys((name, *ancestor_paths(name)), True)
     source |= dict.fromkeys(files, False)
     hidden = excluded.find_excluded(target)
-    plan = plan_from_paths(source, target, skipped, hidden)
+    plan = plan_from_path_differences(source, target, skipped, hidden)
     modes, same_bytes = await _compare_local_files(plan, files, stored, options)
     plan.validate(
         options, dict.fromkeys(skipped, False) | source, visible_file_paths(stored, hidden), is_readable=not unread
@@ -277,7 +277,7 @@ async def sync_to_store(
 
 
 async def _compare_local_files(
-    plan: OneWayPlan, files: Mapping[str, transfer.LocalFile], stored: RemoteEntries, options: SyncOptions
+    plan: OneWaySyncPlan, files: Mapping[str, transfer.LocalFile], stored: RemoteEntries, options: SyncOptions
 ) -> tuple[dict[str, dict[str, str | None]], set[str]]:
     """Compare the local files with the store and add them to the plan. Return the metadata changes that fix the
     executable bit where an upload would not, and the names of the files that differ only in that bit."""
@@ -346,17 +346,17 @@ async def remove_remote_entries(client: StoreCalls, entries: list[TreeEntry], to
 # Downloading
 
 
-async def sync_from_store(client: TransferCalls, top: str, local: Path, options: SyncOptions) -> SyncSummary:
-    excluded = options.excluded.with_priority_patterns(temporary_files.internal_path_patterns(local))
-    stored, revision = await list_remote(client, top, revision=options.revision, excluded=excluded)
+async def sync_from_store(client: FileTransferMixin, top: str, local: Path, options: SyncOptions) -> SyncSummary:
+    excluded = options.excluded.with_priority_patterns(temporary_files.internal_exclude_patterns(local))
+    stored, revision = await list_remote_tree(client, top, revision=options.revision, excluded=excluded)
     stats: dict[str, os.stat_result] = {}
     extra: dict[str, _LocalOnlyEntry] = {}
     hidden: set[str] = set()
     if options.delete:
-        extra, hidden = await asyncio.to_thread(_find_extra_files, local, stored, excluded)
+        extra, hidden = await asyncio.to_thread(_find_local_only_entries, local, stored, excluded)
 
     def to_local(path: str) -> Path:
-        return local_names.local_path(local, paths.relative_to(path, top))
+        return local_names.safe_local_path(local, paths.relative_to(path, top))
 
     def stat_local_files() -> None:
         for name, entry in stored.items():
@@ -367,7 +367,7 @@ async def sync_from_store(client: TransferCalls, top: str, local: Path, options:
 
     await asyncio.to_thread(stat_local_files)
     target = {name: stat_flags.S_ISDIR(found.st_mode) for name, found in stats.items()}
-    plan = plan_from_paths(is_directory_by_path(stored), target, hidden=hidden)
+    plan = plan_from_path_differences(is_directory_by_path(stored), target, hidden=hidden)
     plan.extra = [*extra]
     files = {name: entry for name, entry in stored.items() if entry.type == "file"}
 
@@ -379,22 +379,22 @@ async def sync_from_store(client: TransferCalls, top: str, local: Path, options:
         plan.add_file(name, options, exists=found is not None, is_same=is_same, is_newer=is_newer)
 
     await transfer.for_each(files, compare, options.concurrency)
-    linked = await asyncio.to_thread(symlinks.find_links, local, stored) if options.delete else {}
+    linked = await asyncio.to_thread(symlinks.map_paths_to_first_symlink, local, stored) if options.delete else {}
     unlinked = _plan_symlink_replacement(plan, local, linked, stored, stats)
     local_files = [name for name in target if not target[name]] + [name for name in extra if extra[name].fingerprint]
     plan.validate(options, is_directory_by_path(stored), local_files)
     sizes = {name: files[name].size for name in (*plan.added, *plan.changed)}
     if options.dry_run:
         return plan.summary(sizes, plan.type_conflicts + plan.extra if options.delete else ())
-    await asyncio.to_thread(local_names.check_collisions, local, stored)
+    await asyncio.to_thread(local_names.check_name_collisions, local, stored)
     for name in (*plan.type_conflicts, *unlinked):
-        await asyncio.to_thread(_clear_local_path, to_local(stored[name].path))
-    linked = {name: link for name, link in linked.items() if symlinks.is_link(local / link)}
+        await asyncio.to_thread(_delete_before_replacement, to_local(stored[name].path))
+    linked = {name: link for name, link in linked.items() if symlinks.is_symlink_or_junction(local / link)}
     dirs = [local, *(to_local(one.path) for name, one in stored.items() if name not in files and name not in linked)]
     await asyncio.to_thread(transfer.create_directories, dirs)
     abandoned = await asyncio.to_thread(temporary_files.find_abandoned, dirs)
     with progress_reporter(options.progress, top) as report:
-        tally = Tally(report, sum(sizes.values()), len(sizes))
+        tally = TransferProgress(report, sum(sizes.values()), len(sizes))
         needed = {name: files[name] for name in sizes}
         together = 2 * len(sizes) > len(files)
         await _download_files(client, top, needed, to_local, tally, options.concurrency, revision, together=together)
@@ -403,13 +403,13 @@ async def sync_from_store(client: TransferCalls, top: str, local: Path, options:
     ]
     await asyncio.to_thread(_make_executable, executables)
     abandoned = [path for path in abandoned if path.relative_to(local).as_posix() not in stored]
-    await asyncio.to_thread(temporary_files.remove_abandoned, abandoned)
-    removed = await asyncio.to_thread(_remove_local_files, extra)
+    await asyncio.to_thread(temporary_files.remove_abandoned_downloads, abandoned)
+    removed = await asyncio.to_thread(_remove_unchanged_local_entries, extra)
     return plan.summary(sizes, plan.type_conflicts + removed)
 
 
 def _plan_symlink_replacement(
-    plan: OneWayPlan, local: Path, linked: Mapping[str, str], stored: RemoteEntries, existing: Container[str]
+    plan: OneWaySyncPlan, local: Path, linked: Mapping[str, str], stored: RemoteEntries, existing: Container[str]
 ) -> list[str]:
     """Adjust a plan so that it never writes through the symbolic links in ``linked``, and return the links that files
     will replace. A link to a directory is replaced with a real directory."""
@@ -427,7 +427,7 @@ def _plan_symlink_replacement(
 
 
 async def _download_files(
-    client: TransferCalls, top: str, files: RemoteEntries, to_local: Callable[[str], Path], tally: Tally,
+    client: FileTransferMixin, top: str, files: RemoteEntries, to_local: Callable[[str], Path], tally: TransferProgress,
     concurrency: int, revision: int, *, together: bool,
 ) -> None:  # fmt: skip
     """Download the large files one at a time, each in concurrent chunks, and then all other files."""
@@ -436,7 +436,7 @@ async def _download_files(
         if sys.platform != "win32" and entry.size >= limits.CLIENT_COMPARED_BYTES_MIN:
             from raftfs.client.synchronization import delta_download  # Windows cannot replace a file that is open
 
-            report = tally.file_callback(entry.path)
+            report = tally.progress_callback_for_file(entry.path)
             if await delta_download.download_delta(
                 client, entry, to_local(entry.path), revision, report, entry_mtime_ns(entry)
             ):
@@ -455,7 +455,7 @@ class _LocalOnlyEntry(NamedTuple):
     fingerprint: tuple[int, int, int] | None  # None for a directory
 
 
-def _find_extra_files(
+def _find_local_only_entries(
     top: Path, stored: Collection[str], excluded: ExcludeRules | None = None
 ) -> tuple[dict[str, _LocalOnlyEntry], set[str]]:
     """Return the local entries below ``top`` that are not in the store (by relative path, parents first), and the
@@ -477,8 +477,8 @@ def _find_extra_files(
             except InvalidPath:
                 continue
             path = Path(entry.path)
-            is_directory = entry.is_dir(follow_symlinks=False) and not symlinks.is_link(path)
-            if excluded and excluded.excludes_local(path, top):
+            is_directory = entry.is_dir(follow_symlinks=False) and not symlinks.is_symlink_or_junction(path)
+            if excluded and excluded.excludes_local_path(path, top):
                 hidden.add(name)
                 continue
             if is_directory:
@@ -486,7 +486,7 @@ def _find_extra_files(
             listed.add(name)
             if name not in stored and (is_directory or path.is_file() or path.is_dir()):
                 found[name] = _LocalOnlyEntry(path, None if is_directory else _file_fingerprint(path))
-    for above in {above for name in hidden for above in parents_of(name)}:
+    for above in {above for name in hidden for above in ancestor_paths(name)}:
         found.pop(above, None)
     others = {local_names.casefold_name(name): top / name for name in stored if name not in listed}
     extra = {
@@ -507,7 +507,7 @@ def _file_fingerprint(path: str | Path) -> tuple[int, int, int]:
     return found.st_ino, found.st_size, found.st_mtime_ns
 
 
-def _remove_local_files(found: Mapping[str, _LocalOnlyEntry]) -> list[str]:
+def _remove_unchanged_local_entries(found: Mapping[str, _LocalOnlyEntry]) -> list[str]:
     """Delete local entries, except changed files and non-empty directories, and return their paths. Raises OSError."""
     removed = []
     for name, (path, fingerprint) in reversed([*found.items()]):
@@ -524,13 +524,13 @@ def _remove_local_files(found: Mapping[str, _LocalOnlyEntry]) -> list[str]:
     return removed
 
 
-def _clear_local_path(path: Path) -> None:
+def _delete_before_replacement(path: Path) -> None:
     """Delete the file or directory at a path that is about to be replaced. Entries that the store cannot hold are never
     deleted, so a directory that contains any raises OSError."""
-    if symlinks.is_link(path) or not path.is_dir():
+    if symlinks.is_symlink_or_junction(path) or not path.is_dir():
         path.unlink()
         return
-    _remove_local_files(_find_extra_files(path, ())[0])
+    _remove_unchanged_local_entries(_find_local_only_entries(path, ())[0])
     path.rmdir()
 
 

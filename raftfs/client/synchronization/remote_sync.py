@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from raftfs import limits, paths
 from raftfs.client.api import transfer
-from raftfs.client.api.chunk_lists import hash_body, locate_chunks
+from raftfs.client.api.chunk_lists import chunks_with_offsets, hash_body
 from raftfs.client.api.compose import Slice
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
@@ -21,14 +21,14 @@ from raftfs.client.http.body import SeekableBody
 from raftfs.client.http.endpoints import LEADER_REQUEST
 from raftfs.client.http.responses import parse_model, read_response
 from raftfs.client.options import Configured, create_client_ignoring_env
-from raftfs.client.progress import Tally, progress_reporter
+from raftfs.client.progress import TransferProgress, progress_reporter
 from raftfs.client.synchronization.local_sync import (
     RemoteEntries,
     SyncOptions,
     entry_mtime_ns,
     is_directory_by_path,
-    list_remote,
-    plan_from_paths,
+    list_remote_tree,
+    plan_from_path_differences,
     remove_remote_entries,
     visible_file_paths,
 )
@@ -40,13 +40,13 @@ if TYPE_CHECKING:
     from raftfs.client.export_pages import TreeEntry
 
 
-class _RemoteFileSlice(SeekableBody):
+class _RemoteFileRangeBody(SeekableBody):
     """An upload body that reads a byte range of a file from another store, at a fixed revision."""
 
     def __init__(self, client: StoreCalls, path: str, revision: int, start: int, size: int) -> None:
         self._client, self._path, self._revision, self._start, self.size = client, path, revision, start, size
 
-    async def chunks_from(self, start: int) -> AsyncIterator[bytes]:
+    async def iter_data_from_offset(self, start: int) -> AsyncIterator[bytes]:
         for at in range(start, self.size, limits.CHUNK_BYTES):
             begin, end = self._start + at, self._start + min(at + limits.CHUNK_BYTES, self.size)
             yield await self._client.read(self._path, start=begin, stop=end, revision=self._revision)
@@ -81,7 +81,7 @@ async def diff_since_revision(client: StoreCalls, path: str, revision: int) -> S
     return replace(found, added=sorted([*found.added, *created]))
 
 
-async def find_cluster_id(client: StoreCalls) -> str:
+async def fetch_cluster_id(client: StoreCalls) -> str:
     return (await _fetch_leader_status(client)).cluster_id
 
 
@@ -96,7 +96,7 @@ async def _fetch_leader_status(client: StoreCalls) -> LeaderStatus:
     return parse_model(LeaderStatus, body, client.options.endpoints[0])
 
 
-def _comparable_metadata(entry: TreeEntry) -> dict[str, str]:
+def _metadata_without_times(entry: TreeEntry) -> dict[str, str]:
     return {key: value for key, value in entry.metadata.items() if key not in TIMES}
 
 
@@ -124,15 +124,15 @@ class _RemoteSyncRun:
 
     async def run(self) -> SyncSummary:
         is_compared, options = self._since is not None, self._options
-        self._source_entries, self._revision = await list_remote(
+        self._source_entries, self._revision = await list_remote_tree(
             self._client, self._source, missing_ok=is_compared, revision=options.revision, excluded=options.excluded
         )
-        self._target_entries, _ = await list_remote(
+        self._target_entries, _ = await list_remote_tree(
             self._target_client, self._target, missing_ok=True, revision=self._since
         )
         target = is_directory_by_path(self._target_entries)
         source, hidden = is_directory_by_path(self._source_entries), self._options.excluded.find_excluded(target)
-        plan = plan_from_paths(source, target, hidden=hidden)
+        plan = plan_from_path_differences(source, target, hidden=hidden)
         files = {name: entry for name, entry in self._source_entries.items() if entry.type == "file"}
 
         async def compare_file(name: str) -> None:
@@ -154,13 +154,13 @@ class _RemoteSyncRun:
                 if path != paths.ROOT:
                     await self._target_client.mkdir(path, parents=True, exist_ok=True)
         with progress_reporter(self._options.progress, self._target) as report:
-            tally = Tally(report, sum(sizes.values()), len(sizes))
+            tally = TransferProgress(report, sum(sizes.values()), len(sizes))
 
             batches = transfer.FileBatcher([(Path(name), name, size) for name, size in sizes.items()])
 
             async def send(group: list[transfer.LocalFile]) -> None:
                 names = [name for _, name, _ in group]
-                if len(names) == 1 or not await self._copy_batch([files[name] for name in names], tally):
+                if len(names) == 1 or not await self._try_copy_batch([files[name] for name in names], tally):
                     for name in names:
                         await self._copy_file(name, files[name], tally)
                         tally.add(paths.join(self._target, name), 0, 1)
@@ -175,19 +175,19 @@ class _RemoteSyncRun:
         """Return True if two files have the same content, content type and metadata, ignoring timestamps."""
         if entry.size != existing.size or entry.content_type != existing.content_type:
             return False
-        if _comparable_metadata(entry) != _comparable_metadata(existing):
+        if _metadata_without_times(entry) != _metadata_without_times(existing):
             return False
         if existing.type == "directory" or entry.chunks == existing.chunks:
             return existing.type == "file"
         if [length for _, length in entry.chunks] == [length for _, length in existing.chunks]:
             return False
         # A composed file may have the same content with different chunk boundaries.
-        for start, digest, length in locate_chunks(existing.chunks):
-            if await hash_body(_RemoteFileSlice(self._client, entry.path, self._revision, start, length)) != digest:
+        for start, digest, length in chunks_with_offsets(existing.chunks):
+            if await hash_body(_RemoteFileRangeBody(self._client, entry.path, self._revision, start, length)) != digest:
                 return False
         return True
 
-    async def _copy_batch(self, entries: list[TreeEntry], tally: Tally) -> bool:
+    async def _try_copy_batch(self, entries: list[TreeEntry], tally: TransferProgress) -> bool:
         """Copy small files in one transaction. Return False if the store rejects it; the caller then copies the files
         individually, so that only the offending file fails."""
         transaction = Transaction()
@@ -204,7 +204,7 @@ class _RemoteSyncRun:
             else:
                 parts = [Slice(entry.path, 0, entry.size, self._revision)] if entry.size else []
                 transaction.compose(path, parts, **options)
-            if changes := self._unset_inherited_metadata(entry):
+            if changes := self._inherited_metadata_removals(entry):
                 transaction.set_metadata(path, changes)
         try:
             await self._target_client.commit(transaction)
@@ -216,40 +216,40 @@ class _RemoteSyncRun:
             tally.add(paths.join(self._target, paths.relative_to(entry.path, self._source)), entry.size, 1)
         return True
 
-    def _unset_inherited_metadata(self, entry: TreeEntry) -> dict[str, str | None]:
+    def _inherited_metadata_removals(self, entry: TreeEntry) -> dict[str, str | None]:
         """Return the metadata changes that remove the mode and owner that a copy inherits from the file it replaces."""
         known = self._target_entries.get(paths.relative_to(entry.path, self._source))
         return undo_inherited(_metadata_for_copy(entry), known.metadata if known else {})
 
-    async def _copy_file(self, name: str, entry: TreeEntry, tally: Tally) -> None:
+    async def _copy_file(self, name: str, entry: TreeEntry, tally: TransferProgress) -> None:
         path = paths.join(self._target, name)
-        moved = tally.file_callback(path)
-        parts: list[Slice | _RemoteFileSlice]
+        moved = tally.progress_callback_for_file(path)
+        parts: list[Slice | _RemoteFileRangeBody]
         if self._target_client is self._client:
             parts = [Slice(entry.path, 0, entry.size, self._revision)]
         else:
-            parts = self._plan_parts(entry, self._target_entries.get(name))
+            parts = self._plan_delta_parts(entry, self._target_entries.get(name))
         options = _write_options_for_copy(entry)
-        if len(parts) == 1 and isinstance(parts[0], _RemoteFileSlice):
+        if len(parts) == 1 and isinstance(parts[0], _RemoteFileRangeBody):
             parts[0].on_progress = moved
             written = await self._target_client.write(path, parts[0], **options)
         else:
             written = await self._target_client.compose(path, parts if entry.size else [], **options)
             moved(entry.size)
-        if changes := self._unset_inherited_metadata(entry):
+        if changes := self._inherited_metadata_removals(entry):
             await self._target_client.set_metadata(path, changes, if_match=written.revision)
 
-    def _plan_parts(self, entry: TreeEntry, existing: TreeEntry | None) -> list[Slice | _RemoteFileSlice]:
+    def _plan_delta_parts(self, entry: TreeEntry, existing: TreeEntry | None) -> list[Slice | _RemoteFileRangeBody]:
         """Split a file into ``compose`` parts: chunks that the target has at the same offset, and ranges to upload."""
         if existing is None or existing.type == "directory" or entry.size < limits.CLIENT_COMPARED_BYTES_MIN:
-            return [_RemoteFileSlice(self._client, entry.path, self._revision, 0, entry.size)]
-        held = set(locate_chunks(existing.chunks))
-        parts: list[Slice | _RemoteFileSlice] = []
-        for is_held, group in groupby(locate_chunks(entry.chunks), held.__contains__):
+            return [_RemoteFileRangeBody(self._client, entry.path, self._revision, 0, entry.size)]
+        held = set(chunks_with_offsets(existing.chunks))
+        parts: list[Slice | _RemoteFileRangeBody] = []
+        for is_held, group in groupby(chunks_with_offsets(entry.chunks), held.__contains__):
             run = list(group)
             start, length = run[0].start, sum(chunk.length for chunk in run)
             parts.append(
                 Slice(existing.path, start, length, existing.revision) if is_held
-                else _RemoteFileSlice(self._client, entry.path, self._revision, start, length)
+                else _RemoteFileRangeBody(self._client, entry.path, self._revision, start, length)
             )  # fmt: skip
         return parts

@@ -17,27 +17,27 @@ EMPTY_STATE: ModelState = frozenset()
 _UNOBSERVED_VALUE = "(unseen)"
 
 
-def apply_call(state: ModelState, call: h.Call) -> tuple[ModelState, str]:
+def apply_call_to_model(state: ModelState, call: h.Call) -> tuple[ModelState, str]:
     """Return the state after a call, and the call's result (one of the constants in ``history``)."""
     match call:
         case h.Read(path):
-            return state, _value_at(state, path) or h.MISSING
+            return state, _file_value_at_path(state, path) or h.MISSING
         case h.Names(path):
             return state, h.format_listing(item for item in state if parent_directory(item[0]) == path)
         case h.Write(path, value):
-            before = _value_at(state, path)
+            before = _file_value_at_path(state, path)
             return _state_with_file_value(state, path, before, value), h.CREATED if before is None else h.REPLACED
         case h.Create(path, value):
-            if _value_at(state, path) is not None:
+            if _file_value_at_path(state, path) is not None:
                 return state, h.EXISTS
             return _state_with_file_value(state, path, None, value), h.CREATED
         case h.Swap(path, expected, value):
-            before = _value_at(state, path)
+            before = _file_value_at_path(state, path)
             if before != expected:
                 return state, h.MISMATCH
             return _state_with_file_value(state, path, before, value), h.REPLACED
         case h.Delete(path):
-            before = _value_at(state, path)
+            before = _file_value_at_path(state, path)
             return (state, h.MISSING) if before is None else (state - {(path, before)}, h.DELETED)
         case h.Rename():
             return _apply_rename(state, call)
@@ -45,7 +45,7 @@ def apply_call(state: ModelState, call: h.Call) -> tuple[ModelState, str]:
             return _apply_transaction(state, call)
 
 
-def _value_at(state: ModelState, path: str) -> str | None:
+def _file_value_at_path(state: ModelState, path: str) -> str | None:
     for item in state:
         if item[0] == path:
             return item[1]
@@ -57,7 +57,7 @@ def _state_with_file_value(state: ModelState, path: str, before: str | None, val
 
 
 def _apply_rename(state: ModelState, call: h.Rename) -> tuple[ModelState, str]:
-    moved, replaced = _value_at(state, call.source), _value_at(state, call.target)
+    moved, replaced = _file_value_at_path(state, call.source), _file_value_at_path(state, call.target)
     if moved is None:
         return state, h.MISSING
     if call.source == call.target:
@@ -69,10 +69,10 @@ def _apply_rename(state: ModelState, call: h.Rename) -> tuple[ModelState, str]:
 
 def _apply_transaction(state: ModelState, call: h.Transaction) -> tuple[ModelState, str]:
     after = state
-    if any(_value_at(state, path) != value for path, value in call.when):
+    if any(_file_value_at_path(state, path) != value for path, value in call.when):
         return state, h.MISMATCH
     for change in call.then:
-        after, result = apply_call(after, change)
+        after, result = apply_call_to_model(after, change)
         if result.startswith("-"):
             return state, h.MISMATCH
     return after, h.DONE
@@ -87,7 +87,7 @@ def merge_unobserved_values(history: Sequence[h.Operation]) -> list[h.Operation]
     write is unobserved if its outcome is unknown and its value appears in no result and no other call."""
     seen = {word.rpartition("=")[2] for one in history if one.result is not None for word in one.result.split(" ")}
     for one in history:
-        seen.update(_expected_values(one.call))
+        seen.update(_values_in_conditions(one.call))
     return [
         msgspec.structs.replace(one, call=msgspec.structs.replace(one.call, value=_UNOBSERVED_VALUE))
         if isinstance(one.call, h.Write | h.Create | h.Swap) and not one.has_result and one.call.value not in seen
@@ -96,14 +96,14 @@ def merge_unobserved_values(history: Sequence[h.Operation]) -> list[h.Operation]
     ]
 
 
-def _expected_values(call: h.Call) -> Iterable[str]:
+def _values_in_conditions(call: h.Call) -> Iterable[str]:
     match call:
         case h.Swap(_, expected):
             yield expected
         case h.Transaction(when, then):
             yield from (value for _, value in when if value is not None)
             for change in then:
-                yield from _expected_values(change)
+                yield from _values_in_conditions(change)
 
 
 def partition_by_path(history: Sequence[h.Operation]) -> list[list[h.Operation]]:

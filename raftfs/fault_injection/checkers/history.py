@@ -146,9 +146,9 @@ def save(history: Iterable[Operation], path: Path) -> None:
 
 def load(path: Path) -> list[Operation]:
     """Read a history from a file. Raise ``msgspec.DecodeError`` if the file is invalid."""
-    return [_to_operation(_decode(line)) for line in path.read_bytes().splitlines()]
+    return [_parse_operation_line(_decode(line)) for line in path.read_bytes().splitlines()]
 
 
-def _to_operation(line: _JsonOperation) -> Operation:
+def _parse_operation_line(line: _JsonOperation) -> Operation:
     end = NEVER if line.end is None else line.end
     return Operation(line.call, line.result, line.begin, end, line.client, line.revision, line.note)

@@ -82,7 +82,7 @@ def check(history: Sequence[Operation], *, configurations_max: int = CONFIGURATI
         try:
             merged = file_model.merge_unobserved_values(part)
             violation = search(
-                merged, file_model.apply_call, file_model.EMPTY_STATE, configurations_max=configurations_max
+                merged, file_model.apply_call_to_model, file_model.EMPTY_STATE, configurations_max=configurations_max
             )
         except Undecided:
             verdict.undecided += 1
@@ -105,18 +105,18 @@ def revision_faults(history: Sequence[Operation]) -> list[str]:
     done = 0
     for one in sorted(with_revision, key=lambda one: one.begin):
         while ends[done].end < one.begin:
-            highest = max(highest or ends[done], ends[done], key=_revision_of)
+            highest = max(highest or ends[done], ends[done], key=_operation_revision)
             done += 1
-        if highest is not None and _revision_of(one) < _revision_of(highest) + one.is_acknowledged_change:
+        if highest is not None and _operation_revision(one) < _operation_revision(highest) + one.is_acknowledged_change:
             violations.append(f"the revision does not grow from\n  {highest}\nto the later\n  {one}")
     changes: dict[int, Operation] = {}
     for one in with_revision:
-        if one.is_acknowledged_change and (other := changes.setdefault(_revision_of(one), one)) is not one:
+        if one.is_acknowledged_change and (other := changes.setdefault(_operation_revision(one), one)) is not one:
             violations.append(f"two changes with one revision:\n  {other}\n  {one}")
     return violations
 
 
-def _revision_of(operation: Operation) -> int:
+def _operation_revision(operation: Operation) -> int:
     assert operation.revision is not None
     return operation.revision
 
@@ -126,15 +126,15 @@ def search(
 ) -> Violation | None:
     """Check a history against the model ``step``. Return None if it is linearizable. May raise ``Undecided``."""
     run = _LinearizationSearch(history, step, initial, configurations_max)
-    for is_end, operation in _sorted_events(history):
+    for is_end, operation in _sorted_start_and_end_events(history):
         if not is_end:
             run.start_operation(operation)
-        elif not run.end_operation(operation):
+        elif not run.try_end_operation(operation):
             return run.build_violation(operation)
     return None
 
 
-def _sorted_events(history: Sequence[Operation]) -> list[tuple[bool, Operation]]:
+def _sorted_start_and_end_events(history: Sequence[Operation]) -> list[tuple[bool, Operation]]:
     """Return all start and end events in time order. Operations that meet at one instant count as concurrent."""
     ends = [(one.end, True, number) for number, one in enumerate(history) if one.has_result]
     begins = [(one.begin, False, number) for number, one in enumerate(history)]
@@ -162,7 +162,7 @@ class _LinearizationSearch(Generic[S]):
         self._pending[bit] = operation
         self._bit_by_operation[id(operation)] = bit
 
-    def end_operation(self, operation: Operation) -> bool:
+    def try_end_operation(self, operation: Operation) -> bool:
         """Keep the configurations in which ``operation`` has taken effect. Return False if there are none."""
         bit = self._bit_by_operation[id(operation)]
         ended, seen = _ConfigurationSet[S](), _ConfigurationSet[S]()
@@ -177,7 +177,7 @@ class _LinearizationSearch(Generic[S]):
             self._steps_left -= 1
             if self._steps_left < 0:
                 raise Undecided
-            work.extend(self._successors(state, known, unknown))
+            work.extend(self._successor_configurations(state, known, unknown))
         if not ended:
             return False
         self._configurations = ended
@@ -185,7 +185,7 @@ class _LinearizationSearch(Generic[S]):
         self._free_bits.append(bit)
         return True
 
-    def _successors(self, state: S, known: int, unknown: int) -> list[tuple[S, int, int]]:
+    def _successor_configurations(self, state: S, known: int, unknown: int) -> list[tuple[S, int, int]]:
         """Return all configurations that result from applying one more state-changing operation."""
         found = []
         tried = set()
@@ -213,12 +213,12 @@ class _LinearizationSearch(Generic[S]):
         return state, known, unknown
 
     def build_violation(self, operation: Operation) -> Violation:
-        states = sorted({_format_state(state) for state, _, _ in self._configurations})
+        states = sorted({_format_model_state(state) for state, _, _ in self._configurations})
         others = [one for one in self._pending.values() if one is not operation]
         return Violation(operation, states, others, list(self._history))
 
 
-def _format_state(state: object) -> str:
+def _format_model_state(state: object) -> str:
     if isinstance(state, frozenset):
         return " ".join(f"{path}={value}" for path, value in sorted(state)) or "no file"
     return str(state)

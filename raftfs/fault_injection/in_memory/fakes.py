@@ -19,7 +19,7 @@ from raftfs.disk.space import Volume
 from raftfs.errors import Conflict, InvalidRequest, NotLeader, Unavailable, UnknownOutcome
 from raftfs.server.consensus import ClusterClock, Configuration, ConsensusStatus, PeerStatus
 from raftfs.server.consensus.raft_state import RaftState
-from raftfs.server.consensus.transport.link_state import LinkState
+from raftfs.server.consensus.transport.link_state import BulkTransferState
 from raftfs.server.service.context import Buffer, Clock, PeerRequestHandler
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import Result
@@ -176,8 +176,8 @@ class FakeTransport:
     def connected(self, peer: str) -> bool:
         return self._network.can_reach(self._me, peer)
 
-    def link_state(self, peer: str) -> LinkState:
-        return LinkState()
+    def link_state(self, peer: str) -> BulkTransferState:
+        return BulkTransferState()
 
 
 class FakeLog:
@@ -225,7 +225,7 @@ class FakeLog:
             term, command = self.entries[index - 1]
             last = machine.apply(index, term, [command])[0]
             if machine.needs_maintenance:
-                machine.run_maintenance()
+                machine.empty_wal_if_too_large()
         return last
 
 
@@ -244,7 +244,7 @@ class FakeConsensus:
         # Do not await before the append: commands must enter the log in call order.
         if not self.is_leader:
             raise NotLeader(f"{self._me} is not the leader", outcome="not_applied")
-        self._require_majority()
+        self._require_reachable_majority()
         result = self._log.append(self._me, command)
         await asyncio.sleep(0)
         return result
@@ -279,7 +279,7 @@ class FakeConsensus:
 
     @property
     def commit_index(self) -> int:
-        return len(self._log.entries) if self._reaches_leader() else self.applied_index
+        return len(self._log.entries) if self._can_reach_leader() else self.applied_index
 
     @property
     def applied_index(self) -> int:
@@ -290,7 +290,7 @@ class FakeConsensus:
         return self._log.configuration
 
     async def change_members(self, change: Callable[[Configuration], Configuration], *, timeout_s: float) -> None:
-        self._require_majority()
+        self._require_reachable_majority()
         self._log.last_change_timeout_s = timeout_s
         try:
             self._log.configuration = change(self.configuration)
@@ -302,28 +302,28 @@ class FakeConsensus:
         self._log.set_leader(to or (others[0] if others else self._me))
         return self._log.leader != self._me
 
-    def retain_log(self, index: int | None) -> None:
+    def retain_log_from(self, index: int | None) -> None:
         """Record ``index`` for tests to inspect. All entries are retained anyway: this log is never compacted."""
         self.retained_index = index
 
-    def shorten_log(self, segment_bytes: int) -> None:
+    def request_log_compaction(self, segment_bytes: int) -> None:
         """Do nothing: the in-memory log has no segments."""
 
     @property
-    def log_files(self) -> list[tuple[Path, int | None]]:
+    def durable_log_segments(self) -> list[tuple[Path, int | None]]:
         return []
 
-    def discard_log_file(self, path: Path) -> None:
+    def schedule_segment_deletion(self, path: Path) -> None:
         raise NotImplementedError("there is no file")
 
     @property
-    def log_start(self) -> int:
+    def log_retained_from_index(self) -> int:
         return self.applied_index
 
-    def end_log_segment(self, index: int) -> int | None:
+    def seal_log_segment_containing(self, index: int) -> int | None:
         raise NotImplementedError("there is no file")
 
-    def expire_log(self, below: int) -> None:
+    def schedule_log_expiry(self, below: int) -> None:
         raise NotImplementedError("there is no file")
 
     def invalidate_state(self, reason: str) -> None:
@@ -333,24 +333,24 @@ class FakeConsensus:
         raise error
 
     @property
-    def awaited_members(self) -> list[str]:
+    def members_awaited_before_voting(self) -> list[str]:
         return []
 
-    def last_contact_s(self) -> float | None:
-        if self._reaches_leader():
+    def since_leader_contact_s(self) -> float | None:
+        if self._can_reach_leader():
             self._leader_contact_s = self._clock.monotonic()
         return None if self._leader_contact_s is None else self._clock.monotonic() - self._leader_contact_s
 
     def staleness_s(self) -> float | None:
-        if self._reaches_leader() and self.applied_index == len(self._log.entries):
+        if self._can_reach_leader() and self.applied_index == len(self._log.entries):
             self._up_to_date_at_s = self._clock.monotonic()
         return None if self._up_to_date_at_s is None else self._clock.monotonic() - self._up_to_date_at_s
 
-    def _require_majority(self) -> None:
+    def _require_reachable_majority(self) -> None:
         if not self._log.network.has_majority(self._me):
             raise Unavailable("no quorum", outcome="not_applied", retry_after_s=1.0)
 
-    def _reaches_leader(self) -> bool:
+    def _can_reach_leader(self) -> bool:
         leader = self._log.leader
         network = self._log.network
         return leader is not None and network.can_reach(self._me, leader) and network.has_majority(leader)
@@ -362,6 +362,6 @@ class FakeConsensus:
             if peer != self._me
         }
         return ConsensusStatus(
-            self.term, self.leader_id, self.is_leader, self.commit_index, self.applied_index, self._reaches_leader(),
+            self.term, self.leader_id, self.is_leader, self.commit_index, self.applied_index, self._can_reach_leader(),
             peers,
         )  # fmt: skip

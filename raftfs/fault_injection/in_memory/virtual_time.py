@@ -86,7 +86,7 @@ class VirtualNetwork(Generic[Message]):
         for source, target in broken:
             self._on_link_change(source, target, False)
 
-    def reset_one_way(self, source: str, target: str, *, late: bool = False) -> None:
+    def disconnect_one_way(self, source: str, target: str, *, late: bool = False) -> None:
         """Break the link in one direction and notify the sender.
 
         With ``late``, messages in flight may still arrive, even after messages sent on the next connection: the
@@ -121,19 +121,19 @@ class VirtualNetwork(Generic[Message]):
         """Hold back all messages from ``source`` to ``target`` until ``unblock`` is called."""
         self._blocked.add((source, target))
 
-    def block_all(self, name: str) -> None:
+    def hold_back_node_messages(self, name: str) -> None:
         for other in self.names:
             if other != name:
                 self.block(name, other)
                 self.block(other, name)
 
-    def unblock(self, source: str, target: str) -> None:
+    def release_messages(self, source: str, target: str) -> None:
         self._blocked.discard((source, target))
 
-    def unblock_all(self) -> None:
+    def release_all_messages(self) -> None:
         self._blocked.clear()
 
-    def in_flight(self, source: str, target: str) -> list[Message]:
+    def messages_in_flight(self, source: str, target: str) -> list[Message]:
         return list(self._queues[source, target])
 
     def deliverable_links(self) -> list[tuple[str, str]]:
@@ -151,11 +151,11 @@ class VirtualNetwork(Generic[Message]):
     def links_with_late_messages(self) -> list[tuple[str, str]]:
         return [link for link, queue in self._late_queues.items() if queue]
 
-    def deliver_late(self, source: str, target: str) -> None:
+    def deliver_late_message(self, source: str, target: str) -> None:
         """Deliver the oldest message that is left over from a broken connection."""
         self._deliver(source, target, self._late_queues[source, target].popleft())
 
-    def duplicate(self, source: str, target: str, position: int = 0) -> None:
+    def duplicate_message(self, source: str, target: str, position: int = 0) -> None:
         """Append a copy of an in-flight message to the queue of its link."""
         queue = self._queues[source, target]
         queue.append(queue[position])

@@ -15,13 +15,13 @@ class CorruptBody:
     reason: str
 
 
-def generate(directory: str, value: str, size: int) -> bytes:
+def generate_file_body(directory: str, value: str, size: int) -> bytes:
     """Return about ``size`` bytes of file content that embed ``directory`` and the write's id ``value`` (no spaces)."""
     payload = random.Random(value).randbytes(size)
     return f"{directory} {value} {len(payload)} {hashlib.sha256(payload).hexdigest()}\n".encode() + payload
 
 
-def parse_value(directory: str, body: bytes) -> str | CorruptBody:
+def verify_and_parse_value(directory: str, body: bytes) -> str | CorruptBody:
     """Return the write id in a file's content, or CorruptBody if the content is corrupt or from another directory."""
     header, newline, payload = body.partition(b"\n")
     words = header.decode("ascii", "replace").split(" ") if len(header) <= _HEADER_BYTES_MAX else []

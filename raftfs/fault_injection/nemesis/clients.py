@@ -89,9 +89,11 @@ class Workload:
         task: asyncio.Task[None] | None = None
         try:
             while True:
-                workdir = await self._active_workdir(rng.choice(slots), rng)
+                workdir = await self._get_or_rotate_workdir(rng.choice(slots), rng)
                 workdir.operations += 1
-                task = asyncio.create_task(_run_random_op(client, workdir, self._pick_size(workdir, rng), rng))
+                task = asyncio.create_task(
+                    _run_random_operation(client, workdir, self._pick_file_size(workdir, rng), rng)
+                )
                 await asyncio.shield(task)
                 await asyncio.sleep(rng.expovariate(1 / _THINK_TIME_S[workdir.kind]) * self._think_factor)
         except asyncio.CancelledError:
@@ -100,7 +102,7 @@ class Workload:
         finally:
             await client.close()
 
-    async def _active_workdir(self, slot: int, rng: random.Random) -> WorkDir:
+    async def _get_or_rotate_workdir(self, slot: int, rng: random.Random) -> WorkDir:
         async with self._rotation_locks[slot]:
             workdir = self._active_dirs.get(slot)
             if workdir is None or workdir.operations >= OPERATIONS_PER_DIR:
@@ -110,7 +112,7 @@ class Workload:
                 self.workdirs.append(workdir)
             return workdir
 
-    def _pick_size(self, workdir: WorkDir, rng: random.Random) -> int:
+    def _pick_file_size(self, workdir: WorkDir, rng: random.Random) -> int:
         """Return a size in bytes: up to 32 KiB (stored in the log), one chunk, or several chunks for a large file."""
         if workdir.kind == "large" and self._large_writes < _LARGE_WRITES_MAX:
             self._large_writes += 1
@@ -136,7 +138,7 @@ class Workload:
                 await asyncio.sleep(0.2)
 
 
-async def _run_random_op(client: RecordingClient, workdir: WorkDir, size: int, rng: random.Random) -> None:
+async def _run_random_operation(client: RecordingClient, workdir: WorkDir, size: int, rng: random.Random) -> None:
     path, other = rng.sample(workdir.files, 2) if workdir.kind == "files" else (workdir.files[0], "")
     value, roll = uuid.UUID(int=rng.getrandbits(128)).hex[:16], rng.random()
     if workdir.kind == "files" and roll >= 0.9:

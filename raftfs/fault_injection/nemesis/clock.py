@@ -36,11 +36,11 @@ def faketime_command_prefix(library: Path, file: Path) -> list[str]:
     return ["sh", "-c", mount_shm, "sh", "env", *options]
 
 
-def is_offset_detectable(ahead_s: float) -> bool:
+def is_clock_offset_detectable(ahead_s: float) -> bool:
     return abs(ahead_s) > 2 * _TOLERANCE_S
 
 
-def date_matches_offset(headers: Mapping[str, str], ahead_s: float) -> bool:
+def date_header_matches_offset(headers: Mapping[str, str], ahead_s: float) -> bool:
     """Return True if the Date header of a fresh response is about ``ahead_s`` seconds ahead of the local clock."""
     server_time_s = email.utils.parsedate_to_datetime(headers["Date"]).timestamp()
     return abs(server_time_s - time.time() - ahead_s) < _TOLERANCE_S

@@ -40,7 +40,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         seed = secrets.randbelow(2**31) if args.seed is None else args.seed
         print(f"nemesis: seed {seed}, {args.nodes} nodes, {args.duration:g} s", file=sys.stderr, flush=True)
     except RaftfsError as error:
-        return _report_cannot_run("nemesis", error)
+        return _print_cannot_run_error("nemesis", error)
     options = Options(
         seed=seed,
         duration_s=args.duration,
@@ -51,7 +51,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         keep=args.keep,
         node_script=args.node_script,
     )
-    return run_and_report("nemesis", lambda: run(options), format_json if args.json else format_text)
+    return run_and_report("nemesis", lambda: run(options), format_json_report if args.json else format_text_report)
 
 
 def run_and_report(name: str, run_test: Callable[[], Report], render: Callable[[Report], str]) -> int:
@@ -59,7 +59,7 @@ def run_and_report(name: str, run_test: Callable[[], Report], render: Callable[[
     try:
         report = run_test()
     except RaftfsError as error:
-        return _report_cannot_run(name, error)
+        return _print_cannot_run_error(name, error)
     except KeyboardInterrupt:
         print(f"{name}: interrupted, and cleaned up; there is no verdict", file=sys.stderr)
         return _EXIT_INTERRUPTED
@@ -67,12 +67,12 @@ def run_and_report(name: str, run_test: Callable[[], Report], render: Callable[[
     return _EXIT_CODES[report.verdict]
 
 
-def _report_cannot_run(name: str, error: RaftfsError) -> int:
+def _print_cannot_run_error(name: str, error: RaftfsError) -> int:
     print(f"{name}: DID NOT RUN: {error}", file=sys.stderr)
     return _EXIT_CANNOT_RUN
 
 
-def format_json(report: Report) -> str:
+def format_json_report(report: Report) -> str:
     return json.dumps(report.as_json(), indent=2)
 
 
@@ -144,7 +144,7 @@ def _check_saved_history(path: Path) -> int:
     return _EXIT_CODES[result]
 
 
-def format_text(report: Report) -> str:
+def format_text_report(report: Report) -> str:
     lines = [f"seed {report.seed}, {report.nodes} nodes, {report.duration_s:g} s", "injected faults:"]
     lines += [f"  {line}" for line in report.schedule]
     counts = ", ".join(f"{report.outcomes.get(kind, 0)} {kind}" for kind in ("ok", "fail", "unknown"))

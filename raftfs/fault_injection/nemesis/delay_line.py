@@ -39,7 +39,7 @@ def open_tun_device() -> int:
     return device
 
 
-class DelayLine:
+class PacketDelayLine:
     """Forwards IP packets between hosts with a delay, until ``close``. ``devices`` maps addresses to TUN devices."""
 
     def __init__(self, devices: Mapping[str, int]) -> None:

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
-from raftfs.fault_injection.nemesis.clock import is_offset_detectable
+from raftfs.fault_injection.nemesis.clock import is_clock_offset_detectable
 from raftfs.fault_injection.nemesis.full_store import FullStoreFault
 from raftfs.fault_injection.nemesis.membership import MembershipFaults
 from raftfs.fault_injection.nemesis.network import HUB, DropRule, NamespaceNetwork
@@ -51,32 +51,32 @@ class Nemesis:
         """Inject a fault, wait for its duration, and heal it. The fault is healed even if this call is cancelled."""
         node = fault.node
         if node == "leader":
-            node = await self._observer.find_leader() or random.Random(fault.seed).choice(self._servers.nodes)
+            node = await self._observer.find_newest_leader() or random.Random(fault.seed).choice(self._servers.nodes)
         rng = random.Random(fault.seed)
         handlers: dict[FaultKind, Callable[[str, Fault, random.Random], Awaitable[str | None]]] = {
-            "kill": self._kill_nodes,
-            "kill-all": self._kill_all,
+            "kill": self._kill_node_or_minority,
+            "kill-all": self._kill_all_nodes,
             "freeze": self._freeze_node,
             "freeze-majority": self._freeze_majority,
-            "split": self._partition,
+            "split": self._partition_off_minority,
             "cut-off-leader": self._isolate_leader,
             "cut-off-node": self._isolate_node,
             "one-way": self._partition_one_way,
             "bridge": self._partition_with_bridge,
             "break-connections": self._break_connections,
-            "loss": self._lose_packets,
+            "loss": self._inject_packet_loss,
             "slow-link": self._limit_bandwidth,
             "delay": self._add_latency,
             "full-disk": self._fill_one_disk,
             "full-disks": self._fill_majority_disks,
-            "fill-store": self._fill_store,
+            "fill-store": self._fill_cluster_with_files,
             "clock": self._step_one_clock,
             "clocks": self._step_all_clocks,
             "rolling-restart": self._rolling_restart,
-            "kill-frontend": self._kill_frontend,
-            "transfer": self._transfer_leader,
+            "kill-frontend": self._kill_and_restart_frontend,
+            "transfer": self._transfer_leadership,
             "replace": self._replace_member,
-            "grow-and-shrink": self._grow_and_shrink,
+            "grow-and-shrink": self._add_and_remove_member,
             "place": self._change_placement,
         }
         summary = await handlers[fault.kind](node, fault, rng)
@@ -94,11 +94,11 @@ class Nemesis:
 
     # Processes
 
-    async def _kill_nodes(self, node: str, fault: Fault, rng: random.Random) -> str:
+    async def _kill_node_or_minority(self, node: str, fault: Fault, rng: random.Random) -> str:
         victims = self._pick_minority(node, rng) if rng.random() < 0.3 else [node]
         return await self._kill_and_restart(victims, fault)
 
-    async def _kill_all(self, node: str, fault: Fault, rng: random.Random) -> str:
+    async def _kill_all_nodes(self, node: str, fault: Fault, rng: random.Random) -> str:
         return await self._kill_and_restart(self._servers.nodes, fault)
 
     async def _kill_and_restart(self, victims: Sequence[str], fault: Fault) -> str:
@@ -137,50 +137,50 @@ class Nemesis:
             await self._observer.wait_until_ready(victim, READY_S_MAX)
         return "SIGTERM to each in turn" + (f", had to kill {' '.join(slow)}" if slow else "")
 
-    async def _kill_frontend(self, node: str, fault: Fault, rng: random.Random) -> str:
+    async def _kill_and_restart_frontend(self, node: str, fault: Fault, rng: random.Random) -> str:
         return await self._kill_and_restart([rng.choice(FRONTENDS)], fault)
 
     # Membership
 
-    async def _transfer_leader(self, node: str, fault: Fault, rng: random.Random) -> str | None:
-        return await self._membership.transfer_leader(rng.choice(self._servers.initial_nodes), rng)
+    async def _transfer_leadership(self, node: str, fault: Fault, rng: random.Random) -> str | None:
+        return await self._membership.transfer_leadership(rng.choice(self._servers.initial_nodes), rng)
 
     async def _replace_member(self, node: str, fault: Fault, rng: random.Random) -> str | None:
-        return await self._membership.wipe_and_replace(node, fault.duration_s, rng)
+        return await self._membership.wipe_and_replace_member(node, fault.duration_s, rng)
 
-    async def _grow_and_shrink(self, node: str, fault: Fault, rng: random.Random) -> str | None:
-        return await self._membership.grow_and_shrink(fault.duration_s, rng)
+    async def _add_and_remove_member(self, node: str, fault: Fault, rng: random.Random) -> str | None:
+        return await self._membership.add_and_remove_member(fault.duration_s, rng)
 
     async def _change_placement(self, node: str, fault: Fault, rng: random.Random) -> str | None:
         return await self._membership.change_placement(rng)
 
     # Network
 
-    async def _drop_packets(self, drops: Sequence[DropRule], fault: Fault) -> None:
+    async def _drop_packets_temporarily(self, drops: Sequence[DropRule], fault: Fault) -> None:
         await asyncio.to_thread(self._network.add_drop_rules, drops)
         try:
             await asyncio.sleep(fault.duration_s)
         finally:
             await asyncio.shield(asyncio.to_thread(self._network.remove_drop_rules, drops))
 
-    async def _partition(self, node: str, fault: Fault, rng: random.Random) -> str:
+    async def _partition_off_minority(self, node: str, fault: Fault, rng: random.Random) -> str:
         """Partition the cluster into a minority and a majority. Each frontend joins a random side."""
         one = self._pick_minority(node, rng)
         two = [other for other in self._servers.nodes if other not in one]
         for frontend in FRONTENDS:
             (one if rng.random() < 0.5 else two).append(frontend)
-        await self._drop_packets(_drop_rules_between(one, two), fault)
+        await self._drop_packets_temporarily(_drop_rules_between(one, two), fault)
         return f"{' '.join(one)} | {' '.join(two)}"
 
     async def _isolate_leader(self, node: str, fault: Fault, rng: random.Random) -> str:
-        leader = await self._observer.find_leader() or node
-        await self._drop_packets(
+        leader = await self._observer.find_newest_leader() or node
+        await self._drop_packets_temporarily(
             _drop_rules_between([leader], [other for other in self._servers.nodes if other != leader]), fault
         )
         return f"{leader} | other nodes; clients reach all"
 
     async def _isolate_node(self, node: str, fault: Fault, rng: random.Random) -> str:
-        await self._drop_packets(
+        await self._drop_packets_temporarily(
             _drop_rules_between([node], [other for other in [*self._servers.names, HUB] if other != node]), fault
         )
         return f"{node} | all others"
@@ -189,14 +189,14 @@ class Nemesis:
         others = [other for other in self._servers.nodes if other != node]
         peers = rng.sample(others, rng.randint(1, len(others)))
         is_deaf = rng.random() < 0.5
-        await self._drop_packets([(other, node) if is_deaf else (node, other) for other in peers], fault)
+        await self._drop_packets_temporarily([(other, node) if is_deaf else (node, other) for other in peers], fault)
         return f"{' '.join(peers)} -/-> {node}" if is_deaf else f"{node} -/-> {' '.join(peers)}"
 
     async def _partition_with_bridge(self, node: str, fault: Fault, rng: random.Random) -> str:
         """Partition the other nodes into two halves, both of which can still reach ``node``."""
         others = [other for other in rng.sample(self._servers.nodes, len(self._servers.nodes)) if other != node]
         one, two = others[: len(others) // 2], others[len(others) // 2 :]
-        await self._drop_packets(_drop_rules_between(one, two), fault)
+        await self._drop_packets_temporarily(_drop_rules_between(one, two), fault)
         return f"{' '.join(one)} | {' '.join(two)}, {node} reaches both"
 
     async def _break_connections(self, node: str, fault: Fault, rng: random.Random) -> str:
@@ -206,7 +206,7 @@ class Nemesis:
             await asyncio.sleep(_RESET_INTERVAL_S)
         return f"{broken} connections of {node} broken"
 
-    async def _lose_packets(self, node: str, fault: Fault, rng: random.Random) -> str:
+    async def _inject_packet_loss(self, node: str, fault: Fault, rng: random.Random) -> str:
         percent = rng.randint(*_LOSS_PERCENT)
         hosts = self._servers.nodes if rng.random() < 0.5 else [node]
         for host in hosts:
@@ -221,14 +221,14 @@ class Nemesis:
     async def _limit_bandwidth(self, node: str, fault: Fault, rng: random.Random) -> str:
         rate = rng.choice(_RATES_KBIT_PER_S)
         hosts = await self._degrade_network_links(
-            node, fault, rng, lambda host, on: self._network.limit_rate(host, rate, on=on)
+            node, fault, rng, lambda host, on: self._network.toggle_bandwidth_limit(host, rate, on=on)
         )
         return f"{rate / 1000:g} Mbit/s for {hosts}"
 
     async def _add_latency(self, node: str, fault: Fault, rng: random.Random) -> str:
         delay_s = rng.choice(_ONE_WAY_DELAYS_S)
         hosts = await self._degrade_network_links(
-            node, fault, rng, lambda host, on: self._network.set_latency(host, delay_s, on=on)
+            node, fault, rng, lambda host, on: self._network.toggle_added_latency(host, delay_s, on=on)
         )
         return f"round trips of {2000 * delay_s:g} ms for {hosts}"
 
@@ -248,17 +248,17 @@ class Nemesis:
 
     # Disks and clocks
 
-    async def _fill_store(self, node: str, fault: Fault, rng: random.Random) -> str | None:
+    async def _fill_cluster_with_files(self, node: str, fault: Fault, rng: random.Random) -> str | None:
         async with self._membership.change_lock:  # a new member would need a disk of its own size
             return None if self._full_store.complaints else await self._full_store.run(rng)
 
     async def _fill_one_disk(self, node: str, fault: Fault, rng: random.Random) -> str:
-        return await self._fill_disks([node], fault)
+        return await self._fill_disks_temporarily([node], fault)
 
     async def _fill_majority_disks(self, node: str, fault: Fault, rng: random.Random) -> str:
-        return await self._fill_disks(self._pick_majority(node, rng), fault)
+        return await self._fill_disks_temporarily(self._pick_majority(node, rng), fault)
 
-    async def _fill_disks(self, nodes: Sequence[str], fault: Fault) -> str:
+    async def _fill_disks_temporarily(self, nodes: Sequence[str], fault: Fault) -> str:
         for node in nodes:
             await asyncio.to_thread(self._servers.fill_disk, node)
         try:
@@ -279,7 +279,7 @@ class Nemesis:
             self._servers.set_clock_offset(node, ahead_s)
         try:
             await self._verify_clock_steps(
-                [node for node, ahead_s in steps.items() if is_offset_detectable(ahead_s)], fault.duration_s
+                [node for node, ahead_s in steps.items() if is_clock_offset_detectable(ahead_s)], fault.duration_s
             )
         finally:
             for node in steps:
@@ -292,7 +292,7 @@ class Nemesis:
         start = loop.time()
         while (past_s := loop.time() - start) < lasts_s or (nodes and not seen and past_s < READY_S_MAX):
             await asyncio.sleep(_CLOCK_POLL_S)
-            matches = await asyncio.gather(*map(self._observer.check_clock_offset, nodes))
+            matches = await asyncio.gather(*map(self._observer.has_expected_clock_offset, nodes))
             seen += matches.count(True)
             for node, is_match in zip(nodes, matches, strict=True):
                 if is_match is False:

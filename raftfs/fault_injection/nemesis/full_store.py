@@ -42,8 +42,8 @@ class FullStoreFault:
             try:
                 for node in nodes:
                     await asyncio.to_thread(self._servers.limit_free_space, node, _FREE_BYTES)
-                names = await _fill_cluster(fs, directory)
-                await self._free_space(fs, names, nodes)
+                names = await _write_until_cluster_is_full(fs, directory)
+                await self._delete_and_verify_recovery(fs, names, nodes)
             except _StepFailed as stuck:
                 self.complaints.append(f"the disks were full, and {stuck}")
                 return "the cluster did not recover"
@@ -52,10 +52,10 @@ class FullStoreFault:
                     await asyncio.shield(asyncio.to_thread(self._servers.limit_free_space, node, None))
         return f"{len(names)} files filled the disks, and three quarters were deleted"
 
-    async def _free_space(self, fs: AsyncClient, names: list[str], nodes: list[str]) -> None:
+    async def _delete_and_verify_recovery(self, fs: AsyncClient, names: list[str], nodes: list[str]) -> None:
         retained = names[::_KEEP_EVERY_NTH]
         deleted = sorted(set(names) - set(retained))
-        packed = {node: self._servers.pack_usage_bytes(node) for node in nodes}
+        packed = {node: self._servers.pack_file_usage_bytes(node) for node in nodes}
         await _retry("a file could not be read", lambda: _verify_file(fs, retained[0]))
         for start in range(0, len(deleted), _DELETE_BATCH_FILES):
             batch = deleted[start : start + _DELETE_BATCH_FILES]
@@ -73,11 +73,11 @@ class FullStoreFault:
     async def _check_pack_files_shrank(self, node: str, goal: int) -> None:
         """Raise if the node's packs still occupy more than ``goal`` bytes. Free space would prove nothing: dropping the
         history of other clients' large files also frees space, even if deleting the small files frees none."""
-        if (found := self._servers.pack_usage_bytes(node)) > goal:
+        if (found := self._servers.pack_file_usage_bytes(node)) > goal:
             raise RaftfsError(f"its packs occupy {found} bytes, more than {goal}")
 
 
-async def _fill_cluster(fs: AsyncClient, directory: str) -> list[str]:
+async def _write_until_cluster_is_full(fs: AsyncClient, directory: str) -> list[str]:
     """Write files until the cluster reports that it is full. Return their paths."""
     names: list[str] = []
 
@@ -98,14 +98,14 @@ async def _fill_cluster(fs: AsyncClient, directory: str) -> list[str]:
     return names
 
 
-def _content_for(name: str) -> bytes:
+def _expected_file_content(name: str) -> bytes:
     return random.Random(name).randbytes(_FILE_BYTES)
 
 
 async def _write_files(fs: AsyncClient, names: list[str]) -> None:
     async with fs.transaction() as transaction:
         for name in names:
-            transaction.write(name, _content_for(name), parents=True)
+            transaction.write(name, _expected_file_content(name), parents=True)
 
 
 async def _delete_files(fs: AsyncClient, names: list[str]) -> None:
@@ -118,7 +118,7 @@ async def _delete_files(fs: AsyncClient, names: list[str]) -> None:
 
 
 async def _verify_file(fs: AsyncClient, name: str) -> None:
-    if await fs.read(name) != _content_for(name):
+    if await fs.read(name) != _expected_file_content(name):
         raise _StepFailed(f"{name} has wrong bytes")
 
 

@@ -45,7 +45,7 @@ class CannotRun(RaftfsError):
     title = "The nemesis cannot run here"
 
 
-def run_cmd(*command: str, text: str | None = None, check: bool = True) -> str:
+def run_program(*command: str, text: str | None = None, check: bool = True) -> str:
     """Run a program and return its output. Raise CannotRun with its error message if it fails or hangs."""
     try:
         result = subprocess.run(command, input=text, capture_output=True, text=True, timeout=PROGRAM_S_MAX, check=False)
@@ -96,11 +96,11 @@ class TmpfsDisk:
     def __init__(self, mountpoint: Path) -> None:
         self.mountpoint, self._capacity = mountpoint, DISK_BYTES
         mountpoint.mkdir(parents=True)
-        run_cmd(
+        run_program(
             "mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES},mode=700", f"{NEMESIS_SCOPE.prefix}-disk", str(mountpoint)
         )
 
-    def fill(self) -> None:
+    def exhaust_free_space(self) -> None:
         """Shrink the file system to its current content, which leaves no free space and needs no extra memory."""
         for number in range(_FILL_ATTEMPTS):
             with contextlib.suppress(CannotRun):  # the node has written more meanwhile
@@ -125,7 +125,7 @@ class TmpfsDisk:
         return (found.f_blocks - found.f_bfree) * found.f_frsize
 
     def _resize(self, size: int) -> None:
-        run_cmd("mount", "-o", f"remount,size={size}", str(self.mountpoint))
+        run_program("mount", "-o", f"remount,size={size}", str(self.mountpoint))
 
 
 def clean_up(run_id: str | None = None, scope: ResourceNaming = NEMESIS_SCOPE) -> list[str]:
@@ -134,24 +134,24 @@ def clean_up(run_id: str | None = None, scope: ResourceNaming = NEMESIS_SCOPE) -
     dead = [one for one in sorted(found) if run_id or not is_run_alive(one, scope)]
     for one in dead:
         for name in _list_namespaces(one, scope):
-            for pid in run_cmd("ip", "netns", "pids", name, check=False).split():
-                _kill(int(pid))
+            for pid in run_program("ip", "netns", "pids", name, check=False).split():
+                _kill_process(int(pid))
         for mount in _list_mounts(one, scope):
-            run_cmd("umount", "--lazy", mount, check=False)
+            run_program("umount", "--lazy", mount, check=False)
         for name in _list_namespaces(one, scope):
-            run_cmd("ip", "netns", "del", name, check=False)
+            run_program("ip", "netns", "del", name, check=False)
         shutil.rmtree(scope.root / one, ignore_errors=True)
     return dead
 
 
 def _list_run_ids(scope: ResourceNaming) -> set[str]:
-    names = run_cmd("ip", "netns", "list", check=False).split()
+    names = run_program("ip", "netns", "list", check=False).split()
     runs = {match[1] for name in names if (match := re.fullmatch(rf"{scope.prefix}-([0-9a-f]{{6}})-\w+", name))}
     return runs | ({folder.name for folder in scope.root.iterdir()} if scope.root.exists() else set())
 
 
 def _list_namespaces(run_id: str, scope: ResourceNaming) -> Sequence[str]:
-    names = run_cmd("ip", "netns", "list", check=False).split()
+    names = run_program("ip", "netns", "list", check=False).split()
     return [name for name in names if name.startswith(f"{scope.prefix}-{run_id}-")]
 
 
@@ -174,7 +174,7 @@ def is_run_alive(run_id: str, scope: ResourceNaming = NEMESIS_SCOPE) -> bool:
     return False
 
 
-def _kill(pid: int) -> None:
+def _kill_process(pid: int) -> None:
     try:
         os.kill(pid, 9)
     except ProcessLookupError:

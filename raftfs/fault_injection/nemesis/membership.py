@@ -36,18 +36,18 @@ class MembershipFaults:
         self.complaints: list[str] = []
         self.rejections = 0
 
-    async def transfer_leader(self, to: str, rng: random.Random) -> str | None:
+    async def transfer_leadership(self, to: str, rng: random.Random) -> str | None:
         """Request a leadership transfer until one succeeds. Return None on timeout."""
         body = {"to": to} if rng.random() < 0.7 else {}
         end = time.monotonic() + _TRANSFER_S_MAX
         while time.monotonic() < end:
-            before = await self._observer.find_leader()
-            if await self._send("POST", "leader", body, rng) == 200:
-                return f"{before} -> {await self._observer.find_leader()}, asked for {body.get('to', 'any')}"
+            before = await self._observer.find_newest_leader()
+            if await self._send_to_random_server("POST", "leader", body, rng) == 200:
+                return f"{before} -> {await self._observer.find_newest_leader()}, asked for {body.get('to', 'any')}"
             await asyncio.sleep(_POLL_S)
         return None
 
-    async def wipe_and_replace(self, node: str, lasts_s: float, rng: random.Random) -> str | None:
+    async def wipe_and_replace_member(self, node: str, lasts_s: float, rng: random.Random) -> str | None:
         """Wipe a member's disk, check that it is rejected, and replace it. Return None if the fault was skipped."""
         async with self.change_lock:
             if self.complaints:
@@ -56,20 +56,20 @@ class MembershipFaults:
                 node = rng.choice(self._servers.initial_nodes)
             await asyncio.to_thread(self._servers.kill_and_wipe, node)
             self._servers.start(node)
-            seen = await self._is_wiped_member_rejected(node, lasts_s)
+            seen = await self._await_wiped_member_rejection(node, lasts_s)
             if seen is None:
                 return f"{node} emptied, and let in"
             reused = rng.random() < 0.5
             if not reused:
                 await asyncio.to_thread(self._servers.kill_and_wipe, node)
-            await self._request_replacement(node, rng)
+            await self._request_member_replacement(node, rng)
             self._servers.start(node)
             await self._wait_until_voter(node, "replaced")
             return (
                 f"{node} emptied, {'refused' if seen else 'unheard'}, replaced by {'itself' if reused else 'another'}"
             )
 
-    async def grow_and_shrink(self, lasts_s: float, rng: random.Random) -> str | None:
+    async def add_and_remove_member(self, lasts_s: float, rng: random.Random) -> str | None:
         """Add a member, wait until it votes, and remove it but leave it running. Return None if skipped."""
         async with self.change_lock:
             if self.complaints:
@@ -90,7 +90,7 @@ class MembershipFaults:
                     await self._request_placement({"without": [new]}, rng)
             finally:
                 self._servers.nodes.remove(new)
-            target = f"members/{new}?uuid={await self._fetch_uuid(new)}"
+            target = f"members/{new}?uuid={await self._fetch_data_directory_uuid(new)}"
             await self._send_until_done("DELETE", target, None, f"{new} was not removed", rng)
             return f"{new} added and removed"
 
@@ -112,7 +112,7 @@ class MembershipFaults:
         if body or self._copies:
             await self._send_until_done("POST", "placement", body, f"chunks were not placed by {body}", rng)
 
-    async def _is_wiped_member_rejected(self, node: str, lasts_s: float) -> bool | None:
+    async def _await_wiped_member_rejection(self, node: str, lasts_s: float) -> bool | None:
         """Return True if the cluster rejects a wiped member, None if it accepts it, and False if neither is seen."""
         start, seen_s = time.monotonic(), None
         while time.monotonic() - start < _REJECTION_S_MAX and (seen_s is None or time.monotonic() - seen_s < lasts_s):
@@ -126,11 +126,11 @@ class MembershipFaults:
             await asyncio.sleep(_POLL_S)
         return seen_s is not None
 
-    async def _request_replacement(self, node: str, rng: random.Random) -> None:
-        body = {"uuid": await self._fetch_uuid(node)}
+    async def _request_member_replacement(self, node: str, rng: random.Random) -> None:
+        body = {"uuid": await self._fetch_data_directory_uuid(node)}
         await self._send_until_done("POST", f"members/{node}/replace", body, f"{node} was not replaced", rng)
 
-    async def _fetch_uuid(self, node: str) -> str:
+    async def _fetch_data_directory_uuid(self, node: str) -> str:
         """Return the UUID of a member's data directory. Membership requests include the UUID so that a delayed request
         cannot affect a new member that has since taken the same id."""
         end = time.monotonic() + _CHANGE_S_MAX
@@ -145,7 +145,7 @@ class MembershipFaults:
     async def _send_until_done(self, method: str, route: str, body: Any, complaint: str, rng: random.Random) -> None:
         end = time.monotonic() + _CHANGE_S_MAX
         while time.monotonic() < end:
-            if await self._send(method, route, body, rng) in (200, 201, 204):
+            if await self._send_to_random_server(method, route, body, rng) in (200, 201, 204):
                 return
             await asyncio.sleep(_POLL_S)
         self.complaints.append(f"{complaint} in {_CHANGE_S_MAX:g} s")
@@ -161,11 +161,11 @@ class MembershipFaults:
 
     async def _fetch_member_status(self, node: str) -> dict[str, Any] | None:
         """Return the entry for the member ``node`` in the leader's cluster status, or None if it is unavailable."""
-        leader = await self._observer.find_leader()
+        leader = await self._observer.find_newest_leader()
         status = await self._observer.fetch_status(leader) if leader else None
         return next((one for one in status["members"] if one["id"] == node), None) if status else None
 
-    async def _send(self, method: str, route: str, body: Any, rng: random.Random) -> int | None:
+    async def _send_to_random_server(self, method: str, route: str, body: Any, rng: random.Random) -> int | None:
         """Send a request to a random server, and return the status code, or None if there is no response."""
         url = f"{self._servers.urls[self._servers.pick_server(rng)]}/v1/cluster/{route}"
         timeout = aiohttp.ClientTimeout(total=_REQUEST_S_MAX, connect=1)

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from raftfs.fault_injection.nemesis import delay_line
-from raftfs.fault_injection.nemesis.machine import NEMESIS_SCOPE, CannotRun, ResourceNaming, run_cmd
+from raftfs.fault_injection.nemesis.machine import NEMESIS_SCOPE, CannotRun, ResourceNaming, run_program
 
 HUB: Final = "hub"
 _CLONE_NEWNET: Final = 0x40000000
@@ -40,14 +40,14 @@ class NamespaceNetwork:
         self._loss_percent: Counter[str] = Counter()
         self._rates_kbit: dict[str, list[int]] = {host: [] for host in self.hosts}
         self._delays_s: dict[str, list[float]] = {host: [] for host in self.hosts}
-        self._delay_line: delay_line.DelayLine | None = None
+        self._delay_line: delay_line.PacketDelayLine | None = None
         self._shaping_lock = threading.Lock()
         self._can_kill_sockets = True
 
     def up(self) -> None:
         """Create the network. Raise CannotRun if this machine does not allow it."""
         for host in (HUB, *self.hosts):
-            run_cmd("ip", "netns", "add", self.namespace_name(host))
+            run_program("ip", "netns", "add", self.namespace_name(host))
             self._run_in_namespace(host, "ip", "link", "set", "lo", "up")
         self._run_in_namespace(HUB, "ip", "link", "add", "bridge0", "type", "bridge")
         self._run_in_namespace(HUB, "ip", "address", "add", f"{self.addresses[HUB]}/24", "dev", "bridge0")
@@ -101,7 +101,7 @@ class NamespaceNetwork:
         self._loss_percent[host] += percent
         self._apply_drop_rules([host])
 
-    def limit_rate(self, host: str, kbit_per_s: int, *, on: bool) -> None:
+    def toggle_bandwidth_limit(self, host: str, kbit_per_s: int, *, on: bool) -> None:
         """Add or remove a bandwidth limit for a host, in both directions. The lowest of several limits applies."""
         with self._shaping_lock:
             rates = self._rates_kbit[host]
@@ -112,9 +112,9 @@ class NamespaceNetwork:
                     namespace, "tc", "qdisc", "replace" if rates else "del", "dev", device, "root", *queue
                 )
 
-    def set_latency(self, host: str, one_way_s: float, *, on: bool) -> None:
+    def toggle_added_latency(self, host: str, one_way_s: float, *, on: bool) -> None:
         """Add or remove latency between a host and all other servers. The longest of several delays applies. Delayed
-        packets bypass the limits of ``limit_rate``."""
+        packets bypass the limits of ``toggle_bandwidth_limit``."""
         with self._shaping_lock:
             line = self._delay_line = self._delay_line or self._start_delay_line()
             delays = self._delays_s[host]
@@ -129,7 +129,7 @@ class NamespaceNetwork:
                 ]
                 self._run_in_namespace(sender, "ip", "-batch", "-", text="\n".join(routes) + "\n")
 
-    def _start_delay_line(self) -> delay_line.DelayLine:
+    def _start_delay_line(self) -> delay_line.PacketDelayLine:
         devices = {}
         for host in self.hosts:
             try:
@@ -146,7 +146,7 @@ class NamespaceNetwork:
             self._run_in_namespace(
                 host, "ip", "link", "set", delay_line.TUN_DEVICE, "txqueuelen", str(_DELAYED_PACKETS_MAX), "up"
             )
-        return delay_line.DelayLine(devices)
+        return delay_line.PacketDelayLine(devices)
 
     def close(self) -> None:
         if self._delay_line is not None:
@@ -191,8 +191,8 @@ class NamespaceNetwork:
     def namespace_name(self, host: str) -> str:
         return f"{self._scope.prefix}-{self._run_id}-{host}"
 
-    def set_link_up(self, host: str, *, on: bool) -> None:
+    def set_interface_state(self, host: str, *, on: bool) -> None:
         self._run_in_namespace(HUB, "ip", "link", "set", f"to-{host}", "up" if on else "down")
 
     def _run_in_namespace(self, host: str, *command: str, text: str | None = None) -> str:
-        return run_cmd(*self.netns_exec_prefix(host), *command, text=text)
+        return run_program(*self.netns_exec_prefix(host), *command, text=text)

@@ -9,7 +9,7 @@ from typing import Any, Final, Protocol
 
 import aiohttp
 
-from raftfs.fault_injection.nemesis.clock import date_matches_offset, is_offset_detectable
+from raftfs.fault_injection.nemesis.clock import date_header_matches_offset, is_clock_offset_detectable
 from raftfs.fault_injection.nemesis.operations import TargetServers
 
 _REQUEST_S_MAX: Final = 2.0
@@ -56,7 +56,7 @@ class ClusterObserver:
             await self.poll_statuses()
             await asyncio.sleep(_STATUS_INTERVAL_S)
 
-    async def find_leader(self) -> str | None:
+    async def find_newest_leader(self) -> str | None:
         """Poll the nodes, and return the leader that is reported for the highest term, or None if none is reported."""
         known = [(one["term"], one["leader"]["id"]) for one in (await self.poll_statuses()).values() if one["leader"]]
         return max(known)[1] if known else None
@@ -69,17 +69,17 @@ class ClusterObserver:
         found = {node: status for node, status in zip(wipes, responses, strict=True) if status is not None}
         for node, status in found.items():
             self.terms.add(status["term"])
-            self._compare_state_hash(node, status["applied_index"], status["state_hash"])
+            self._check_state_hashes_agree(node, status["applied_index"], status["state_hash"])
             if wipes[node] == self._servers.wipe_counts[node]:
                 leads = status["leader"] is not None and status["leader"]["id"] == node
-                self._check_term(node, wipes[node], status["term"], leads=leads)
+                self._check_term_and_single_leader(node, wipes[node], status["term"], leads=leads)
         return found
 
     def last_reported_term(self, node: str) -> int:
         """Return the last term that a node has reported since it last lost its data, or -1 if there is none."""
         return self._reported_terms.get((node, self._servers.wipe_counts[node]), -1)
 
-    def _check_term(self, node: str, wipes: int, term: int, *, leads: bool) -> None:
+    def _check_term_and_single_leader(self, node: str, wipes: int, term: int, *, leads: bool) -> None:
         """Record a violation if a node's term fell without a disk wipe (counted by ``wipes``) or has two leaders."""
         if term < (last := self._reported_terms.get((node, wipes), 0)):
             self.violations.append(
@@ -89,7 +89,7 @@ class ClusterObserver:
         if leads and (first := self._leader_by_term.setdefault(term, node)) != node:
             self.violations.append(f"term {term} has two leaders, {first} and {node}")
 
-    def _compare_state_hash(self, node: str, index: int, state_hash: str) -> None:
+    def _check_state_hashes_agree(self, node: str, index: int, state_hash: str) -> None:
         first, known = self._state_hashes.setdefault(index, (node, state_hash))
         if first != node:
             self.states_compared += 1
@@ -113,7 +113,7 @@ class ClusterObserver:
         first, end = sorted(self._servers.initial_nodes), time.monotonic() + timeout_s
         while True:
             found = await self.poll_statuses()
-            members = {node: _member_ids(one) for node, one in found.items()}
+            members = {node: _member_labels(one) for node, one in found.items()}
             states = {node: (one["applied_index"], one["state_hash"]) for node, one in found.items()}
             missing = {node: own["missing_chunks"] for node, one in found.items() if (own := _find_member(one, node))}
             equal = len(set(states.values())) == 1 and all(one == first for one in members.values())
@@ -126,16 +126,16 @@ class ClusterObserver:
                 ]
             await asyncio.sleep(_POLL_S)
 
-    async def check_term_is_stable(self) -> list[str]:
+    async def find_term_stability_problems(self) -> list[str]:
         """Return an error message if an idle cluster keeps holding elections, which a removed node could cause."""
         for _ in range(_STABLE_TERM_TRIES):
-            before = await self._highest_term()
+            before = await self._poll_highest_term()
             await asyncio.sleep(_STABLE_TERM_S)
-            if before is not None and before == await self._highest_term():
+            if before is not None and before == await self._poll_highest_term():
                 return []
         return [f"terms go on rising after the faults: none lasted {_STABLE_TERM_S:g} s in {_STABLE_TERM_TRIES} tries"]
 
-    async def _highest_term(self) -> int | None:
+    async def _poll_highest_term(self) -> int | None:
         return max((one["term"] for one in (await self.poll_statuses()).values()), default=None)
 
     async def fetch_status(self, node: str) -> dict[str, Any] | None:
@@ -156,15 +156,15 @@ class ClusterObserver:
         except (aiohttp.ClientError, TimeoutError):
             return False
 
-    async def check_clock_offset(self, node: str) -> bool | None:
+    async def has_expected_clock_offset(self, node: str) -> bool | None:
         """Return whether a node's wall clock shows the configured offset, or None if that cannot be observed."""
         ahead_s = self._servers.clock_offset_s(node)
-        if not is_offset_detectable(ahead_s):
+        if not is_clock_offset_detectable(ahead_s):
             return None
         try:
             async with self._session.get(f"{self._servers.urls[node]}/livez", ssl=self._servers.tls) as response:
                 if ahead_s == self._servers.clock_offset_s(node):
-                    return date_matches_offset(response.headers, ahead_s)
+                    return date_header_matches_offset(response.headers, ahead_s)
         except (aiohttp.ClientError, TimeoutError):
             pass
         return None
@@ -174,6 +174,6 @@ def _find_member(status: dict[str, Any], node: str) -> dict[str, Any] | None:
     return next((member for member in status["members"] if member["id"] == node), None)
 
 
-def _member_ids(status: dict[str, Any]) -> list[str]:
+def _member_labels(status: dict[str, Any]) -> list[str]:
     """Return the sorted member ids. Learners are marked with a question mark."""
     return sorted(one["id"] + ("?" if one["role"] == "learner" else "") for one in status["members"])

@@ -112,7 +112,7 @@ class _Request:
 
 
 @dataclass(frozen=True)
-class _Attempt:
+class _AttemptOutcome:
     """The outcome of one attempt. ``result`` is None unless the response was definitive. ``maybe_applied`` is True if
     the write may take or have taken effect. ``invalid`` marks a nonsensical response, which is not retried."""
 
@@ -168,7 +168,7 @@ class RecordingClient:
             self._results.rejected.append(h.Operation(call, None, start, time.monotonic(), self._name, None, note))
         return last.result, last.etag
 
-    async def _send_attempt(self, call: h.Call, request: _Request, server: str) -> _Attempt:
+    async def _send_attempt(self, call: h.Call, request: _Request, server: str) -> _AttemptOutcome:
         data = io.BytesIO(request.body) if request.body else None
         try:
             url = self._servers.urls[server] + request.path
@@ -176,15 +176,17 @@ class RecordingClient:
                 request.method, url, headers=request.headers, data=data, ssl=self._servers.tls
             ) as response:
                 body = await response.read()
-                return self._classify(call, response, body, server)
+                return self._classify_response(call, response, body, server)
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError):
             self._results.responses["no connection"] += 1
-            return _Attempt(None, None, maybe_applied=False, note="no-connection")
+            return _AttemptOutcome(None, None, maybe_applied=False, note="no-connection")
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             self._results.responses[type(error).__name__] += 1
-            return _Attempt(None, None, maybe_applied=True, note=type(error).__name__)
+            return _AttemptOutcome(None, None, maybe_applied=True, note=type(error).__name__)
 
-    def _classify(self, call: h.Call, response: aiohttp.ClientResponse, body: bytes, server: str) -> _Attempt:
+    def _classify_response(
+        self, call: h.Call, response: aiohttp.ClientResponse, body: bytes, server: str
+    ) -> _AttemptOutcome:
         kind = type(call).__name__
         self._results.responses[str(response.status)] += 1
         text = response.headers.get(header_names.REVISION)
@@ -192,31 +194,31 @@ class RecordingClient:
         note = f"{response.status}"
         if response.status in _RETRYABLE_STATUSES:
             outcome = response.headers.get(header_names.OUTCOME)
-            return _Attempt(None, None, maybe_applied=outcome != "not_applied", note=f"{note}/{outcome}")
+            return _AttemptOutcome(None, None, maybe_applied=outcome != "not_applied", note=f"{note}/{outcome}")
         if response.status == 200 and isinstance(call, h.Read):
-            value = bodies.parse_value(_parent_dir(call.path), body)
+            value = bodies.verify_and_parse_value(_parent_dir(call.path), body)
             if isinstance(value, bodies.CorruptBody):
                 return self._record_anomaly(call, server, value.reason)
-            return _Attempt(value, revision, maybe_applied=False, note=note, etag=response.headers.get("ETag"))
+            return _AttemptOutcome(value, revision, maybe_applied=False, note=note, etag=response.headers.get("ETag"))
         if response.status == 200 and isinstance(call, h.Names):
-            return _Attempt(_parse_listing(json.loads(body)), revision, maybe_applied=False, note=note)
+            return _AttemptOutcome(_parse_listing(json.loads(body)), revision, maybe_applied=False, note=note)
         result = _SUCCESS_RESULTS.get((kind, response.status))
         if result is None:
             result, revision = _REJECTION_RESULTS.get((kind, response.status)), None  # ignore a rejection's revision
         if result is None:
             return self._record_anomaly(call, server, f"answer {response.status}: {body[:300]!r}")
-        return _Attempt(result, revision, maybe_applied=False, note=note)
+        return _AttemptOutcome(result, revision, maybe_applied=False, note=note)
 
-    def _record_anomaly(self, call: h.Call, server: str, detail: str) -> _Attempt:
+    def _record_anomaly(self, call: h.Call, server: str, detail: str) -> _AttemptOutcome:
         self._results.anomalies.append(f"{time.monotonic():.6f} {self._name} through {server}: {call}: {detail}")
-        return _Attempt(None, None, maybe_applied=True, note="wrong", invalid=True)
+        return _AttemptOutcome(None, None, maybe_applied=True, note="wrong", invalid=True)
 
 
 def _build_request(call: h.Call, size: int, etag: str | None) -> _Request:
     headers = {"Raftfs-Timeout": f"{ATTEMPT_S_MAX - 0.5:g}"}
     match call:
         case h.Read(path):
-            return _Request("GET", _file_route(path), headers, b"")
+            return _Request("GET", _file_url_path(path), headers, b"")
         case h.Names(path):
             return _Request("GET", f"/v1/dirs{quote(path)}", headers, b"")
     headers[header_names.IDEMPOTENCY_KEY] = str(uuid.uuid4())
@@ -225,13 +227,17 @@ def _build_request(call: h.Call, size: int, etag: str | None) -> _Request:
             if isinstance(call, h.Create):
                 headers["If-None-Match"] = "*"
             headers[header_names.META_PREFIX + VALUE_KEY] = value
-            return _Request("PUT", _file_route(path), headers, bodies.generate(_parent_dir(path), value, size))
+            return _Request(
+                "PUT", _file_url_path(path), headers, bodies.generate_file_body(_parent_dir(path), value, size)
+            )
         case h.Swap(path, _, value):
             assert etag is not None
             headers |= {"If-Match": etag, header_names.META_PREFIX + VALUE_KEY: value}
-            return _Request("PUT", _file_route(path), headers, bodies.generate(_parent_dir(path), value, size))
+            return _Request(
+                "PUT", _file_url_path(path), headers, bodies.generate_file_body(_parent_dir(path), value, size)
+            )
         case h.Delete(path):
-            return _Request("DELETE", _file_route(path), headers, b"")
+            return _Request("DELETE", _file_url_path(path), headers, b"")
         case h.Rename(source, target, replace):
             headers["Content-Type"] = "application/json"
             move = {"from": source, "to": target, "replace": replace}
@@ -242,16 +248,19 @@ def _build_request(call: h.Call, size: int, etag: str | None) -> _Request:
                 {"path": path} | ({"exists": False} if etag is None else {"revision": int(etag.strip('"r'))})
                 for path, _ in when
             ]
-            body = {"if": conditions, "do": [_transaction_op(one, min(size, INLINE_BYTES_MAX // 2)) for one in then]}
+            body = {
+                "if": conditions,
+                "do": [_encode_transaction_operation(one, min(size, INLINE_BYTES_MAX // 2)) for one in then],
+            }
             return _Request("POST", "/v1/transactions", headers, json.dumps(body).encode())
         case _:
             raise NotImplementedError(f"the HTTP API has no {call}")
 
 
-def _transaction_op(change: h.Call, size: int) -> dict[str, Any]:
+def _encode_transaction_operation(change: h.Call, size: int) -> dict[str, Any]:
     match change:
         case h.Write(path, value) | h.Create(path, value):
-            data = base64.b64encode(bodies.generate(_parent_dir(path), value, size)).decode()
+            data = base64.b64encode(bodies.generate_file_body(_parent_dir(path), value, size)).decode()
             only = isinstance(change, h.Create)
             return {"op": "write", "path": path, "data": data, "metadata": {VALUE_KEY: value}, "if_absent": only}
         case h.Delete(path):
@@ -262,7 +271,7 @@ def _transaction_op(change: h.Call, size: int) -> dict[str, Any]:
             raise NotImplementedError(f"a transaction has no {change}")
 
 
-def _file_route(path: str) -> str:
+def _file_url_path(path: str) -> str:
     return f"/v1/files{quote(path)}"
 
 

@@ -102,7 +102,7 @@ class _NemesisTrial(FaultTrial):
             async with asyncio.timeout(self._options.duration_s + _FAULT_TAIL_S_MAX), asyncio.TaskGroup() as group:
                 start = asyncio.get_running_loop().time()
                 for fault in self._faults:
-                    group.create_task(_inject_at(start + fault.at_s, self._nemesis, fault))
+                    group.create_task(_inject_fault_at_time(start + fault.at_s, self._nemesis, fault))
                 group.create_task(asyncio.sleep(self._options.duration_s))
         except TimeoutError:
             self.report.complaints.append(f"faults were still active {_FAULT_TAIL_S_MAX:g} s after the end of the run")
@@ -110,8 +110,8 @@ class _NemesisTrial(FaultTrial):
     async def heal_faults(self) -> None:
         await asyncio.to_thread(self._network.heal)
 
-    def fill_report(self) -> None:
-        super().fill_report()
+    def add_results_to_report(self) -> None:
+        super().add_results_to_report()
         self.report.complaints += self._nemesis.complaints
         self.report.faults, self.report.schedule = dict(sorted(self._nemesis.injected.items())), self._nemesis.log
 
@@ -124,6 +124,6 @@ class _NemesisTrial(FaultTrial):
         return found
 
 
-async def _inject_at(at: float, nemesis: Nemesis, fault: Fault) -> None:
+async def _inject_fault_at_time(at: float, nemesis: Nemesis, fault: Fault) -> None:
     await asyncio.sleep(max(0.0, at - asyncio.get_running_loop().time()))
     await nemesis.inject(fault)

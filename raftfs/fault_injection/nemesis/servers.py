@@ -23,7 +23,7 @@ from raftfs.config import FrontendConfig, NodeConfig
 from raftfs.fault_injection.nemesis import clock
 from raftfs.fault_injection.nemesis.machine import TmpfsDisk, find_libfaketime
 from raftfs.fault_injection.nemesis.network import NamespaceNetwork
-from raftfs.testing.processes import ParentExitPipe, Process, raftfs_command, spawn, stop_all
+from raftfs.testing.processes import ParentExitPipe, Process, raftfs_command, spawn, stop_processes
 
 FRONTENDS: Final = ("f1", "f2")
 _CLIENT_PORT: Final = 7401
@@ -166,7 +166,7 @@ class ServerProcesses:
 
     def fill_disk(self, name: str) -> None:
         self._full_until[name] = math.inf
-        self._disks[name].fill()
+        self._disks[name].exhaust_free_space()
 
     def restore_free_space(self, name: str) -> None:
         self._disks[name].restore_free_space()
@@ -177,7 +177,7 @@ class ServerProcesses:
         """Leave a node only ``free_bytes`` of free space. None removes the limit."""
         self._disks[name].limit_free_space(free_bytes)
 
-    def pack_usage_bytes(self, name: str) -> int:
+    def pack_file_usage_bytes(self, name: str) -> int:
         total = 0
         for pack in (self._roots[name] / "data" / "state.db-packs").glob("*"):
             with suppress(FileNotFoundError):
@@ -194,7 +194,7 @@ class ServerProcesses:
     def clock_offset_s(self, name: str) -> int:
         return self._clock_offsets_s[name]
 
-    def restart_crashed(self) -> None:
+    def restart_crashed_servers(self) -> None:
         """Restart servers that exited unexpectedly, and record them unless a full disk explains the exit."""
         for name in list(self._processes):
             with self._start_lock:  # not while another thread starts the server
@@ -224,7 +224,7 @@ class ServerProcesses:
     def close(self) -> None:
         """Stop all servers. Idempotent."""
         self._stopped.update(self.urls)
-        stop_all(list(self._processes.values()), _STOP_S_MAX)
+        stop_processes(list(self._processes.values()), _STOP_S_MAX)
         self._exit_pipe.close()
 
     def _node_command(self, name: str) -> list[str]:

@@ -62,13 +62,13 @@ class FaultTrial(ABC):
             await self.start_servers()
             complaints += await self.wait_until_ready("at the start")
             if not complaints:
-                await self._run_under_faults()
+                await self._run_workload_under_faults()
                 if not self.is_aborted:
-                    complaints += await self._check_recovery()
+                    complaints += await self._find_recovery_problems()
         finally:
-            self.fill_report()
+            self.add_results_to_report()
             await self.observer.close()
-        self._decide_verdict(self.workload.results)
+        self._check_history_and_set_verdict(self.workload.results)
         return self.report
 
     async def start_servers(self) -> None:
@@ -87,8 +87,11 @@ class FaultTrial(ABC):
     def find_coverage_gaps(self, results: ClientResults) -> Sequence[str]:
         """Return a message for each way in which the run exercised too little to support a verdict."""
 
-    async def _run_under_faults(self) -> None:
-        monitors = [asyncio.create_task(self.observer.run()), asyncio.create_task(self._supervise_servers())]
+    async def _run_workload_under_faults(self) -> None:
+        monitors = [
+            asyncio.create_task(self.observer.run()),
+            asyncio.create_task(self._keep_restarting_crashed_servers()),
+        ]
         self.workload.start()
         try:
             await self.inject_faults()
@@ -101,12 +104,12 @@ class FaultTrial(ABC):
             with suppress(*((TimeoutError,) if self.is_aborted else ())):
                 await self.workload.stop()
 
-    async def _supervise_servers(self) -> None:
+    async def _keep_restarting_crashed_servers(self) -> None:
         while True:
-            await asyncio.to_thread(self.servers.restart_crashed)
+            await asyncio.to_thread(self.servers.restart_crashed_servers)
             await asyncio.sleep(_CRASH_POLL_S)
 
-    async def _check_recovery(self) -> list[str]:
+    async def _find_recovery_problems(self) -> list[str]:
         """Return error messages unless all servers work again after the faults and have the same state."""
         complaints = await self.wait_until_ready("after the faults")
         complaints += await self.observer.wait_until_converged(RECOVERY_S_MAX)
@@ -114,7 +117,7 @@ class FaultTrial(ABC):
         await self.workload.read_all_files()
         if failed := self.workload.results.outcomes["fail"] - before:
             complaints.append(f"{failed} reads failed after the faults")
-        return complaints + await self.observer.check_term_is_stable()
+        return complaints + await self.observer.find_term_stability_problems()
 
     async def wait_until_ready(self, when: str, names: Sequence[str] | None = None) -> list[str]:
         """Wait for the named servers (default: all), and return an error message for each that is not ready in time."""
@@ -125,7 +128,7 @@ class FaultTrial(ABC):
             f"{name} not ready {RECOVERY_S_MAX:g} s {when}; its log:\n{self.servers.log_tail(name)}" for name in late
         ]
 
-    def fill_report(self) -> None:
+    def add_results_to_report(self) -> None:
         report, results = self.report, self.workload.results
         report.complaints += [*self.observer.violations, *self.servers.crashes, *results.anomalies]
         report.outcomes, report.answers = dict(results.outcomes), dict(sorted(results.responses.items()))
@@ -133,7 +136,7 @@ class FaultTrial(ABC):
         history.save(results.history, self.servers.directory / "history.jsonl")
         history.save(results.rejected, self.servers.directory / "refused.jsonl")
 
-    def _decide_verdict(self, results: ClientResults) -> None:
+    def _check_history_and_set_verdict(self, results: ClientResults) -> None:
         report = self.report
         verdict = check(results.history)
         report.parts = verdict.parts

@@ -10,7 +10,7 @@ import secrets
 import sys
 from pathlib import Path
 
-from raftfs.fault_injection.nemesis.command import format_json, format_text, run_and_report
+from raftfs.fault_injection.nemesis.command import format_json_report, format_text_report, run_and_report
 from raftfs.fault_injection.powercut.run import PowerCutOptions, run
 
 
@@ -19,7 +19,7 @@ def main() -> int:
         prog="python -m raftfs.fault_injection.powercut",
         description="Three real nodes on disks that lose what was not synced when the power goes. Needs root and FUSE.",
     )
-    parser.add_argument("--rounds", type=_parse_rounds, default=20, help="how often the power goes (default 20)")
+    parser.add_argument("--rounds", type=_parse_round_count, default=20, help="how often the power goes (default 20)")
     parser.add_argument("--seed", type=int, help="repeats a schedule of cuts; default: a new one, printed first")
     parser.add_argument("--clients", type=int, choices=range(1, 33), default=6, metavar="N", help="default 6")
     parser.add_argument("--json", action="store_true", help="print the report as JSON")
@@ -30,10 +30,10 @@ def main() -> int:
     seed = secrets.randbelow(2**31) if args.seed is None else args.seed
     print(f"powercut: seed {seed}, {args.rounds} rounds", file=sys.stderr, flush=True)
     options = PowerCutOptions(seed, args.rounds, args.clients, args.dir, args.keep, args.node_script)
-    return run_and_report("powercut", lambda: run(options), format_json if args.json else format_text)
+    return run_and_report("powercut", lambda: run(options), format_json_report if args.json else format_text_report)
 
 
-def _parse_rounds(text: str) -> int:
+def _parse_round_count(text: str) -> int:
     value = int(text)
     if not 1 <= value <= 100_000:
         raise argparse.ArgumentTypeError("from 1 to 100000 rounds")

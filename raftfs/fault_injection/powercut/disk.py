@@ -13,13 +13,13 @@ import threading
 from pathlib import Path
 from typing import Any, Final
 
-from raftfs.fault_injection.nemesis.machine import CannotRun, run_cmd
+from raftfs.fault_injection.nemesis.machine import CannotRun, run_program
 from raftfs.testing.processes import raftfs_environment
 
 REPLY_S_MAX: Final = 60.0
 
 
-def check_fuse() -> None:
+def require_root_and_fuse() -> None:
     """Raise CannotRun, with a hint, if the user is not root or FUSE is unavailable."""
     if os.geteuid() != 0:
         raise CannotRun("mounting needs root: run it with sudo")
@@ -35,7 +35,7 @@ class PowerCutDisk:
     """A disk that is mounted while it has power. A "cycle" lasts from one ``power_on`` to the next, and ``trees``
     receives one directory per cycle with the files that are durable at its start.
 
-    Call ``power_on``, then ``cut_power`` or ``cut_power_after``, kill the processes that use the disk, then
+    Call ``power_on``, then ``cut_power`` or ``cut_power_after_changes``, kill the processes that use the disk, then
     ``power_off``, and repeat; ``close`` at the end. Between the cut and ``power_off``, all requests to the disk hang.
     """
 
@@ -45,12 +45,12 @@ class PowerCutDisk:
         self.last_stats: dict[str, int] = {}
         """For the last cycle: the number of changes and syncs, and of files and names left unsynced at its end."""
         mountpoint.mkdir(parents=True)
-        self.cycle_start_files_dir.mkdir(parents=True)
+        self.files_dir_at_power_on.mkdir(parents=True)
         self._process: subprocess.Popen[str] | None = None
         self._was_cut = threading.Event()
 
     @property
-    def cycle_start_files_dir(self) -> Path:
+    def files_dir_at_power_on(self) -> Path:
         """The directory that holds the disk's files as they were at the last ``power_on``."""
         return self._trees_dir / f"{self.cycle:04d}"
 
@@ -59,11 +59,11 @@ class PowerCutDisk:
         return self._process is not None
 
     @property
-    def was_cut(self) -> bool:
+    def was_power_cut(self) -> bool:
         """True if the power was cut since the last ``power_on``."""
         return self._was_cut.is_set()
 
-    def wait_for_cut(self, timeout_s: float) -> bool:
+    def wait_for_power_cut(self, timeout_s: float) -> bool:
         return self._was_cut.wait(timeout_s)
 
     def power_on(self) -> None:
@@ -75,7 +75,7 @@ class PowerCutDisk:
                 "-P",
                 "-m",
                 "raftfs.fault_injection.powercut.mount",
-                str(self.cycle_start_files_dir),
+                str(self.files_dir_at_power_on),
                 str(self.mountpoint),
             ],
             stdin=subprocess.PIPE,
@@ -92,12 +92,13 @@ class PowerCutDisk:
         self._wait_for_reply("ready")
 
     def cut_power(self) -> None:
-        if not self.was_cut:
+        if not self.was_power_cut:
             self._send_command("cut")
             self._wait_for_reply("cut")
 
-    def cut_power_after(self, changes: int) -> None:
-        """Schedule a power cut after ``changes`` more writes, syncs or metadata changes. ``was_cut`` reports it."""
+    def cut_power_after_changes(self, changes: int) -> None:
+        """Schedule a power cut after ``changes`` more writes, syncs or metadata changes. ``was_power_cut`` reports
+        it."""
         self._send_command(f"cut-after {changes}")
         self._wait_for_reply("armed")
 
@@ -132,7 +133,7 @@ class PowerCutDisk:
         self._process.stdin.close()
         self._process.stdout.close()
         self._process = None
-        run_cmd("umount", "--lazy", str(self.mountpoint), check=False)
+        run_program("umount", "--lazy", str(self.mountpoint), check=False)
 
     def _send_command(self, line: str) -> None:
         assert self._process is not None

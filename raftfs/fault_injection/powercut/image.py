@@ -161,7 +161,7 @@ class DirectoryInode:
     mtime_ns: int = 0
 
 
-class NameChange(NamedTuple):
+class DirectoryEntryChange(NamedTuple):
     """A change of a directory entry: ``name`` now refers to ``inode``, or is removed if ``inode`` is None."""
 
     directory: int
@@ -175,7 +175,7 @@ class DiskImage:
     def __init__(self) -> None:
         self.inodes: dict[int, FileInode | DirectoryInode] = {ROOT_INODE: DirectoryInode()}
         self._inode_numbers = itertools.count(ROOT_INODE + 1)
-        self._pending_names: list[list[NameChange]] = []
+        self._pending_names: list[list[DirectoryEntryChange]] = []
 
     @classmethod
     def load(cls, tree: Path) -> DiskImage:
@@ -226,7 +226,7 @@ class DiskImage:
     def used_bytes(self) -> int:
         return sum(len(node.data) for node in self.inodes.values() if isinstance(node, FileInode))
 
-    def collect_garbage(self, opened: Iterable[int]) -> None:
+    def delete_unreachable_inodes(self, opened: Iterable[int]) -> None:
         """Delete inodes that are not open and have no name, either now or after any possible power cut."""
         used = {ROOT_INODE, *opened}
         for one in itertools.chain.from_iterable(self._pending_names):
@@ -251,7 +251,7 @@ class DiskImage:
             raise OSError(errno.EEXIST, path)
         number = next(self._inode_numbers)
         self.inodes[number] = node
-        self._apply_name_changes([NameChange(parent, name, number)])
+        self._apply_name_changes([DirectoryEntryChange(parent, name, number)])
         return number
 
     def remove(self, path: str) -> None:
@@ -260,7 +260,7 @@ class DiskImage:
         node = self.inodes[self.lookup(path)]
         if isinstance(node, DirectoryInode) and node.names:
             raise OSError(errno.ENOTEMPTY, path)
-        self._apply_name_changes([NameChange(parent, name, None)])
+        self._apply_name_changes([DirectoryEntryChange(parent, name, None)])
 
     def rename(self, source: str, target: str) -> None:
         number = self.lookup(source)
@@ -269,10 +269,12 @@ class DiskImage:
         if replaced == number:
             return
         if replaced is not None:
-            self._check_replaceable(self.inodes[number], self.inodes[replaced], target)
-        self._apply_name_changes([NameChange(to_parent, to_name, number), NameChange(from_parent, from_name, None)])
+            self._check_rename_can_replace(self.inodes[number], self.inodes[replaced], target)
+        self._apply_name_changes(
+            [DirectoryEntryChange(to_parent, to_name, number), DirectoryEntryChange(from_parent, from_name, None)]
+        )
 
-    def _check_replaceable(
+    def _check_rename_can_replace(
         self, node: FileInode | DirectoryInode, replaced: FileInode | DirectoryInode, path: str
     ) -> None:
         if isinstance(replaced, FileInode):
@@ -289,7 +291,7 @@ class DiskImage:
         self.directory(parent)
         return parent, name
 
-    def _apply_name_changes(self, change: list[NameChange]) -> None:
+    def _apply_name_changes(self, change: list[DirectoryEntryChange]) -> None:
         for one in change:
             _apply_name_change(self.directory(one.directory).names, one)
         self._pending_names.append(change)
@@ -299,7 +301,7 @@ class DiskImage:
     def sync_directory(self, inode: int) -> None:
         """Make a directory's names durable. A rename out of it becomes durable at both ends, so no file is lost."""
         self.directory(inode)
-        remaining: list[list[NameChange]] = []
+        remaining: list[list[DirectoryEntryChange]] = []
         for change in self._pending_names:
             whole = any(one.directory == inode and one.inode is None for one in change)
             for one in change:
@@ -316,12 +318,12 @@ class DiskImage:
     def paths_surviving_power_cut(self, rng: random.Random) -> Iterator[tuple[str, FileInode | None]]:
         """Yield each relative path that survives a power cut, parents first, with its file (None for a directory)."""
         names = {number: dict(node.synced) for number, node in self.inodes.items() if isinstance(node, DirectoryInode)}
-        for change in self._surviving_changes(rng):
+        for change in self._pick_surviving_name_changes(rng):
             for one in change:
                 _apply_name_change(names[one.directory], one)
-        yield from self._walk(names, ROOT_INODE, "", rng)
+        yield from self._walk_surviving_files(names, ROOT_INODE, "", rng)
 
-    def _surviving_changes(self, rng: random.Random) -> list[list[NameChange]]:
+    def _pick_surviving_name_changes(self, rng: random.Random) -> list[list[DirectoryEntryChange]]:
         strategy, pending = rng.choice(("none", "all", "beginning", "beginning", "any")), self._pending_names
         match strategy:
             case "none":
@@ -333,14 +335,14 @@ class DiskImage:
         chance = rng.choice((0.1, 0.5, 0.9))
         return [change for change in pending if rng.random() < chance]
 
-    def _walk(
+    def _walk_surviving_files(
         self, names: dict[int, dict[str, int]], inode: int, prefix: str, rng: random.Random
     ) -> Iterator[tuple[str, FileInode | None]]:
         for name, number in sorted(names[inode].items()):
             node, path = self.inodes[number], f"{prefix}/{name}" if prefix else name
             if isinstance(node, DirectoryInode):
                 yield path, None
-                yield from self._walk(names, number, path, rng)
+                yield from self._walk_surviving_files(names, number, path, rng)
             else:
                 time_ns = rng.choice((node.synced_ns, node.mtime_ns))
                 yield (
@@ -348,7 +350,7 @@ class DiskImage:
                     FileInode(bytearray(node.torn_content(rng)), mode=node.mode, mtime_ns=time_ns, synced_ns=time_ns),
                 )
 
-    def lose_power(self, rng: random.Random, tree: Path) -> dict[str, int]:
+    def export_files_after_power_cut(self, rng: random.Random, tree: Path) -> dict[str, int]:
         """Write what survives a power cut to the new directory ``tree``. Return counts of unsynced files and names."""
         dirty = sum(1 for node in self.inodes.values() if isinstance(node, FileInode) and node.pending)
         unsynced_names = len(self._pending_names)
@@ -362,7 +364,7 @@ class DiskImage:
         return {"unsynced_files": dirty, "unsynced_names": unsynced_names}
 
 
-def _apply_name_change(names: dict[str, int], change: NameChange) -> None:
+def _apply_name_change(names: dict[str, int], change: DirectoryEntryChange) -> None:
     if change.inode is None:
         names.pop(change.name, None)
     else:

@@ -62,26 +62,26 @@ class PowerCutFS(mfusepy.Operations):  # type: ignore[misc]
         with self._lock:
             self.is_off = True
 
-    def cut_power_after(self, changes: int) -> None:
+    def cut_power_after_changes(self, changes: int) -> None:
         with self._lock:
             self._cut_at = self.changes + changes
 
-    def _request_lock_or_hang(self, *, change: bool) -> threading.Lock:
+    def _get_lock_or_hang_if_unpowered(self, *, change: bool) -> threading.Lock:
         """Return the lock that a request must hold while it is processed, or hang forever if the power is cut."""
         with self._lock:
             if change and not self.is_off:
                 self.changes += 1
                 if self._cut_at is not None and self.changes >= self._cut_at:
                     self.is_off = True
-                    send_reply(cut=self.changes)
+                    write_json_reply(cut=self.changes)
                 elif self.changes % _CHANGES_PER_GC == 0:
-                    self.image.collect_garbage(self._handles.values())
+                    self.image.delete_unreachable_inodes(self._handles.values())
             off = self.is_off
         if off:
-            self._hang()
+            self._hang_forever()
         return self._lock
 
-    def _hang(self) -> NoReturn:
+    def _hang_forever(self) -> NoReturn:
         while True:
             time.sleep(_FOREVER_S)
 
@@ -90,10 +90,10 @@ class PowerCutFS(mfusepy.Operations):  # type: ignore[misc]
     def init_with_config(self, conn_info: Any, config_3: Any) -> None:
         # No other process changes the files, so the kernel may cache them. Inode numbers are those of the image.
         config_3.kernel_cache = config_3.use_ino = config_3.hard_remove = 1
-        send_reply(ready=True)
+        write_json_reply(ready=True)
 
     def getattr(self, path: str, fh: int | None = None) -> dict[str, Any]:
-        with self._request_lock_or_hang(change=False):
+        with self._get_lock_or_hang_if_unpowered(change=False):
             inode = self._resolve_inode(path, fh)
             node = self.image.inodes[inode]
             size = len(node.data) if isinstance(node, FileInode) else 0
@@ -103,13 +103,13 @@ class PowerCutFS(mfusepy.Operations):  # type: ignore[misc]
             return {"st_ino": inode, "st_mode": node.mode, "st_nlink": links, **sizes, **times}
 
     def readdir(self, path: str, fh: int) -> list[tuple[str, dict[str, int], int]]:
-        with self._request_lock_or_hang(change=False):
+        with self._get_lock_or_hang_if_unpowered(change=False):
             inode = self.image.lookup(path)
             names = {".": inode, "..": inode, **self.image.directory(inode).names}
             return [(name, {"st_ino": of, "st_mode": self.image.inodes[of].mode}, 0) for name, of in names.items()]
 
     def statfs(self, path: str) -> dict[str, int]:
-        with self._request_lock_or_hang(change=False):
+        with self._get_lock_or_hang_if_unpowered(change=False):
             free = max(0, CAPACITY_BYTES - self.image.used_bytes()) // _BLOCK_BYTES
         blocks = CAPACITY_BYTES // _BLOCK_BYTES
         sizes = {"f_bsize": _BLOCK_BYTES, "f_frsize": _BLOCK_BYTES, "f_namemax": 255}
@@ -117,16 +117,16 @@ class PowerCutFS(mfusepy.Operations):  # type: ignore[misc]
 
     def mkdir(self, path: str, mode: int) -> int:
         # Not counted as a change, because a new chunk store creates 256 directories.
-        with self._request_lock_or_hang(change=False):
+        with self._get_lock_or_hang_if_unpowered(change=False):
             self.image.create_directory(path, stat.S_IMODE(mode), time.time_ns())
         return 0
 
     def create(self, path: str, mode: int, flags: int) -> int:
-        with self._request_lock_or_hang(change=True):
+        with self._get_lock_or_hang_if_unpowered(change=True):
             return self._open_handle(self.image.create(path, stat.S_IMODE(mode), time.time_ns()))
 
     def unlink(self, path: str) -> int:
-        with self._request_lock_or_hang(change=True):
+        with self._get_lock_or_hang_if_unpowered(change=True):
             self.image.remove(path)
         return 0
 
@@ -134,12 +134,12 @@ class PowerCutFS(mfusepy.Operations):  # type: ignore[misc]
         return self.unlink(path)
 
     def rename(self, old: str, new: str) -> int:
-        with self._request_lock_or_hang(change=True):
+        with self._get_lock_or_hang_if_unpowered(change=True):
             self.image.rename(old, new)
         return 0
 
     def fsyncdir(self, path: str, datasync: int, fh: int) -> int:
-        with self._request_lock_or_hang(change=True):
+        with self._get_lock_or_hang_if_unpowered(change=True):
             self.syncs += 1
             self.image.sync_directory(self.image.lookup(path))
         return 0
@@ -147,7 +147,7 @@ class PowerCutFS(mfusepy.Operations):  # type: ignore[misc]
     # --- files ---------------------------------------------------------------------------------------------------
 
     def open(self, path: str, flags: int) -> int:
-        with self._request_lock_or_hang(change=bool(flags & os.O_TRUNC)):
+        with self._get_lock_or_hang_if_unpowered(change=bool(flags & os.O_TRUNC)):
             inode = self.image.lookup(path)
             file = self.image.file(inode)
             if flags & os.O_TRUNC:
@@ -155,32 +155,32 @@ class PowerCutFS(mfusepy.Operations):  # type: ignore[misc]
             return self._open_handle(inode)
 
     def read(self, path: str, size: int, offset: int, fh: int) -> bytes:
-        with self._request_lock_or_hang(change=False):
+        with self._get_lock_or_hang_if_unpowered(change=False):
             return bytes(memoryview(self.image.file(self._handles[fh]).data)[offset : offset + size])
 
     def write(self, path: str, data: bytes, offset: int, fh: int) -> int:
-        with self._request_lock_or_hang(change=True):
+        with self._get_lock_or_hang_if_unpowered(change=True):
             self.image.file(self._handles[fh]).write(data, offset, time.time_ns())
         return len(data)
 
     def truncate(self, path: str, length: int, fh: int | None = None) -> int:
-        with self._request_lock_or_hang(change=True):
+        with self._get_lock_or_hang_if_unpowered(change=True):
             self.image.file(self._resolve_inode(path, fh)).truncate(length, time.time_ns())
         return 0
 
     def fsync(self, path: str, datasync: int, fh: int) -> int:
-        with self._request_lock_or_hang(change=True):
+        with self._get_lock_or_hang_if_unpowered(change=True):
             self.syncs += 1
             self.image.file(self._handles[fh]).sync(data_only=bool(datasync))
         return 0
 
     def utimens(self, path: str, times: tuple[int, int] | None = None) -> int:
-        with self._request_lock_or_hang(change=True):
+        with self._get_lock_or_hang_if_unpowered(change=True):
             self.image.inodes[self.image.lookup(path)].mtime_ns = time.time_ns() if times is None else times[1]
         return 0
 
     def chmod(self, path: str, mode: int) -> int:
-        with self._request_lock_or_hang(change=False):
+        with self._get_lock_or_hang_if_unpowered(change=False):
             node = self.image.inodes[self.image.lookup(path)]
             node.mode = stat.S_IFMT(node.mode) | stat.S_IMODE(mode)
         return 0
@@ -189,7 +189,7 @@ class PowerCutFS(mfusepy.Operations):  # type: ignore[misc]
         return 0
 
     def release(self, path: str, fh: int) -> int:
-        with self._request_lock_or_hang(change=False):
+        with self._get_lock_or_hang_if_unpowered(change=False):
             del self._handles[fh]
         return 0
 
@@ -206,12 +206,12 @@ class PowerCutFS(mfusepy.Operations):  # type: ignore[misc]
         return self.image.lookup(path)
 
 
-def send_reply(**values: Any) -> None:
+def write_json_reply(**values: Any) -> None:
     """Write one line of JSON to standard output with a single system call."""
     os.write(1, (json.dumps(values) + "\n").encode())
 
 
-def serve_commands(files: PowerCutFS) -> NoReturn:
+def serve_stdin_commands(files: PowerCutFS) -> NoReturn:
     """Execute the commands on standard input, and exit the process at end of file or after an error."""
     try:
         for line in sys.stdin:
@@ -225,21 +225,21 @@ def _execute_command(files: PowerCutFS, command: str, *args: str) -> None:
     match command:
         case "cut":
             files.cut_power()
-            send_reply(cut=files.changes)
+            write_json_reply(cut=files.changes)
         case "cut-after":
-            files.cut_power_after(int(args[0]))
-            send_reply(armed=True)
+            files.cut_power_after_changes(int(args[0]))
+            write_json_reply(armed=True)
         case "survive":
             files.cut_power()
-            counts = files.image.lose_power(random.Random(args[1]), Path(args[0]))
-            send_reply(survived=True, changes=files.changes, syncs=files.syncs, **counts)
+            counts = files.image.export_files_after_power_cut(random.Random(args[1]), Path(args[0]))
+            write_json_reply(survived=True, changes=files.changes, syncs=files.syncs, **counts)
             os._exit(0)
 
 
 def main() -> None:
     tree, mountpoint = sys.argv[1:3]
     files = PowerCutFS(DiskImage.load(Path(tree)))
-    threading.Thread(target=serve_commands, args=(files,), daemon=True).start()
+    threading.Thread(target=serve_stdin_commands, args=(files,), daemon=True).start()
     mfusepy.FUSE(
         files,
         mountpoint,

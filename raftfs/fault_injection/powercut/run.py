@@ -23,7 +23,7 @@ from raftfs.fault_injection.nemesis.network import NamespaceNetwork
 from raftfs.fault_injection.nemesis.operations import ClientResults
 from raftfs.fault_injection.nemesis.servers import FRONTENDS, NODE_OPTIONS, ServerProcesses
 from raftfs.fault_injection.nemesis.trial import FaultTrial, Report
-from raftfs.fault_injection.powercut.disk import PowerCutDisk, check_fuse
+from raftfs.fault_injection.powercut.disk import PowerCutDisk, require_root_and_fuse
 from raftfs.server.consensus.log.term_file import TermFile
 
 NODES: Final = ("n1", "n2", "n3")
@@ -64,7 +64,7 @@ class PowerCutOptions:
 def run(options: PowerCutOptions) -> Report:
     """Run the test, which needs root and FUSE. Raise CannotRun if a prerequisite is missing."""
     check_prerequisites()
-    check_fuse()
+    require_root_and_fuse()
     claim = RunIdReservation()
     folder = (options.folder or Path(tempfile.mkdtemp(prefix="raftfs-powercut-"))).resolve()
     folder.mkdir(parents=True, exist_ok=True)
@@ -82,7 +82,7 @@ def run(options: PowerCutOptions) -> Report:
             finally:
                 # Also save the files of the last cycle. A disk that has failed is closed below.
                 with contextlib.suppress(CannotRun):
-                    servers.kill_and_power_off_disks(NODES, lambda: _power_off(disks.values()))
+                    servers.kill_and_power_off_disks(NODES, lambda: _power_off_mounted_disks(disks.values()))
                 servers.close()
         if report.verdict != "clean" or options.keep or options.folder:
             report.folder = str(folder)
@@ -96,7 +96,7 @@ def run(options: PowerCutOptions) -> Report:
         clean_up(claim.run_id)
 
 
-def _power_off(disks: Iterable[PowerCutDisk]) -> None:
+def _power_off_mounted_disks(disks: Iterable[PowerCutDisk]) -> None:
     for disk in disks:
         if disk.is_mounted:
             disk.power_off()
@@ -139,7 +139,7 @@ class _PowerCutTrial(FaultTrial):
             await self._schedule_power_cuts(NODES, _FIRST_START_CHANGES_MAX)
             await self._start_nodes(NODES)
             await self._wait_for_power_cuts(NODES)
-            await self._cut_and_restore_power(NODES, "at the first start")
+            await self._power_cycle_and_check_terms(NODES, "at the first start")
         await self._start_nodes(NODES)
 
     async def inject_faults(self) -> None:
@@ -147,16 +147,16 @@ class _PowerCutTrial(FaultTrial):
             if self._options.move_chunks:
                 self.report.schedule.append(f"placed: {await self._membership.change_placement(self._rng)}")
                 self.report.complaints += self._membership.complaints
-            victims, kind = await self._pick_victims()
-            await self._wait_before_cut(victims)
-            await self._cut_and_restore_power(victims, kind)
+            victims, kind = await self._pick_nodes_to_lose_power()
+            await self._wait_before_power_cut(victims)
+            await self._power_cycle_and_check_terms(victims, kind)
             if kind == "one for long":
                 await asyncio.sleep(self._rng.uniform(2, 6))
             while self._rng.random() < _REPEAT_CUT_CHANCE:
                 await self._schedule_power_cuts(victims, _RESTART_CHANGES_MAX)
                 await self._start_nodes(victims)
                 await self._wait_for_power_cuts(victims)
-                await self._cut_and_restore_power(victims, "again, at the start")
+                await self._power_cycle_and_check_terms(victims, "again, at the start")
             await self._start_nodes(victims)
             self.report.complaints += await self._wait_for_restart(f"after the cut in round {number + 1}", victims)
             anomalies = self.workload.results.anomalies
@@ -176,12 +176,12 @@ class _PowerCutTrial(FaultTrial):
 
     async def heal_faults(self) -> None:
         for disk in self._disks.values():
-            if disk.is_mounted and disk.was_cut:
-                await self._cut_and_restore_power(
+            if disk.is_mounted and disk.was_power_cut:
+                await self._power_cycle_and_check_terms(
                     [name for name, one in self._disks.items() if one is disk], "unplanned"
                 )
 
-    async def _pick_victims(self) -> tuple[list[str], str]:
+    async def _pick_nodes_to_lose_power(self) -> tuple[list[str], str]:
         roll, node = self._rng.random(), self._rng.choice(NODES)
         others = [name for name in NODES if name != node]
         if roll < 0.65:
@@ -190,9 +190,9 @@ class _PowerCutTrial(FaultTrial):
             return others, "two"
         if roll < 0.88:
             return [node], "one for long"
-        return [await self.observer.find_leader() or node], "the leader"
+        return [await self.observer.find_newest_leader() or node], "the leader"
 
-    async def _wait_before_cut(self, victims: Sequence[str]) -> None:
+    async def _wait_before_power_cut(self, victims: Sequence[str]) -> None:
         """Let the clients work for a random time, and sometimes until one disk has seen a random number of changes."""
         await asyncio.sleep(self._rng.uniform(0.2, 4.0))
         if self._rng.random() < 0.6:
@@ -202,25 +202,25 @@ class _PowerCutTrial(FaultTrial):
 
     async def _schedule_power_cuts(self, names: Sequence[str], changes_max: int) -> None:
         for name in names:
-            await asyncio.to_thread(self._disks[name].cut_power_after, self._rng.randint(1, changes_max))
+            await asyncio.to_thread(self._disks[name].cut_power_after_changes, self._rng.randint(1, changes_max))
 
     async def _wait_for_power_cuts(self, names: Sequence[str]) -> None:
         """Wait until all named nodes have lost power, for at most ``_CUT_WAIT_S_MAX``. Nodes without power hang."""
         end = time.monotonic() + _CUT_WAIT_S_MAX
         for name in names:
-            await asyncio.to_thread(self._disks[name].wait_for_cut, max(0.0, end - time.monotonic()))
+            await asyncio.to_thread(self._disks[name].wait_for_power_cut, max(0.0, end - time.monotonic()))
 
     async def _start_nodes(self, names: Sequence[str]) -> None:
         for name in names:
             await asyncio.to_thread(self.servers.start, name)
 
-    async def _cut_and_restore_power(self, names: Sequence[str], kind: str) -> None:
+    async def _power_cycle_and_check_terms(self, names: Sequence[str], kind: str) -> None:
         """Power-cycle the named nodes' disks, and check that no node's Raft term was lost. The nodes stay stopped."""
         await self.observer.poll_statuses()  # afterwards, no node may have a lower term than it reports now
-        await asyncio.to_thread(self._power_cycle, names)
+        await asyncio.to_thread(self._kill_nodes_and_cycle_disks, names)
         self._cut_counts[kind] += 1
         for name in names:
-            if (term := _read_stored_term(self._disks[name].cycle_start_files_dir)) < (
+            if (term := _read_stored_term(self._disks[name].files_dir_at_power_on)) < (
                 reported := self.observer.last_reported_term(name)
             ):
                 self.observer.violations.append(
@@ -234,28 +234,28 @@ class _PowerCutTrial(FaultTrial):
         at_s = time.monotonic() - self._started_s
         self.report.schedule.append(f"{at_s:6.1f} s  {kind}; not synced: {', '.join(summaries)}")
 
-    def _power_cycle(self, names: Sequence[str]) -> None:
+    def _kill_nodes_and_cycle_disks(self, names: Sequence[str]) -> None:
         disks = [self._disks[name] for name in names]
         for disk in disks:
             disk.cut_power()
-        self.servers.kill_and_power_off_disks(names, lambda: _power_off(disks))
+        self.servers.kill_and_power_off_disks(names, lambda: _power_off_mounted_disks(disks))
         for disk in disks:
             if self._options.folder is None and not self._options.keep:
                 disk.delete_old_cycle_dirs(_CYCLES_RETAINED)
             disk.power_on()
 
-    def fill_report(self) -> None:
-        super().fill_report()
+    def add_results_to_report(self) -> None:
+        super().add_results_to_report()
         report = self.report
         report.duration_s = round(time.monotonic() - self._started_s, 1)
-        snapshots = len(self._grep_logs(r"installing the snapshot"))
+        snapshots = len(self._grep_server_logs(r"installing the snapshot"))
         report.faults = {**dict(sorted(self._cut_counts.items())), "snapshots installed": snapshots}
         report.schedule.append(f"in all: {dict(sorted(self._totals.items()))}")
         # Nodes can repair corruption from their peers, but a power cut must not cause any.
-        lines = self._grep_logs(r"damage|corrupt|rejoin")
+        lines = self._grep_server_logs(r"damage|corrupt|rejoin")
         report.complaints += [f"a power cut was taken for damage: {line}" for line in lines[:_LOG_LINES_SHOWN_MAX]]
 
-    def _grep_logs(self, pattern: str) -> list[str]:
+    def _grep_server_logs(self, pattern: str) -> list[str]:
         lines = (
             line for name in NODES for line in self.servers.log_path(name).read_text(errors="replace").splitlines()
         )

@@ -29,7 +29,7 @@ from raftfs.fault_injection.simulation.environment.disk import SimJournal, SimKe
 from raftfs.fault_injection.simulation.environment.durable_names import SkipNamePredicate
 from raftfs.fault_injection.simulation.environment.event_loop import SimLoop
 from raftfs.fault_injection.simulation.environment.network import FLOW_WINDOW_BYTES, SimNetwork
-from raftfs.fault_injection.simulation.environment.node import EmptyChunkStore, FlowLimits, SimMachine, SimNode
+from raftfs.fault_injection.simulation.environment.node import EmptyChunkStore, FlowControlLimits, SimMachine, SimNode
 from raftfs.fault_injection.simulation.faults.chunk_loss import ChunkLossInjector
 from raftfs.fault_injection.simulation.faults.disk_rollback import DiskRollbackInjector
 from raftfs.fault_injection.simulation.faults.eviction_schedules import EvictionScenarios
@@ -38,7 +38,7 @@ from raftfs.fault_injection.simulation.faults.schedule import FaultScheduler
 from raftfs.fault_injection.simulation.single_faults import SingleFaultScenarios
 from raftfs.fault_injection.simulation.workloads.client import SimClient, SimClientNetwork
 from raftfs.fault_injection.simulation.workloads.compose import ComposingClient
-from raftfs.fault_injection.simulation.workloads.forget import ForgettingClient
+from raftfs.fault_injection.simulation.workloads.forget import VersionDeletingClient
 from raftfs.fault_injection.simulation.workloads.locking import LockingClient
 from raftfs.fault_injection.simulation.workloads.membership import MembershipOperator, member_config
 from raftfs.fault_injection.simulation.workloads.placement import PlacementOperator
@@ -46,7 +46,7 @@ from raftfs.fault_injection.simulation.workloads.uploads import APPENDED_BYTES_M
 from raftfs.limits import COLLECT_PERIOD_S_DEFAULT
 from raftfs.server.consensus import Configuration
 from raftfs.server.consensus.core.engine import patch_engine_clock
-from raftfs.server.consensus.interfaces import LogSizes, MemberComponents
+from raftfs.server.consensus.interfaces import LogSizeLimits, MemberComponents
 from raftfs.server.consensus.log.journal import Journal
 from raftfs.server.consensus.transport.roster import Roster
 from raftfs.server.service.service import Service
@@ -75,7 +75,7 @@ _UPLOAD_EXPIRY_S: Final = 3.0
 _SINGLE_FAULT_PROBABILITY: Final = 0.4  # share of seeds that end with a single-fault scenario
 _FULL_DISKS_PROBABILITY: Final = 0.1  # among seeds with fixed membership and no large files
 _RAFT_TIMES: Final = RaftTimes(heartbeat_ms=100, election_timeout_ms_min=300, election_timeout_ms_max=1000)
-_LOG_SIZES: Final = (LogSizes(768, 2), LogSizes(2048, 2), LogSizes(64 * 1024, 4))
+_LOG_SIZES: Final = (LogSizeLimits(768, 2), LogSizeLimits(2048, 2), LogSizeLimits(64 * 1024, 4))
 _JOURNAL_TAIL_BYTES: Final = 2048
 _APPEND_BYTES_CHOICES: Final = (100, 600, 2**20)
 """Limits on the entry bytes per message. Low limits make a leader send several messages, as large entries would."""
@@ -204,9 +204,9 @@ class Simulation:
 
     def run(self) -> Report:
         with ExitStack() as stack:
-            stack.enter_context(_ignore_abandoned_generators())
+            stack.enter_context(_silence_generator_close_errors())
             stack.enter_context(_python_gc_disabled())
-            self._loop = stack.enter_context(_virtual_loop())
+            self._loop = stack.enter_context(_virtual_time_loop())
             stack.enter_context(patch_engine_clock(self._loop.time))
             stack.enter_context(fsync.simulated(SimKernel()))
             if self._trace_file is None:
@@ -242,7 +242,7 @@ class Simulation:
         members = [member_config(name) for name in self._names]
         sizes, flows = (
             rng.choice(_LOG_SIZES),
-            FlowLimits(self._plant.append_bytes or rng.choice(_APPEND_BYTES_CHOICES), FLOW_WINDOW_BYTES),
+            FlowControlLimits(self._plant.append_bytes or rng.choice(_APPEND_BYTES_CHOICES), FLOW_WINDOW_BYTES),
         )
         self._network.in_flight_bytes_max = 3 * FLOW_WINDOW_BYTES + self._has_large_files * APPENDED_BYTES_MAX
         parts = _with_simulated_journal(self._plant.components)
@@ -309,7 +309,7 @@ class Simulation:
     def _create_workload_clients(self, paths: list[str]) -> list[SimClient]:
         kinds: list[tuple[str, type[SimClient]]] = [("composer", ComposingClient)] if self._composes_files else []
         if self._forgets_versions:
-            kinds += [("forgetter1", ForgettingClient), ("forgetter2", ForgettingClient)]
+            kinds += [("forgetter1", VersionDeletingClient), ("forgetter2", VersionDeletingClient)]
         if self._uses_locks:
             kinds += [("locker1", LockingClient), ("locker2", LockingClient)]
         large = [large_file_path(number) for number in range(3)]
@@ -338,7 +338,7 @@ class Simulation:
         else:
             await asyncio.sleep(0.5)
             if self._membership is not None:
-                await self._membership.await_formation()
+                await self._membership.await_cluster_formation()
         injectors = [self._fault_scheduler.run]
         if self._membership is not None:
             injectors.append(self._membership.run)
@@ -366,7 +366,7 @@ class Simulation:
             self._fault_scheduler.heal_all_faults()
             await self._membership.ensure_cluster_formed(self._oracle)
         written_s = self._loop.now_s
-        await self._check_liveness()
+        await self._check_writes_resume()
         for client in self._clients:
             client.stopped = True
         await asyncio.gather(*running)
@@ -375,24 +375,24 @@ class Simulation:
             ids = (await self._await_stable_membership(self._membership)).ids
             serving = [node for node in serving if node.name in ids]
         if self._placement is not None:
-            await self._placement.finalize_placement([node.name for node in serving])
-        await self._await_convergence(serving)
+            await self._placement.assign_slots_to_final_members([node.name for node in serving])
+        await self._await_equal_applied_indexes(serving)
         if self._has_large_files:
             await self._await_chunk_convergence(serving)
         if self._plant.script is not None:
             scenarios = EvictionScenarios(self._loop, self._nodes, self._network, self._oracle, self._trace)
             await scenarios.run(self._plant.script)
         for node in serving:
-            for corruption in node.service.reader.verify_contents(0)[2]:
+            for corruption in node.service.reader.verify_packed_contents(0)[2]:
                 self._oracle.report_node_failure(node.name, corruption)
             for what, _ in node.service.repair.list_corruptions():  # no simulated fault may corrupt a pack
                 self._oracle.report_node_failure(node.name, CorruptData(what))
-        self._oracle.cluster_time.check_state_time(serving[0].service.reader.clock_ms(), written_s)
+        self._oracle.cluster_time.check_state_time_not_behind(serving[0].service.reader.clock_ms(), written_s)
         for node in self._nodes.values():
-            self._oracle.check_no_stuck_calls(node.name, node.oldest_call_start_s(), self._loop.now_s)
-        await self._run_final_scenario(serving)
+            self._oracle.check_no_stuck_calls(node.name, node.oldest_pending_call_start_s(), self._loop.now_s)
+        await self._run_healthy_cluster_scenario(serving)
 
-    async def _run_final_scenario(self, serving: Sequence[SimNode]) -> None:
+    async def _run_healthy_cluster_scenario(self, serving: Sequence[SimNode]) -> None:
         """After the faults end, run the leader stability check, the full disk scenario or a single-fault scenario."""
         if self._membership is not None:
             await self._single_faults.check_leader_is_stable(serving)
@@ -407,14 +407,14 @@ class Simulation:
     async def _await_stable_membership(self, operator: MembershipOperator) -> Configuration:
         """Wait until all members are voters. Meanwhile, move the placement slots of wiped members to others."""
         if self._placement is None:
-            return await operator.complete_changes()
-        draining = asyncio.ensure_future(self._placement.drain_wiped_member(lambda: operator.wiped_member))
+            return await operator.finish_membership_changes()
+        draining = asyncio.ensure_future(self._placement.keep_draining_wiped_members(lambda: operator.wiped_member))
         try:
-            return await operator.complete_changes()
+            return await operator.finish_membership_changes()
         finally:
             draining.cancel()
 
-    async def _check_liveness(self) -> None:
+    async def _check_writes_resume(self) -> None:
         """Check that a write succeeds soon after the faults end."""
         deadline_s = self._loop.now_s + _LIVENESS_TIMEOUT_S
         while self._loop.now_s < deadline_s:
@@ -423,7 +423,7 @@ class Simulation:
                 return
         raise Violation("liveness", f"no write succeeded in {_LIVENESS_TIMEOUT_S:g} s after the faults had stopped")
 
-    async def _await_convergence(self, nodes: Sequence[SimNode]) -> None:
+    async def _await_equal_applied_indexes(self, nodes: Sequence[SimNode]) -> None:
         """Check that all nodes reach the same applied index. A lagging node may take long, because the flow control
         window is small, but it must keep making progress."""
         lowest, stall_s, last_s = -1, self._loop.now_s + _LIVENESS_TIMEOUT_S, self._loop.now_s + _CONVERGENCE_TIMEOUT_S
@@ -477,7 +477,7 @@ class Simulation:
 
 
 async def _trigger_scrub(service: Service) -> None:
-    service.scrub.start_unthrottled()
+    service.scrub.start_unthrottled_pass()
 
 
 def _with_simulated_journal(components: MemberComponents) -> MemberComponents:
@@ -493,7 +493,7 @@ def _with_simulated_journal(components: MemberComponents) -> MemberComponents:
 
 
 @contextmanager
-def _virtual_loop() -> Iterator[SimLoop]:
+def _virtual_time_loop() -> Iterator[SimLoop]:
     loop = SimLoop()
     try:
         yield loop
@@ -502,7 +502,7 @@ def _virtual_loop() -> Iterator[SimLoop]:
 
 
 @contextmanager
-def _ignore_abandoned_generators() -> Iterator[None]:
+def _silence_generator_close_errors() -> Iterator[None]:
     """Suppress Python's report about an async generator that was suspended when its process died. Such a generator
     counts as running and cannot be closed."""
     report = sys.unraisablehook

@@ -37,10 +37,10 @@ class SingleFaultScenarios:
         self._election_timeout_max_s = times.election_timeout_ms_max / 1000
 
     async def run(self, named: str | None = None) -> None:
-        self._network.notify_broken_connections()
+        self._network.notify_senders_of_broken_links()
         await asyncio.sleep(_SETTLE_S)
         scenarios = {
-            "break_a_link": self._break_a_link,
+            "break_a_link": self._cut_leader_follower_link,
             "kill_the_leader": self._kill_the_leader,
             "silence_the_leader": self._isolate_the_leader,
         }
@@ -52,7 +52,7 @@ class SingleFaultScenarios:
 
     async def check_leader_is_stable(self, members: Sequence[SimNode]) -> None:
         """Check that removed members that are still running do not disrupt the cluster."""
-        self._network.notify_broken_connections()
+        self._network.notify_senders_of_broken_links()
         await asyncio.sleep(_SETTLE_S)
         before = {node.name: (node.consensus.term, node.consensus.leader_id) for node in members}
         self._loop.event_counts["at rest: removed members are quiet"] += len(members) < len(self._nodes)
@@ -70,7 +70,7 @@ class SingleFaultScenarios:
     def _follower_names(self, leader: SimNode) -> list[str]:
         return [name for name in self._nodes if name != leader.name]
 
-    async def _break_a_link(self) -> None:
+    async def _cut_leader_follower_link(self) -> None:
         """Cut the link between the leader and one follower, in one or both directions. The other followers still hear
         the leader, so it must remain the leader. No client writes meanwhile; otherwise the follower's log would be too
         stale to win an election anyway."""
@@ -125,7 +125,7 @@ class SingleFaultScenarios:
         await asyncio.sleep(_SETTLE_S)
         current = self._leader()
         if current is not leader:
-            await _run_on_node(current, current.consensus.transfer_leadership(timeout_s=1.0, to=leader.name))
+            await _run_in_node_process(current, current.consensus.transfer_leadership(timeout_s=1.0, to=leader.name))
             await asyncio.sleep(_SLACK_S)
         if not leader.consensus.is_leader:
             return
@@ -133,12 +133,12 @@ class SingleFaultScenarios:
         mute = [(leader.name, name) for name in (near, *far[1:])]
         self._network.partition_links(mute)
         await _append_empty_entries(leader, 1)
-        self._network.inject_message(near, leader.name, m.encode(stale_ack))
+        self._network.inject_forged_message(near, leader.name, m.encode(stale_ack))
         await asyncio.sleep(_SLACK_S)
         self._network.heal_links(mute)
 
 
-async def _run_on_node(node: SimNode, work: Coroutine[Any, Any, object]) -> None:
+async def _run_in_node_process(node: SimNode, work: Coroutine[Any, Any, object]) -> None:
     assert node.process is not None
     await node.process.spawn(work)
 
@@ -149,4 +149,4 @@ async def _append_empty_entries(leader: SimNode, count: int) -> None:
             leader.consensus._raft.propose(encode_batch([]))
         leader.consensus._request_tick()
 
-    await _run_on_node(leader, work())
+    await _run_in_node_process(leader, work())

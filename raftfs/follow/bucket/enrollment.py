@@ -15,7 +15,7 @@ from raftfs.follow import advice
 from raftfs.follow.batch import is_replicated
 from raftfs.follow.bucket.marker import MARKER_NAME, MarkerRecord, StoredMarkerRecord, load_record
 from raftfs.follow.bucket.object_headers import legacy_metadata_headers
-from raftfs.follow.bucket.objects import key_of, path_of
+from raftfs.follow.bucket.objects import object_key_for_path, path_for_object_key
 from raftfs.follow.bucket.requests import Bucket
 from raftfs.follow.source_check import file_versions_at, verify_source
 from raftfs.follow.target import read_status
@@ -37,17 +37,17 @@ class BucketReplicationSetup:
         self.request = advice.FollowArgs.from_clients(source, bucket.url, roots)
         self._has_reseeded = False  # if True, objects from another source are expected
 
-    async def prepare(self, *, accepts_loss: bool = False) -> StoredMarkerRecord:
+    async def load_or_create_marker_record(self, *, accepts_loss: bool = False) -> StoredMarkerRecord:
         """Return the bucket's marker record, creating it for a new target or upgrading one from an older release.
         Raises Conflict if the bucket must not be changed, and the errors of ``verify_source``."""
-        stored = await load_record(self._bucket) or await self._create_record()
+        stored = await load_record(self._bucket) or await self._create_marker_record()
         if stored.record.marker.is_promoted:
             old, name = stored.record.marker, (await read_status(self._source)).cluster_id
             if (old.source, old.paths) == (name, self._roots):
                 return stored
             if await self._find_conflicting_key([*old.paths, *self._roots]) is not None:
                 raise advice.target_promoted_error(self.request)
-            await self._reset_record(stored)
+            await self._reset_marker_record(stored)
         if (marker := await self.verify(stored.record.marker, accepts_loss=accepts_loss)) != stored.record.marker:
             await stored.save(**dict(marker))
         marker_path = f"/{self._bucket.name}/{self._bucket.prefix}{MARKER_NAME}"
@@ -75,7 +75,7 @@ class BucketReplicationSetup:
             raise advice.target_promoted_error(self.request)
         marker = await self.verify(stored.record.marker, any_paths=True)
         if added := [root for root in self._roots if not is_replicated(root, marker.paths)]:
-            await self._require_empty(added, marker.paths)
+            await self._require_no_conflicting_keys(added, marker.paths)
             goal = marker.goal if marker.revision is None else marker.revision
             marker = marker.model_copy(update={"revision": None, "time_ms": None, "goal": goal})
         stored.record.marker = marker.model_copy(update={"paths": self._roots})
@@ -85,12 +85,12 @@ class BucketReplicationSetup:
     async def reseed(self) -> None:
         """Restart replication from this source, whatever the previous one was. Only replicated objects are replaced."""
         if (stored := await load_record(self._bucket)) is not None:
-            await self._require_empty(self._roots, stored.record.marker.paths)
-            await self._reset_record(stored)
+            await self._require_no_conflicting_keys(self._roots, stored.record.marker.paths)
+            await self._reset_marker_record(stored)
             self._has_reseeded = True
 
-    async def _create_record(self) -> StoredMarkerRecord:
-        await self._require_empty(self._roots)
+    async def _create_marker_record(self) -> StoredMarkerRecord:
+        await self._require_no_conflicting_keys(self._roots)
         stored = StoredMarkerRecord(self._bucket, MarkerRecord(marker=await self._initial_marker()), None)
         await stored.save()
         with suppress(Forbidden, InvalidRequest):
@@ -101,7 +101,7 @@ class BucketReplicationSetup:
                 )
         return stored
 
-    async def _reset_record(self, stored: StoredMarkerRecord) -> None:
+    async def _reset_marker_record(self, stored: StoredMarkerRecord) -> None:
         stored.record = MarkerRecord(marker=await self._initial_marker(), uploads=stored.record.uploads)
         await stored.save()
 
@@ -109,7 +109,7 @@ class BucketReplicationSetup:
         source = await read_status(self._source)
         return Marker(source=source.cluster_id, source_identity=source.identity, paths=self._roots)
 
-    async def _require_empty(self, roots: Sequence[str], replicated: Sequence[str] = ()) -> None:
+    async def _require_no_conflicting_keys(self, roots: Sequence[str], replicated: Sequence[str] = ()) -> None:
         if (key := await self._find_conflicting_key(roots, replicated)) is not None:
             raise advice.bucket_not_empty_error(self.request, key)
 
@@ -117,14 +117,14 @@ class BucketReplicationSetup:
         """Return an existing key that adding ``roots`` to the already ``replicated`` paths would overwrite, if any."""
         async with aclosing(self._list_keys([root for root in roots if not is_replicated(root, replicated)])) as keys:
             async for key in keys:
-                if not is_replicated(path_of(self._bucket, key), replicated):
+                if not is_replicated(path_for_object_key(self._bucket, key), replicated):
                     return key
         return None
 
     async def _list_keys(self, roots: Sequence[str]) -> AsyncGenerator[str, None]:
         """Yield the keys at and below ``roots``, except the marker and the directory objects of the roots."""
         for root in roots:
-            key = key_of(self._bucket, root)
+            key = object_key_for_path(self._bucket, root)
             if root != paths.ROOT and await self._bucket.head(key) is not None:
                 yield key
             below = key if root == paths.ROOT else f"{key}/"
@@ -142,7 +142,7 @@ class BucketReplicationSetup:
                 if key.endswith("/"):
                     continue
                 is_empty = False
-                versions = await file_versions_at(source, path_of(self._bucket, key))
+                versions = await file_versions_at(source, path_for_object_key(self._bucket, key))
                 if versions and (head := await self._bucket.head(key)) is not None:
                     times = {legacy_metadata_headers(one)["Metadata"].get(MTIME) for one in versions} - {None}
                     if head["Metadata"].get(MTIME) in times:

@@ -13,7 +13,7 @@ from pydantic import BaseModel, Field, ValidationError
 from raftfs import limits
 from raftfs.errors import BadAnswer, NotFound, PreconditionFailed
 from raftfs.follow.bucket.requests import Bucket, ProviderError
-from raftfs.follow.failures import FailureList
+from raftfs.follow.failures import SkippedFileList
 from raftfs.models.replication import FailedPath, Marker
 
 MARKER_NAME: Final = ".raftfs-follow.json"
@@ -32,7 +32,7 @@ class MarkerRecord(BaseModel):
     must_verify: bool = False
     uploads: dict[str, tuple[str, str]] = Field(default_factory=dict)
 
-    def failures(self) -> FailureList:
+    def failures(self) -> SkippedFileList:
         counts, roots = self.left_out_files or {}, self.marker.paths
         entries = [
             FailedPath(path=path, reason=reason[: limits.FAILURE_REASON_CHARACTERS_MAX], files=counts.get(path, 1))
@@ -40,9 +40,9 @@ class MarkerRecord(BaseModel):
         ]
         if self.left_out_files is None and len(entries) >= _LEGACY_SKIPPED_MAX:
             entries += [FailedPath(path=root, reason="more files may have been skipped") for root in roots]
-        return FailureList(roots, entries)
+        return SkippedFileList(roots, entries)
 
-    def set_failures(self, failures: FailureList) -> None:
+    def set_failures(self, failures: SkippedFileList) -> None:
         self.left_out = {entry.path: entry.reason for entry in failures.entries}
         self.left_out_files = {entry.path: entry.files for entry in failures.entries if entry.files > 1}
 
@@ -99,7 +99,7 @@ async def load_record(bucket: Bucket) -> StoredMarkerRecord | None:
         ) from None
 
 
-async def _require_record(bucket: Bucket) -> StoredMarkerRecord:
+async def _require_marker_record(bucket: Bucket) -> StoredMarkerRecord:
     if (stored := await load_record(bucket)) is None:
         raise NotFound(f"{bucket.url} is not a replication target: it has no {MARKER_NAME}")
     return stored
@@ -107,12 +107,12 @@ async def _require_record(bucket: Bucket) -> StoredMarkerRecord:
 
 async def read_record(bucket: Bucket) -> MarkerRecord:
     """Return the bucket's replication state. Raises NotFound if it has never been a replication target."""
-    return (await _require_record(bucket)).record
+    return (await _require_marker_record(bucket)).record
 
 
 async def promote_bucket(bucket: Bucket) -> MarkerRecord:
     """Mark the bucket as promoted; a running replicator may still finish its current batch. Raises NotFound."""
-    while not (stored := await _require_record(bucket)).record.marker.is_promoted:
+    while not (stored := await _require_marker_record(bucket)).record.marker.is_promoted:
         with suppress(PreconditionFailed):  # a replicator saved the marker first
             await stored.save(is_promoted=True)
     return stored.record

@@ -20,10 +20,10 @@ from raftfs.client.export_pages import TreeEntry
 from raftfs.errors import InvalidRequest, NotFound, PreconditionFailed, Unavailable, UploadNotFound
 from raftfs.follow.batch import SINGLE_ENTRY_KINDS, changed_paths, is_replicated, outermost_paths
 from raftfs.follow.bucket.marker import MARKER_NAME, StoredMarkerRecord
-from raftfs.follow.bucket.objects import ObjectWriter, is_key_length_valid, key_of, path_of
+from raftfs.follow.bucket.objects import ObjectWriter, is_key_length_valid, object_key_for_path, path_for_object_key
 from raftfs.follow.bucket.requests import Bucket, ProviderError
-from raftfs.follow.contents import UNREADABLE_ERRORS, describe_unreadable
-from raftfs.follow.failures import path_length_error
+from raftfs.follow.contents import UNREADABLE_ERRORS, unreadable_file_message
+from raftfs.follow.failures import path_too_long_message
 from raftfs.follow.tree_comparison import RemoteTree
 from raftfs.models import Change
 
@@ -64,14 +64,14 @@ class MirrorPass:
             db.execute("CREATE TABLE key (key TEXT PRIMARY KEY, is_wanted INTEGER) WITHOUT ROWID")
             await for_each(
                 trees,
-                lambda path: self._run_recording_failure(path, lambda _: self._record_existing_keys(db, path)),
+                lambda path: self._run_recording_failure(path, lambda _: self._load_bucket_keys_into_db(db, path)),
                 self._jobs,
             )
             await for_each(trees, lambda path: self._mark_wanted_and_blocking_keys(db, path), self._jobs)
             await for_each(_iter_keys_with_mark(db, -1), self._delete_object, 1)
-            await for_each(sorted(single), self._write_path, self._jobs)
+            await for_each(sorted(single), self._write_object_if_path_exists, self._jobs)
             for wave in self._group_by_copy_dependencies(trees):
-                await for_each(wave, lambda path: self._write_tree(db, path), self._jobs)
+                await for_each(wave, lambda path: self._write_objects_of_subtree(db, path), self._jobs)
             await for_each(
                 (key for key in _iter_keys_with_mark(db, 0) if not key.endswith("/")), self._delete_object, self._jobs
             )
@@ -89,7 +89,7 @@ class MirrorPass:
             try:
                 await work(previous)
             except UNREADABLE_ERRORS as error:
-                self._failures.add(path, describe_unreadable(error))
+                self._failures.add(path, unreadable_file_message(error))
             except ProviderError as error:
                 is_transient = isinstance(error, Unavailable | PreconditionFailed | UploadNotFound)
                 if error.operation:
@@ -116,14 +116,14 @@ class MirrorPass:
             yield [tree for tree in waiting if tree not in needed] or waiting
             waiting = [] if needed.issuperset(waiting) else [tree for tree in waiting if tree in needed]
 
-    async def _record_existing_keys(self, db: sqlite3.Connection, path: str) -> None:
-        key = key_of(self._bucket, path)
+    async def _load_bucket_keys_into_db(self, db: sqlite3.Connection, path: str) -> None:
+        key = object_key_for_path(self._bucket, path)
         reserved = (self._bucket.prefix + MARKER_NAME, self._bucket.prefix)
 
         def insert(keys: Sequence[str]) -> None:
             db.executemany("INSERT OR IGNORE INTO key VALUES (?, 0)", ((one,) for one in keys if one not in reserved))
 
-        if path != paths.ROOT and await self._objects.find_key_problem(key):
+        if path != paths.ROOT and await self._objects.reason_key_is_unusable(key):
             return
         if path != paths.ROOT:
             try:
@@ -141,23 +141,23 @@ class MirrorPass:
             return
         async with aclosing(self._source._replace(data_since=None).entries(path)) as entries:
             async for entry in entries:
-                key = key_of(self._bucket, entry.path)
+                key = object_key_for_path(self._bucket, entry.path)
                 db.execute("UPDATE key SET is_wanted = 1 WHERE key = ?", (key if entry.type == "file" else f"{key}/",))
                 blocking = (f"{key}/", f"{key}0") if entry.type == "file" else (key, f"{key}\0")
                 db.execute("UPDATE key SET is_wanted = -1 WHERE key >= ? AND key < ?", blocking)
 
-    async def _write_path(self, path: str) -> None:
+    async def _write_object_if_path_exists(self, path: str) -> None:
         if (entry := await self._source.entry(path)) is not None:
-            await self._write_file(entry, is_new=path in self._created)
+            await self._write_file_object(entry, is_new=path in self._created)
 
-    async def _write_tree(self, db: sqlite3.Connection, path: str) -> None:
+    async def _write_objects_of_subtree(self, db: sqlite3.Connection, path: str) -> None:
         async def write(entry: TreeEntry) -> None:
-            key = key_of(self._bucket, entry.path) + "/" * (entry.type == "directory")
+            key = object_key_for_path(self._bucket, entry.path) + "/" * (entry.type == "directory")
             is_new = db.execute("SELECT 1 FROM key WHERE key = ?", (key,)).fetchone() is None
             if entry.type == "file":
-                await self._write_file(entry, is_new=is_new)
+                await self._write_file_object(entry, is_new=is_new)
             elif is_new:
-                await self._put_directory(entry.path)
+                await self._put_directory_object(entry.path)
 
         group: list[TreeEntry] = []
         async for entry in self._files_and_empty_directories(path):
@@ -177,8 +177,8 @@ class MirrorPass:
         if last is not None:
             yield last
 
-    async def _write_file(self, entry: TreeEntry, *, is_new: bool) -> None:
-        if reason := path_length_error(entry.path):
+    async def _write_file_object(self, entry: TreeEntry, *, is_new: bool) -> None:
+        if reason := path_too_long_message(entry.path):
             return self._failures.add(entry.path, reason)
         revision, old_path = self._source.revision, self._path_before_moves(entry.path)
         write = partial(self._objects.write, entry, revision, old_path, is_new=is_new, verify=self._verify)
@@ -207,12 +207,14 @@ class MirrorPass:
                     entry.type == "directory"
                     and not (await source.list_page(above, limit=1, revision=revision)).entries
                 ):
-                    await self._put_directory(above)
+                    await self._put_directory_object(above)
                 return
 
-    async def _put_directory(self, path: str) -> None:
+    async def _put_directory_object(self, path: str) -> None:
         async def put(_: ProviderError | None) -> None:
-            if path != paths.ROOT and not await self._objects.find_key_problem(key := f"{key_of(self._bucket, path)}/"):
+            if path != paths.ROOT and not await self._objects.reason_key_is_unusable(
+                key := f"{object_key_for_path(self._bucket, path)}/"
+            ):
                 await self._objects.send_write_under_lease("put_object", Key=key, Body=b"")
 
         await self._run_recording_failure(path, put)
@@ -228,7 +230,7 @@ class MirrorPass:
                 # MinIO does not version directory objects, so object lock forbids deleting them. No file is affected.
                 log.warning("the empty directory %s remains in the bucket: %s", key, error.detail)
 
-        await self._run_recording_failure(path_of(self._bucket, key), delete)
+        await self._run_recording_failure(path_for_object_key(self._bucket, key), delete)
 
 
 def _iter_keys_with_mark(db: sqlite3.Connection, mark: int) -> Iterator[str]:

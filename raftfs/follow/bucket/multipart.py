@@ -13,7 +13,7 @@ import msgspec
 from blake3 import blake3
 
 from raftfs import limits
-from raftfs.client.api.chunk_lists import LocatedChunk, locate_chunks
+from raftfs.client.api.chunk_lists import ChunkWithOffset, chunks_with_offsets
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry
@@ -34,9 +34,9 @@ class CopySource(NamedTuple):
 
     key: str
     head: Headers
-    chunks: list[LocatedChunk]
+    chunks: list[ChunkWithOffset]
 
-    def copy_arguments(self, bucket: Bucket) -> Headers:
+    def copy_request_arguments(self, bucket: Bucket) -> Headers:
         return {"CopySource": {"Bucket": bucket.name, "Key": self.key}, "CopySourceIfMatch": self.head["ETag"]}
 
 
@@ -54,15 +54,15 @@ def choose_part_bytes(size: int, least: int = PART_BYTES) -> int:
     return least
 
 
-async def read_range(
-    reader: SourceReader, version: ObjectToWrite, chunks: Sequence[LocatedChunk], start: int, stop: int
+async def read_source_file_range(
+    reader: SourceReader, version: ObjectToWrite, chunks: Sequence[ChunkWithOffset], start: int, stop: int
 ) -> bytes:
     inside = _overlapping_chunks(chunks, start, stop)
     data = b"".join([await reader.read_chunk(version.entry.path, version.revision, chunk) for chunk in inside])
     return data[start - inside[0].start : stop - inside[0].start]
 
 
-def _overlapping_chunks(chunks: Sequence[LocatedChunk], start: int, stop: int) -> Sequence[LocatedChunk]:
+def _overlapping_chunks(chunks: Sequence[ChunkWithOffset], start: int, stop: int) -> Sequence[ChunkWithOffset]:
     first = bisect_right(chunks, start, key=lambda chunk: chunk.start) - 1
     return chunks[first : bisect_left(chunks, stop, key=lambda chunk: chunk.start)]
 
@@ -86,28 +86,28 @@ class MultipartUploads:
     ) -> None:
         """Upload an object in parts of ``least_bytes`` or more; parts that ``origin`` has are copied server-side."""
         new, key, bucket = version.entry, version.put_args["Key"], self._bucket
-        chunks, held = locate_chunks(new.chunks), set(origin.chunks if origin else ())
+        chunks, held = chunks_with_offsets(new.chunks), set(origin.chunks if origin else ())
         size = choose_part_bytes(new.size, least_bytes)
         identity = (key, headers, new.chunks, size, origin and (origin.key, origin.chunks))
         name = blake3(msgspec.msgpack.encode(identity)).hexdigest(16)
-        upload, etags = await self._start_or_resume(name, key, headers)
+        upload, etags = await self._start_or_resume_upload(name, key, headers)
 
         async def send_part(number: int) -> None:
             start, stop = (number - 1) * size, min(number * size, new.size)
             # Copy even a part that an earlier attempt copied: that attempt may not have verified the copy source.
             if origin is not None and held.issuperset(_overlapping_chunks(chunks, start, stop)):
-                how = {"CopySourceRange": f"bytes={start}-{stop - 1}", **origin.copy_arguments(bucket)}
+                how = {"CopySourceRange": f"bytes={start}-{stop - 1}", **origin.copy_request_arguments(bucket)}
                 response = await bucket.call("upload_part_copy", PartNumber=number, **upload, **how)
                 etags[number] = response["CopyPartResult"]["ETag"]
             elif number not in etags:
                 async with self._in_memory:
-                    data = await read_range(self._reader, version, chunks, start, stop)
+                    data = await read_source_file_range(self._reader, version, chunks, start, stop)
                     etags[number] = (await bucket.call("upload_part", PartNumber=number, Body=data, **upload))["ETag"]
 
         numbers = range(1, -(-new.size // size) + 1)
         await for_each(numbers, send_part, self._reader.jobs)
         if origin is not None:
-            await self._require_unchanged(origin)
+            await self._require_copy_source_unchanged(origin)
         parts = [{"PartNumber": number, "ETag": etags[number]} for number in numbers]
         self._lease.check()
         try:
@@ -116,17 +116,17 @@ class MultipartUploads:
             )
         except ProviderError as error:
             if isinstance(error, InvalidRequest) and not error.is_too_large:  # resuming it would fail again
-                await self._abort(name)
+                await self._abort_upload(name)
             raise
         self._stored.record.uploads.pop(name, None)
 
-    async def _require_unchanged(self, origin: CopySource) -> None:
+    async def _require_copy_source_unchanged(self, origin: CopySource) -> None:
         """Raise NotFound if the copied object has changed, because some providers ignore the copy precondition."""
         head = await self._bucket.head(origin.key)
         if head is None or (head["ETag"], stored_digest(head)) != (origin.head["ETag"], stored_digest(origin.head)):
             raise provider_error(NotFound, f"{origin.key} was replaced while it was being copied", "upload_part_copy")
 
-    async def _start_or_resume(self, name: str, key: str, headers: Headers) -> tuple[Headers, dict[int, str]]:
+    async def _start_or_resume_upload(self, name: str, key: str, headers: Headers) -> tuple[Headers, dict[int, str]]:
         """Return the key and ID of the upload ``name``, and the ETags of the parts that it already has."""
         uploads, etags = self._stored.record.uploads, dict[int, str]()
         if name in uploads:
@@ -138,19 +138,19 @@ class MultipartUploads:
                     if not page.get("IsTruncated"):
                         return upload, etags
             await self._stored.require_bucket_writable()  # an outage must not discard the parts
-            await self._abort(name)
+            await self._abort_upload(name)
         uploads[name] = key, (await self._bucket.call("create_multipart_upload", Key=key, **headers))["UploadId"]
         await self._stored.save()
         return {"Key": key, "UploadId": uploads[name][1]}, {}
 
-    async def abort_unneeded(self, will_retry: Callable[[str], bool]) -> None:
+    async def abort_unneeded_uploads(self, will_retry: Callable[[str], bool]) -> None:
         """Abort unfinished uploads, whose parts cost money, except the newest of each key that will be retried."""
         uploads = self._stored.record.uploads
         newest = {key: name for name, (key, _) in uploads.items() if will_retry(key)}
         for name in uploads.keys() - [*newest.values()][: limits.FAILED_PATHS_MAX]:
-            await self._abort(name)
+            await self._abort_upload(name)
 
-    async def _abort(self, name: str) -> None:
+    async def _abort_upload(self, name: str) -> None:
         key, upload = self._stored.record.uploads[name]
         try:
             with suppress(NotFound):

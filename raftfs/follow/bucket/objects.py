@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any, Final
 
 from raftfs import limits
-from raftfs.client.api.chunk_lists import locate_chunks
+from raftfs.client.api.chunk_lists import chunks_with_offsets
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.export_pages import TreeEntry
 from raftfs.errors import InvalidRequest, PreconditionFailed, Pruned, Unavailable
@@ -30,11 +30,11 @@ _PUT_BYTES_MAX: Final = 128 * 1024**2  # buffered in memory, for a provider that
 _WriteMethod = Callable[[Headers], Awaitable[object]]
 
 
-def key_of(bucket: Bucket, path: str) -> str:
+def object_key_for_path(bucket: Bucket, path: str) -> str:
     return bucket.prefix + path[1:]
 
 
-def path_of(bucket: Bucket, key: str) -> str:
+def path_for_object_key(bucket: Bucket, key: str) -> str:
     return "/" + key.removeprefix(bucket.prefix).removesuffix("/")
 
 
@@ -55,7 +55,7 @@ class ObjectWriter:
         self._lease.check()
         return await self._bucket.call(operation, **arguments)
 
-    async def find_key_problem(self, key: str) -> str | None:
+    async def reason_key_is_unusable(self, key: str) -> str | None:
         if key == self._bucket.prefix + MARKER_NAME:
             return "this name is reserved for the replication marker: rename the file"
         if not is_key_length_valid(key):
@@ -73,8 +73,8 @@ class ObjectWriter:
         """Write a file's object unless it is up to date. Raises ProviderError if that fails or its metadata is lost.
         ``old_path``: the file's path at the marker's revision. ``is_new``: the object probably does not exist.
         ``verify``: check the bytes of an existing object. ``after``: the error of the previous attempt."""
-        key, forms = key_of(self._bucket, new.path), object_headers.build_metadata_encodings(new)
-        if unusable := await self.find_key_problem(key):
+        key, forms = object_key_for_path(self._bucket, new.path), object_headers.build_metadata_encodings(new)
+        if unusable := await self.reason_key_is_unusable(key):
             raise provider_error(InvalidRequest, unusable)
         if is_new and old_path == new.path and new.size <= limits.INLINE_BYTES_MAX and forms.complete and not after:
             with suppress(ProviderError):
@@ -87,29 +87,29 @@ class ObjectWriter:
         version = ObjectToWrite(
             new, revision, {"Key": key} | ({} if isinstance(after, PreconditionFailed) else condition)
         )
-        if head is not None and not await self._is_intact(version, head, verify=verify):
+        if head is not None and not await self._is_existing_object_intact(version, head, verify=verify):
             head = None
         if head and any(
             headers_match(head, form) for form in (*forms.complete, object_headers.legacy_metadata_headers(new))
         ):
             return None
         origin = await self._find_copy_source(new, old_path, head) if new.size > limits.INLINE_BYTES_MAX else None
-        missing = set(locate_chunks(new.chunks)).difference(origin.chunks if origin else ())
-        await self._reader.require_readable(new.path, revision, missing)
+        missing = set(chunks_with_offsets(new.chunks)).difference(origin.chunks if origin else ())
+        await self._reader.recheck_unreadable_chunks(new.path, revision, missing)
         write = partial(self._write_with_fallbacks, version, origin, is_last_attempt=after is not None)
         reason = object_headers.TOO_LARGE_REASON
         for form in forms.complete:
             try:
                 return await write(form)
             except ProviderError as error:
-                if not error.may_be_due_to_headers:
+                if not error.may_be_caused_by_headers:
                     raise
                 reason = error.detail
         if head is None or not headers_match(head, forms.reduced):
             await write(forms.reduced)
         raise provider_error(InvalidRequest, f"the file's contents were replicated, but not its metadata: {reason}")
 
-    async def _is_intact(self, version: ObjectToWrite, head: Headers, *, verify: bool) -> bool:
+    async def _is_existing_object_intact(self, version: ObjectToWrite, head: Headers, *, verify: bool) -> bool:
         """Return False if an object contradicts its stored digest or, with ``verify``, lacks the file's bytes."""
         new = version.entry
         if stored_digest(head) not in (content_digest(new), legacy_digest(new)):
@@ -124,7 +124,7 @@ class ObjectWriter:
     async def _find_copy_source(self, new: TreeEntry, old_path: str, head: Headers | None) -> CopySource | None:
         """Return an existing object from which the provider can copy bytes to save an upload, or None. It holds either
         the bytes of ``new`` or the last replicated version of the file."""
-        key, since = key_of(self._bucket, old_path), self._stored.record.marker.revision
+        key, since = object_key_for_path(self._bucket, old_path), self._stored.record.marker.revision
         if old_path != new.path:
             head = None
             with suppress(ProviderError):
@@ -143,7 +143,7 @@ class ObjectWriter:
             if is_legacy
             else stored_digest(head) == content_digest(same)
         )
-        return CopySource(key, head, locate_chunks(same.chunks)) if is_usable else None
+        return CopySource(key, head, chunks_with_offsets(same.chunks)) if is_usable else None
 
     async def _write_with_fallbacks(
         self, version: ObjectToWrite, origin: CopySource | None, headers: Headers, *, is_last_attempt: bool
@@ -171,14 +171,14 @@ class ObjectWriter:
         if the provider enforces its condition. A multipart copy is verified before it is completed."""
         if origin is None:
             return []
-        new, chunks = version.entry, locate_chunks(version.entry.chunks)
+        new, chunks = version.entry, chunks_with_offsets(version.entry.chunks)
         methods: list[_WriteMethod] = []
         if (
             origin.chunks == chunks
             and new.size <= _COPY_BYTES_MAX
             and await self._bucket.enforces_copy_precondition(MARKER_NAME)
         ):
-            copy_arguments = origin.copy_arguments(self._bucket)
+            copy_arguments = origin.copy_request_arguments(self._bucket)
             copy = {"Key": version.put_args["Key"], "MetadataDirective": "REPLACE", **copy_arguments}
 
             async def copy_whole(headers: Headers) -> None:

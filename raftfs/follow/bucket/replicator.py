@@ -17,10 +17,10 @@ from raftfs.client import AsyncClient
 from raftfs.client.api.leases import HeldLease
 from raftfs.errors import Diverged, InvalidRequest, Pruned, Unavailable
 from raftfs.follow import advice, feed
-from raftfs.follow.bandwidth_limit import BandwidthLimiter, Rate
+from raftfs.follow.bandwidth_limit import BandwidthLimiter, ScheduledRateLimit
 from raftfs.follow.batch import (
     SINGLE_ENTRY_KINDS,
-    is_large_move,
+    is_large_rename_or_copy,
     normalize_roots,
     replicated_changes,
     split_into_batches,
@@ -28,10 +28,10 @@ from raftfs.follow.batch import (
 from raftfs.follow.bucket.enrollment import BucketReplicationSetup
 from raftfs.follow.bucket.marker import MarkerRecord, StoredMarkerRecord, load_record, read_record
 from raftfs.follow.bucket.mirror import MirrorPass
-from raftfs.follow.bucket.objects import ObjectWriter, path_of
+from raftfs.follow.bucket.objects import ObjectWriter, path_for_object_key
 from raftfs.follow.bucket.requests import Bucket
 from raftfs.follow.contents import SourceReader
-from raftfs.follow.failures import RetrySchedule
+from raftfs.follow.failures import SkippedFileRetrySchedule
 from raftfs.follow.lag import has_caught_up, periodic_lag_reports, report_divergence, report_lag
 from raftfs.follow.retry_loop import (
     REPLICATOR_LEASE,
@@ -53,9 +53,9 @@ _PROMOTION_CHECK_S: Final = 60.0  # how often an idle replicator checks whether 
 
 
 async def follow_to_bucket(
-    source: AsyncClient, bucket: Bucket, roots: Iterable[StorePath] = ("/",), *, rates: Sequence[Rate] = (),
-    jobs: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT, compare: bool = False, once: bool = False,
-    change_paths: bool = False, reseed: bool = False,
+    source: AsyncClient, bucket: Bucket, roots: Iterable[StorePath] = ("/",), *,
+    rates: Sequence[ScheduledRateLimit] = (), jobs: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+    compare: bool = False, once: bool = False, change_paths: bool = False, reseed: bool = False,
 ) -> MarkerRecord:  # fmt: skip
     """Replicate the paths ``roots`` of ``source`` to a bucket until it is promoted, then return its record. The other
     arguments and the errors are those of ``follow``, except that only bucket versioning preserves what ``reseed``
@@ -99,7 +99,7 @@ class _BucketReplicator:
         self.enrollment = BucketReplicationSetup(reader.source, bucket, roots)
         self._stored: StoredMarkerRecord
         self._objects: ObjectWriter
-        self._retries = RetrySchedule(reader.source)
+        self._retries = SkippedFileRetrySchedule(reader.source)
 
     @property
     def record(self) -> MarkerRecord:
@@ -109,19 +109,19 @@ class _BucketReplicator:
         """Replicate until the bucket is promoted or has reached the source revision ``until``."""
         source, url = self._reader.source, self._bucket.url
         await self._bucket.wait_for_abandoned_requests()
-        self._stored = await self.enrollment.prepare(accepts_loss=self.accepts_loss)
+        self._stored = await self.enrollment.load_or_create_marker_record(accepts_loss=self.accepts_loss)
         self._objects = ObjectWriter(self._reader, self._bucket, self._stored, lease)
         if self.record.marker.is_promoted:
             return await report_lag(source, self.record.marker.source, url, None)
         try:
-            return await self._replicate(until)
+            return await self._catch_up_and_stream_changes(until)
         except Diverged:
             await self.enrollment.verify(self.record.marker)
             raise Unavailable(
                 "the source was rolled back, but the bucket had not received any of the lost changes"
             ) from None
 
-    async def _replicate(self, until: int | None) -> None:
+    async def _catch_up_and_stream_changes(self, until: int | None) -> None:
         source, url = self._reader.source, self._bucket.url
         async with periodic_lag_reports(
             source, None, url, lambda: self.record.marker, lambda: self.record.failures().entries
@@ -130,7 +130,7 @@ class _BucketReplicator:
                 await self._skip_to_latest_revision()
             while True:
                 try:
-                    return await self._watch(until)
+                    return await self._stream_source_changes(until)
                 except Pruned as error:
                     log.info(
                         "skipping ahead to the current revision, because the source no longer retains an "
@@ -144,7 +144,7 @@ class _BucketReplicator:
         the source's events name, or the whole tree if the events cannot be used."""
         source, marker = self._reader.source, self.record.marker
         if not self.accepts_loss and marker.revision is not None:
-            await feed.require_revision(source, marker.revision, marker.time_ms, marker.timeline)
+            await feed.require_revision_in_history(source, marker.revision, marker.time_ms, marker.timeline)
         start_ms, changes, is_known = time.time_ns() // 10**6, list[Change](), False
         async with pinned_revision(source) as goal:
             bookmark = await source._bookmark_at(goal, None if self.accepts_loss else marker.bookmark)
@@ -157,12 +157,12 @@ class _BucketReplicator:
                 if has_events and marker.revision is not None and marker.revision < goal:
                     async for event in feed.events_until(source, marker, goal):
                         found = replicated_changes(event, self._roots)
-                        changes += found if len(changes) < _CHANGES_MAX else filter(is_large_move, found)
+                        changes += found if len(changes) < _CHANGES_MAX else filter(is_large_rename_or_copy, found)
                     is_known = len(changes) < _CHANGES_MAX
             changes += [] if is_known else [Change(change="reset", path=root) for root in self._roots]
             await self._apply_changes(changes, goal, verify=self.accepts_loss)
             if not is_known:
-                self._retries.postpone()
+                self._retries.restart_backoff_timer()
             await source.bookmark(bookmark)  # verifies that everything was read from one timeline
             await self._save_marker(goal, await feed.revision_time_ms(source, goal) or start_ms, bookmark.timeline)
         self.accepts_loss = False
@@ -174,7 +174,7 @@ class _BucketReplicator:
         await MirrorPass(source, self._bucket, self._objects, self._stored, changes, reader.jobs, verify=verify).run()
         record.must_verify = (record.must_verify or verify) and bool(record.left_out)
 
-    async def _retry_failures(self) -> None:
+    async def _retry_skipped_files(self) -> None:
         record, before = self.record, self.record.model_copy()
         if not self._retries.is_due(record.left_out):
             return
@@ -184,20 +184,20 @@ class _BucketReplicator:
                 changes = [Change(change="reset", path=entry.path) for entry in record.failures().entries]
                 await self._apply_changes(changes, revision, verify=record.must_verify)
             if record != before:
-                await self._abort_uploads()
+                await self._abort_unneeded_uploads()
                 await self._stored.save()
 
-    async def _abort_uploads(self) -> None:
+    async def _abort_unneeded_uploads(self) -> None:
         failures = self.record.failures()
-        await self._objects.uploads.abort_unneeded(
-            lambda key: bool(failures.find_at_or_above(path_of(self._bucket, key)))
+        await self._objects.uploads.abort_unneeded_uploads(
+            lambda key: bool(failures.find_at_or_above(path_for_object_key(self._bucket, key)))
         )
 
     async def _save_marker(self, revision: int, time_ms: int, timeline: str | None) -> None:
-        await self._abort_uploads()
+        await self._abort_unneeded_uploads()
         await self._stored.save(revision=revision, time_ms=time_ms, timeline=timeline, goal=None)
 
-    async def _watch(self, until: int | None) -> None:
+    async def _stream_source_changes(self, until: int | None) -> None:
         marker, saved_s, checked_s = self.record.marker, time.monotonic(), time.monotonic()
         reached = marker.revision or 0
         ahead = feed.events_after(self._reader.source, reached, marker.time_ms, marker.timeline)
@@ -209,7 +209,7 @@ class _BucketReplicator:
                         await self._save_marker(reached, events[-1].time_ms, events[-1].timeline)
                         saved_s = checked_s = time.monotonic()
                 if until is None or reached >= until:
-                    await self._retry_failures()
+                    await self._retry_skipped_files()
                 if until is not None and reached >= until:
                     return
                 if time.monotonic() > checked_s + _PROMOTION_CHECK_S:

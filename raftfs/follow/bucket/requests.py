@@ -41,7 +41,7 @@ class ProviderError(errors.RaftfsError):
         return self.operation in ("copy_object", "upload_part_copy")
 
     @property
-    def may_be_due_to_headers(self) -> bool:
+    def may_be_caused_by_headers(self) -> bool:
         is_rejected = self.kind is errors.InvalidRequest or self.provider_code == "SignatureDoesNotMatch"
         return is_rejected and not self.is_too_large and self.operation in ("put_object", "create_multipart_upload")
 
@@ -150,12 +150,12 @@ class Bucket:
         this is probed once, in a never-completed upload that copies ``name``, an existing object below the prefix."""
         async with self._probe_lock:
             if self._checks_copy_source is None:
-                self._checks_copy_source = await self._probe_copy_condition(self.prefix + name)
+                self._checks_copy_source = await self._probe_copy_precondition(self.prefix + name)
                 if not self._checks_copy_source:
                     log.info("%s does not enforce conditional copies: small files are uploaded again instead", self.url)
         return self._checks_copy_source and not self._no_condition_ops
 
-    async def _probe_copy_condition(self, source: str) -> bool:
+    async def _probe_copy_precondition(self, source: str) -> bool:
         upload, is_enforced = {"Key": f"{source}.probe"}, False
         copy = {"CopySource": {"Bucket": self.name, "Key": source}, "CopySourceIfMatch": f'"{"0" * 32}"'}
         try:

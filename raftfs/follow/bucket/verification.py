@@ -9,9 +9,9 @@ from typing import Final
 
 from blake3 import blake3
 
-from raftfs.client.api.chunk_lists import locate_chunks
+from raftfs.client.api.chunk_lists import chunks_with_offsets
 from raftfs.errors import Unavailable
-from raftfs.follow.bucket.multipart import ObjectToWrite, choose_part_bytes, read_range
+from raftfs.follow.bucket.multipart import ObjectToWrite, choose_part_bytes, read_source_file_range
 from raftfs.follow.bucket.requests import Bucket, ProviderError
 from raftfs.follow.contents import UNREADABLE_ERRORS, SourceReader
 
@@ -44,14 +44,14 @@ async def _download_matches(reader: SourceReader, bucket: Bucket, version: Objec
 
 async def _etag_matches(reader: SourceReader, version: ObjectToWrite, etag: str) -> bool:
     """Return True if the ETag is the file's MD5 or multipart MD5. With some encryption or providers, it is neither."""
-    new, chunks, etag = version.entry, locate_chunks(version.entry.chunks), etag.strip('"')
+    new, chunks, etag = version.entry, chunks_with_offsets(version.entry.chunks), etag.strip('"')
     size, is_multipart = choose_part_bytes(new.size), "-" in etag
     starts, total = range(0, new.size, size), hashlib.md5(usedforsecurity=False)
     if is_multipart and not etag.endswith(f"-{len(starts)}"):
         return False
     try:
         for start in starts:
-            data = await read_range(reader, version, chunks, start, min(start + size, new.size))
+            data = await read_source_file_range(reader, version, chunks, start, min(start + size, new.size))
             if is_multipart:
                 data = (await asyncio.to_thread(hashlib.md5, data, usedforsecurity=False)).digest()
             await asyncio.to_thread(total.update, data)

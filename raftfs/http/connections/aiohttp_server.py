@@ -45,7 +45,7 @@ class AiohttpServer(web.Server):
     """A factory of aiohttp request handlers. ``handle`` responds to one request through its writer."""
 
     def __init__(
-        self, handle: Callable[[AiohttpResponseWriter], Awaitable[None]], metrics: HttpMetrics, keep_alive_s: float
+        self, handle: Callable[[AiohttpExchange], Awaitable[None]], metrics: HttpMetrics, keep_alive_s: float
     ) -> None:
         super().__init__(self._handle, request_factory=self._create_request)
         self._respond = handle
@@ -69,9 +69,9 @@ class AiohttpServer(web.Server):
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         handler = request.protocol
         assert isinstance(handler, AiohttpHandler)
-        writer = AiohttpResponseWriter(request, handler.peer, has_bad_version=handler.has_bad_version)
+        writer = AiohttpExchange(request, handler.peer, has_bad_version=handler.has_bad_version)
         handler.cancellable_task = asyncio.current_task() if request.method in READ_METHODS else None
-        handler.probe_client()
+        handler.probe_half_closed_client()
         try:
             await self._respond(writer)
         finally:
@@ -104,7 +104,7 @@ def warn_if_aiohttp_unsupported() -> None:
         )
 
 
-class AiohttpResponseWriter:
+class AiohttpExchange:
     """One request that aiohttp has parsed: reads its body and writes its response."""
 
     can_stream = True
@@ -274,10 +274,10 @@ class AiohttpHandler(web.RequestHandler):
         self._half_closed = True
         self._fail_incomplete_bodies(IncompleteBody("the client closed the connection"))
         self.close()
-        self.probe_client()
+        self.probe_half_closed_client()
         return True
 
-    def probe_client(self) -> None:
+    def probe_half_closed_client(self) -> None:
         """If the client has half-closed during a read request, start probing whether it has disconnected entirely."""
         if self._half_closed and self.cancellable_task is not None and self.transport is not None:
             self.transport = wrap_with_disconnect_probe(self.transport)

@@ -28,7 +28,7 @@ from raftfs.limits import BODY_IDLE_S_MAX, PLAIN_BODY_BYTES_MAX, PLAIN_HEAD_BYTE
 from raftfs.net.file_parts import LocalPart, SocketPart
 
 
-class AcceptingServer(RequestServer, Protocol):
+class ConnectionAcceptor(RequestServer, Protocol):
     aiohttp_server: AiohttpServer
     connections: set[HttpConnection]
     is_closing: bool
@@ -41,7 +41,7 @@ class HttpConnection(asyncio.Protocol):
 
     can_stream = True
 
-    def __init__(self, server: AcceptingServer) -> None:
+    def __init__(self, server: ConnectionAcceptor) -> None:
         self.server = server
         self._transport: asyncio.Transport | None = None
         self.peer = ConnectionPeer()
@@ -100,7 +100,7 @@ class HttpConnection(asyncio.Protocol):
         if self._multiplexed is not None or self._aiohttp_handler is not None or self._transport is None:
             return
         if self._call is not None:
-            self._call.fall_back()
+            self._call.fall_back_to_slow_path()
         if self._task is None:
             self._transport.close()
             return
@@ -181,7 +181,7 @@ class HttpConnection(asyncio.Protocol):
             if b"\r\n\r\n" in data or len(data) > PLAIN_HEAD_BYTES_MAX:
                 self._pass_to_aiohttp(None)
             else:
-                self._wait_for_request()
+                self._schedule_aiohttp_fallback()
         elif (
             head.target == multiplexed_connection.UPGRADE_TARGET
             and head.headers.get("Upgrade") in multiplexed_connection.PROTOCOLS
@@ -191,7 +191,7 @@ class HttpConnection(asyncio.Protocol):
             self._pass_to_aiohttp(head.body_end)
         elif len(data) < head.body_end:
             self._head = head
-            self._wait_for_request()
+            self._schedule_aiohttp_fallback()
         else:
             self._clear_partial_request()
             self._buffer, self._is_head = data[head.body_end :], head.method == "HEAD"
@@ -212,9 +212,9 @@ class HttpConnection(asyncio.Protocol):
         if self._transport is not None:
             if not self._transport.is_closing():
                 self._transport.write(data)
-            self._continue_or_close(self._transport)
+            self._start_next_request_or_close(self._transport)
 
-    def _wait_for_request(self) -> None:
+    def _schedule_aiohttp_fallback(self) -> None:
         """Pass the connection to aiohttp unless the rest of the request arrives shortly."""
         if self._wait_timer is None:
             self._wait_timer = asyncio.get_running_loop().call_later(PLAIN_WAIT_S_MAX, self._pass_to_aiohttp, None)
@@ -245,7 +245,7 @@ class HttpConnection(asyncio.Protocol):
         assert self._transport is not None
         self.peer = self.peer._replace(supports_zero_copy=False)  # a frame holds a whole response
         self._buffer = b""  # the remote server sends no frame before it receives this response
-        self._transport.write(multiplexed_connection.upgrade_response(protocol))
+        self._transport.write(multiplexed_connection.encode_upgrade_response(protocol))
         self._multiplexed = MultiplexedHandler(self.server, self)
         self._transport.set_protocol(self._multiplexed.connection)
         self._multiplexed.connection.connection_made(self._transport)
@@ -261,9 +261,9 @@ class HttpConnection(asyncio.Protocol):
         finally:
             self._task, self.idle_since_s = None, time.monotonic()
             if self._transport is not None:
-                self._continue_or_close(self._transport)
+                self._start_next_request_or_close(self._transport)
 
-    def _continue_or_close(self, transport: asyncio.Transport) -> None:
+    def _start_next_request_or_close(self, transport: asyncio.Transport) -> None:
         if self._should_close or self.server.is_closing or (self._half_closed and not self._buffer):
             transport.close()
         elif self._buffer:

@@ -40,7 +40,7 @@ PROTOCOLS: Final = ("raftfs-frames-2", "raftfs-frames")
 CANCEL_METHOD: Final = "CANCEL"
 
 
-def upgrade_response(protocol: str) -> bytes:
+def encode_upgrade_response(protocol: str) -> bytes:
     return f"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: {protocol}\r\n\r\n".encode()
 
 
@@ -110,7 +110,7 @@ class MultiplexedHandler:
         """Stop accepting requests, wait up to ``grace_s`` for those in progress, and close the connection."""
         self.connection.pause_reading()
         for call in list(self.calls.values()):
-            call.fall_back()
+            call.fall_back_to_slow_path()
         if self._tasks:
             _, late = await asyncio.wait(self._tasks, timeout=grace_s)
             for task in late:
@@ -119,10 +119,10 @@ class MultiplexedHandler:
 
     def _on_connection_lost(self, _: Connection) -> None:
         for number in list(self._reads):
-            self._cancel_read(number)
+            self._cancel_read_request(number)
         self._owner.connection_lost(None)
 
-    def _cancel_read(self, number: int) -> None:
+    def _cancel_read_request(self, number: int) -> None:
         if (task := self._reads.pop(number, None)) is not None:
             task.get_loop().call_soon(task.cancel)  # after its first step, so that its cleanup runs
 
@@ -135,7 +135,7 @@ class MultiplexedHandler:
             self.connection.abort()
             return
         if framed.method == CANCEL_METHOD:
-            self._cancel_read(framed.number)
+            self._cancel_read_request(framed.number)
             return
         self._owner.idle_since_s = time.monotonic()
         body = RequestBody(len(framed.body), data=framed.body)

@@ -90,7 +90,7 @@ class InodeTable:
             return None
         return paths.join(self.root_path, "/".join(reversed(names))) if names else self.root_path
 
-    def relative_parts(self, path: str) -> list[str]:
+    def components_below_mount_root(self, path: str) -> list[str]:
         return paths.components(path)[self._root_depth :]
 
     def find(self, path: str) -> Inode | None:
@@ -98,11 +98,11 @@ class InodeTable:
         if not paths.is_inside(path, self.root_path):
             return None
         node: Inode | None = self.root
-        for name in self.relative_parts(path):
+        for name in self.components_below_mount_root(path):
             node = None if node is None else self.child(node, name)
         return node
 
-    def get_or_add(self, parent: Inode, name: str, observed: EntryAtRevision) -> Inode:
+    def get_add_or_replace(self, parent: Inode, name: str, observed: EntryAtRevision) -> Inode:
         """Return the known inode under this name if it is the observed file; otherwise replace it with a new inode."""
         parent = _resolve_merged_inode(parent)
         old, applied_revision = self.child(parent, name), min(self.applied_revision, parent.children_revision)
@@ -121,14 +121,14 @@ class InodeTable:
         parent.children[name] = node
         return node
 
-    def get_or_add_listed(self, parent: Inode, entry: Entry, revision: int) -> Inode | None:
+    def get_or_add_from_listing(self, parent: Inode, entry: Entry, revision: int) -> Inode | None:
         """Return the inode for an entry of a listing, or None if a newer or different file is known under its name."""
         known = self.child(parent, entry.name)
         if known is not None and known.is_new:
             return known
         if revision < parent.names_revision or (known is not None and not known.is_same_file(entry)):
             return None
-        return self.get_or_add(parent, entry.name, EntryAtRevision(entry, revision))
+        return self.get_add_or_replace(parent, entry.name, EntryAtRevision(entry, revision))
 
     def add_unsaved(self, parent: Inode, name: str, observed: EntryAtRevision) -> Inode:
         """Add a file or directory that is not in the store yet, with one reference for ``Writeback``."""
@@ -220,10 +220,10 @@ class InodeTable:
         parent.note_possible_child_name(name)
         self._nodes[node.node_id] = parent.children[name] = node
 
-    def ensure_directory(self, path: str) -> Inode:
+    def ensure_directory_inode(self, path: str) -> Inode:
         """Return the inode of a directory, adding path-only placeholders for it and its ancestors where necessary."""
         node = self.root
-        for name in self.relative_parts(path):
+        for name in self.components_below_mount_root(path):
             child = self.child(node, name)
             if child is None:
                 entry = Entry(path=path, name=name, type="directory", size=0, revision=0, created_ms=0, modified_ms=0)
@@ -262,7 +262,7 @@ class InodeTable:
                 del parent.children[node.name]
             node = parent
 
-    def invalidate_subtree(self, node: Inode, revision: int) -> Iterator[Inode]:
+    def note_unreported_subtree_changes(self, node: Inode, revision: int) -> Iterator[Inode]:
         """Record that a subtree may have unreported changes up to ``revision``. Yield its in-memory inodes, which the
         caller must mark as stale."""
         stack = [node]

@@ -12,7 +12,7 @@ from raftfs import limits
 from raftfs.disk.file_attributes import CTIME, MTIME, SYMLINK_TYPE, FileAttributes, read_attributes, time_text
 from raftfs.models import Entry
 from raftfs.mount.kernel.channel import FuseError
-from raftfs.mount.store_client import EntryAtRevision, MetadataChanges, apply_changes
+from raftfs.mount.store_client import EntryAtRevision, MetadataChanges, apply_metadata_changes
 
 if TYPE_CHECKING:
     from raftfs.mount.content.file_content import FileContent
@@ -29,7 +29,7 @@ def new_random_file_id() -> str:
     return str(secrets.randbits(52))
 
 
-def decode_name(name: bytes) -> str:
+def decode_file_name(name: bytes) -> str:
     """Decode a file name from the kernel. Raise FuseError (ENAMETOOLONG, EILSEQ) if the store cannot hold it."""
     if len(name) > limits.COMPONENT_BYTES_MAX:
         raise FuseError(errno.ENAMETOOLONG)
@@ -180,7 +180,7 @@ class Inode:
     @property
     def metadata(self) -> dict[str, str]:
         """The metadata, including unsaved changes."""
-        return apply_changes(self.entry.metadata, self.pending_metadata)
+        return apply_metadata_changes(self.entry.metadata, self.pending_metadata)
 
     @property
     def attributes(self) -> FileAttributes:
@@ -204,7 +204,7 @@ class Inode:
     def is_dirty(self) -> bool:
         return self.is_new or bool(self.pending_metadata) or (self.content is not None and self.content.is_dirty)
 
-    def may_contain(self, name: str) -> bool:
+    def may_have_child_named(self, name: str) -> bool:
         """Return False if the store certainly has no such name in this directory."""
         return self.possible_names is None or name in self.possible_names
 

@@ -12,7 +12,7 @@ from raftfs import paths
 from raftfs.errors import RaftfsError
 from raftfs.models import Change, WatchEvent
 from raftfs.mount.cache.inodes import Inode
-from raftfs.mount.cache.kernel_names import note_moved
+from raftfs.mount.cache.kernel_names import note_renamed_from
 from raftfs.mount.cache.view import CachedView
 from raftfs.mount.kernel.channel import FuseError
 
@@ -26,7 +26,7 @@ class CacheInvalidator:
         self._view, self._tree, self._validator = view, view.tree, view.validator
         self._refresh_tasks: dict[Inode, asyncio.Task[None]] = {}  # for stale open files
 
-    async def watch_changes(self) -> None:
+    async def watch_and_invalidate(self) -> None:
         """Apply the store's changes until cancelled. Raise Pruned if the store no longer has all unreported changes.
 
         Changes from before the watch starts are not reported, so everything cached is first marked as stale.
@@ -35,14 +35,14 @@ class CacheInvalidator:
         since = (await self._view.store.read_entry(top, is_directory=True)).revision
         self._mark_subtree_stale(self._tree.root, since)
         self._validator.note_watch_progress(since)
-        self._view.invalidate_root()
+        self._view.invalidate_root_attributes()
         try:
             async for revision, events in self._view.store.watch_with_progress(top, since):
                 for event in events:
                     self._apply_event(event)
                 self._validator.note_watch_progress(revision)
         finally:
-            self._view.invalidate_root(is_watching=False)
+            self._view.invalidate_root_attributes(is_watching=False)
 
     def close(self) -> None:
         for task in self._refresh_tasks.values():
@@ -51,34 +51,34 @@ class CacheInvalidator:
     def _apply_event(self, event: WatchEvent) -> None:
         for change in event.changes:
             if change.moved_out and (moved_out := self._tree.find(change.path)) is not None:
-                for each in self._tree.invalidate_subtree(moved_out, event.revision):
+                for each in self._tree.note_unreported_subtree_changes(moved_out, event.revision):
                     each.is_moved_out = each.content is not None
             if change.change in _IN_PLACE_CHANGES:
                 node = self._tree.find(change.path)
                 if change.path != self._tree.root_path and (parent := self._tree.find(paths.split(change.path)[0])):
                     parent.note_child_changed(event.revision)
                 if node is not None and node.observed.revision < event.revision:
-                    self._mark_stale(node)
+                    self._mark_stale_and_refresh_if_open(node)
                 if node is self._tree.root:
-                    self._view.invalidate_root()
+                    self._view.invalidate_root_attributes()
             elif change.path == self._tree.root_path:
                 self._mark_subtree_stale(self._tree.root, event.revision)
-                self._view.invalidate_root()
+                self._view.invalidate_root_attributes()
             else:
-                self._apply_name_change(change, event)
+                self._apply_namespace_change(change, event)
 
-    def _apply_name_change(self, change: Change, event: WatchEvent) -> None:
+    def _apply_namespace_change(self, change: Change, event: WatchEvent) -> None:
         moved = None
         if change.change == "renamed" and change.source is not None:
             moved = self._inode_before_event(change.source, event)
-            self._note_name_change(change.source, event)
-        self._note_name_change(change.path, event)
+            self._note_change_in_parent(change.source, event)
+        self._note_change_in_parent(change.path, event)
         existing = self._inode_before_event(change.path, event)
         if moved is not None:
             # Descriptors of the file, or of files below the directory, stay valid.
             parent, name = paths.split(change.path)
-            note_moved(moved, change.source or change.path)
-            self._tree.move(moved, self._tree.ensure_directory(parent), name, event.revision)
+            note_renamed_from(moved, change.source or change.path)
+            self._tree.move(moved, self._tree.ensure_directory_inode(parent), name, event.revision)
         elif existing is not None:
             if change.change in ("removed", "renamed"):
                 self._tree.detach(existing)
@@ -90,7 +90,7 @@ class CacheInvalidator:
         node = self._tree.find(path)
         return node if node is not None and not node.is_new and node.last_revision_at_path < event.revision else None
 
-    def _note_name_change(self, path: str, event: WatchEvent) -> None:
+    def _note_change_in_parent(self, path: str, event: WatchEvent) -> None:
         """Record that the parent directory of ``path`` has gained or lost that name."""
         parent_path, name = paths.split(path)
         parent = self._tree.find(parent_path)
@@ -99,18 +99,18 @@ class CacheInvalidator:
         parent.note_possible_child_name(name)
         parent.note_child_changed(event.revision)
         if parent is self._tree.root:
-            self._view.invalidate_root()
+            self._view.invalidate_root_attributes()
         if parent.names_revision < event.revision:
             parent.names_revision = event.revision
             if parent.entry.revision < event.revision:  # otherwise its metadata already has the time
                 parent.names_changed_ns = max(parent.names_changed_ns, event.time_ms * 10**6)
 
-    def _mark_stale(self, node: Inode) -> None:
+    def _mark_stale_and_refresh_if_open(self, node: Inode) -> None:
         """Mark an inode as stale. Refresh an open file immediately, so that programs read the new version."""
         if node.is_new:
             return
         for duplicate in node.open_duplicates:
-            self._mark_stale(duplicate)
+            self._mark_stale_and_refresh_if_open(duplicate)
         node.is_current = False
         if node.content is not None and node not in self._refresh_tasks:
             task = self._refresh_tasks[node] = asyncio.create_task(self._refresh_open_file(node))
@@ -127,7 +127,7 @@ class CacheInvalidator:
                 await asyncio.sleep(_RETRY_DELAY_S)
 
     def _mark_subtree_stale(self, top: Inode, revision: int) -> None:
-        for node in self._tree.invalidate_subtree(top, revision):
-            self._mark_stale(node)
+        for node in self._tree.note_unreported_subtree_changes(top, revision):
+            self._mark_stale_and_refresh_if_open(node)
             if not node.is_new:
                 node.possible_names = None

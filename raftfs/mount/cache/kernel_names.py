@@ -29,7 +29,7 @@ _LOOKUP_TO_USE_S: Final = 1.0
 """The longest time from a path lookup to the request that uses it, including the time for which names are cached."""
 
 
-class OpenCall(NamedTuple):
+class OpenSyscallInfo(NamedTuple):
     """An ``open`` call that started no later than ``started_s``. ``may_be_cached``: the kernel may have skipped the
     lookup. ``is_retry``: the call is a retry after ESTALE, for which the kernel repeats the lookup."""
 
@@ -43,7 +43,7 @@ def _now_s() -> float:
     return asyncio.get_running_loop().time()
 
 
-def note_moved(node: Inode, source: str) -> None:
+def note_renamed_from(node: Inode, source: str) -> None:
     """Record that an inode was renamed from ``source``, a path that the kernel may have cached."""
     if (now_s := _now_s()) < node.kernel_cached_s + _LOOKUP_TO_USE_S:
         if node.kernel_cached_s > node.name_stale_s:  # else the kernel has the name from before an earlier rename
@@ -67,7 +67,7 @@ class StaleNameGuard:
         self.bypass_until_s = float("-inf")  # until this loop time, every lookup queries the store
         self._rejected_at_s: dict[int, float] = {}  # thread -> time of its last ESTALE
 
-    def reject_if_stale(self, node: Inode, thread: int) -> None:
+    def reject_if_path_is_stale(self, node: Inode, thread: int) -> None:
         """Raise FuseError (ESTALE) if the thread may have reached the inode through a stale name."""
         if (
             stale_cached_path(node) is not None
@@ -75,16 +75,16 @@ class StaleNameGuard:
         ):
             raise self._reject_with_estale(thread)
 
-    def inspect_open_syscall(self, node: Inode, thread: int) -> OpenCall:
+    def inspect_open_syscall(self, node: Inode, thread: int) -> OpenSyscallInfo:
         """Estimate when a thread's ``open`` call started, and whether it may have used a cached name. The kernel looks
         up the name just before opening, unless the name is cached or is /proc/self/fd/N."""
         now_s, rejected_s = _now_s(), self._rejected_at_s.pop(thread, None)
         is_retry = rejected_s is not None and node.looked_up_s >= rejected_s
         may_be_cached = now_s < node.kernel_cached_s + _LOOKUP_TO_USE_S and not is_retry
         started_s = now_s if may_be_cached or now_s >= node.looked_up_s + _LOOKUP_TO_USE_S else node.looked_up_s
-        return OpenCall(thread, started_s, may_be_cached, rejected_s is not None)
+        return OpenSyscallInfo(thread, started_s, may_be_cached, rejected_s is not None)
 
-    def reject_open_if_stale(self, node: Inode, call: OpenCall, *, has_name: bool) -> None:
+    def reject_open_if_stale(self, node: Inode, call: OpenSyscallInfo, *, has_name: bool) -> None:
         """Raise FuseError (ESTALE), which makes the kernel resolve the path again, if an ``open`` may have reached the
         wrong file. ``has_name``: the file is not unlinked.
 

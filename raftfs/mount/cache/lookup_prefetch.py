@@ -27,7 +27,7 @@ class LookupPrefetcher:
         self._store, self._tree, self._validator = store, tree, validator
         self._directories: dict[int, _PrefetchProgress] = {}  # by node ID
 
-    def note_miss(self, directory: Inode) -> None:
+    def note_cache_miss(self, directory: Inode) -> None:
         """Record a lookup in this directory that missed the cache but found the name in the store."""
         progress = self._directories.pop(directory.node_id, _PrefetchProgress())
         self._directories[directory.node_id] = progress
@@ -51,4 +51,4 @@ class LookupPrefetcher:
         if not await self._validator.was_directory_moved_or_removed(directory, path, page.revision):
             for entry in page.entries:
                 if self._tree.child(directory, entry.name) is None or not directory.children[entry.name].ref_count:
-                    self._tree.get_or_add_listed(directory, entry, page.revision)
+                    self._tree.get_or_add_from_listing(directory, entry, page.revision)

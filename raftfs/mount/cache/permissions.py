@@ -54,13 +54,13 @@ class WritePermissions:
         return any(paths.is_inside(path, top) for top in self._writable_prefixes)
 
     @property
-    def is_all_writable(self) -> bool:
+    def is_whole_mount_writable(self) -> bool:
         return self.may_write(self._tree.root_path)
 
     def writable_roots(self) -> list[str]:
         """Return the topmost writable paths inside the mounted directory."""
         top = self._tree.root_path
-        if self.is_all_writable:
+        if self.is_whole_mount_writable:
             return [top]
         return [prefix for prefix in self._writable_prefixes if paths.is_inside(prefix, top)]
 
@@ -86,26 +86,26 @@ class WritePermissions:
                 )
                 self._on_change()
 
-    def wrap_handlers(self, handlers: Mapping[int, Handler]) -> dict[int, Handler]:
+    def add_permission_checks(self, handlers: Mapping[int, Handler]) -> dict[int, Handler]:
         """Wrap each handler that modifies files in a permission check, which raises FuseError (EACCES)."""
         return {
-            opcode: self._wrap_handler(handler) if opcode in _MUTATING_OPCODES else handler
+            opcode: self._with_permission_check(handler) if opcode in _MUTATING_OPCODES else handler
             for opcode, handler in handlers.items()
         }
 
-    def _wrap_handler(self, handler: Handler) -> Handler:
+    def _with_permission_check(self, handler: Handler) -> Handler:
         """Wrap a handler in a permission check, which runs synchronously if recent permissions allow all writes."""
 
         def handle(request: FuseRequest) -> Reply | Coroutine[Any, Any, Reply]:
             if request.opcode == Opcode.OPEN and abi.OPEN.unpack_from(request.body)[0] & os.O_ACCMODE == os.O_RDONLY:
                 return handler(request)
-            if self.is_all_writable and asyncio.get_running_loop().time() < self._fetched_s + _CACHE_TTL_S:
+            if self.is_whole_mount_writable and asyncio.get_running_loop().time() < self._fetched_s + _CACHE_TTL_S:
                 return handler(request)
-            return self._check_and_handle(handler, request)
+            return self._authorize_and_handle(handler, request)
 
         return handle
 
-    async def _check_and_handle(self, handler: Handler, request: FuseRequest) -> Reply:
+    async def _authorize_and_handle(self, handler: Handler, request: FuseRequest) -> Reply:
         await self.refresh()
         if not all(map(self.may_write, self._modified_paths(request))):
             raise FuseError(errno.EACCES)

@@ -83,7 +83,7 @@ def lookup_reply(node: Inode, attributes: bytes, ttl_s: float) -> bytes:
     return abi.ENTRY_OUT.pack(node.node_id, 0, seconds, seconds, rest_ns, rest_ns) + attributes
 
 
-def attributes_reply(attributes: bytes, ttl_s: float) -> bytes:
+def encode_attributes_reply(attributes: bytes, ttl_s: float) -> bytes:
     return abi.ATTRIBUTES_OUT.pack(*divmod(int(ttl_s * _SECOND_NS), _SECOND_NS), 0) + attributes
 
 

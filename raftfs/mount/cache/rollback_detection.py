@@ -63,7 +63,7 @@ class RollbackGuardedClient(MountClient):
 
     @cached_property
     def _download_transport(self) -> Transport:
-        return _GuardedTransport(self)
+        return _RollbackGuardedTransport(self)
 
     async def close(self) -> None:
         if self._verify_task is not None:
@@ -78,7 +78,7 @@ class RollbackGuardedClient(MountClient):
         for _ in range(2):  # the first response may be from before this process was frozen
             if self._diverged is None and _now_s() > self._verified_s + _VERIFY_INTERVAL_S:
                 if self._verify_task is None:
-                    self._verify_task = asyncio.create_task(self._verify_bookmark(), name="mount-history")
+                    self._verify_task = asyncio.create_task(self._verify_history_with_store(), name="mount-history")
                     self._verify_task.add_done_callback(lambda task: task.cancelled() or task.exception())
                 verifying = self._verify_task
                 if not (await asyncio.wait([verifying], timeout=within_s))[0]:
@@ -87,7 +87,7 @@ class RollbackGuardedClient(MountClient):
         if self._diverged is not None:
             raise Diverged(self._diverged.detail)
 
-    async def _verify_bookmark(self) -> None:
+    async def _verify_history_with_store(self) -> None:
         _is_verifying.set(True)
         sent_s, newest = _now_s(), self._newest_revision
         try:
@@ -102,7 +102,7 @@ class RollbackGuardedClient(MountClient):
         finally:
             self._verify_task = None
 
-    def note_response(self, response: NodeResponse) -> None:
+    def note_response_revision(self, response: NodeResponse) -> None:
         if (revision := response.headers.get(REVISION, "")).isdecimal():
             self._newest_revision = max(self._newest_revision, int(revision))
 
@@ -116,11 +116,11 @@ class RollbackGuardedClient(MountClient):
             log.error("%s. All calls on this mount now fail with ESTALE: unmount it and mount it again", error)
             self.on_diverged()
 
-    async def _watch_bookmarks(
+    async def _watch_with_bookmarks(
         self, path: StorePath, since: int | Bookmark | None = None, *, progress: bool = False
     ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
         try:
-            async with aclosing(super()._watch_bookmarks(path, since, progress=progress)) as steps:
+            async with aclosing(super()._watch_with_bookmarks(path, since, progress=progress)) as steps:
                 async for position, events in steps:
                     self._advance_bookmark(position)
                     yield position, events
@@ -129,7 +129,7 @@ class RollbackGuardedClient(MountClient):
             raise
 
 
-class _GuardedTransport(Transport):
+class _RollbackGuardedTransport(Transport):
     """Checks for a store rollback before each attempt, because a retry during an outage may reach another store."""
 
     def __init__(self, store: RollbackGuardedClient) -> None:
@@ -139,7 +139,7 @@ class _GuardedTransport(Transport):
     async def send(self, request: Request, consume: Callable[[NodeResponse], Awaitable[T]]) -> T:
         async def record_and_consume(response: NodeResponse) -> T:
             if request.target.startswith(_FILE_ROUTES):
-                self._store.note_response(response)
+                self._store.note_response_revision(response)
             return await consume(response)
 
         if request.timeout_s is None:
@@ -155,5 +155,5 @@ class _GuardedTransport(Transport):
         return await super()._attempt(request, headers, endpoint, deadline, consume, direct=direct)
 
 
-class _GuardedMultiplexedTransport(_GuardedTransport, MultiplexedTransport):
+class _GuardedMultiplexedTransport(_RollbackGuardedTransport, MultiplexedTransport):
     pass

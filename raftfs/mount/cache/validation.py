@@ -70,14 +70,14 @@ class CacheValidator:
             }
         self._change_applied.set()
 
-    def note_own_change(self, first: int, last: int) -> None:
+    def note_local_change_revisions(self, first: int, last: int) -> None:
         """Record that a local change got the revisions ``first`` to ``last``, which the store has thus reached."""
         self._own_changes[first] = last
         self._advance_applied_revision(self._tree.applied_revision)
         self._store_revision = max(self._store_revision, last)
         self._fresh_until_s = max(self._fresh_until_s, asyncio.get_running_loop().time() + self.latency_s)
 
-    def note_revision(self, revision: int, sent_s: float) -> None:
+    def note_store_revision(self, revision: int, sent_s: float) -> None:
         """Record the store's revision from the response to a request that was sent at ``sent_s``."""
         now_s = asyncio.get_running_loop().time()
         self._store_revision, self.sent_s = max(self._store_revision, revision), max(self.sent_s, sent_s)
@@ -92,7 +92,7 @@ class CacheValidator:
     async def listing_ttl_s(self, started_s: float) -> float:
         """Return how long the kernel may cache the current entries of a listing: as long as the listing has taken since
         ``started_s``. Return 0 if the watch lags too much to know which entries are current."""
-        if not self.is_fresh():
+        if not self.is_validation_fresh():
             await self._fetch_revision_coalesced()
             reached = self._store_revision
             with suppress(TimeoutError):
@@ -104,14 +104,14 @@ class CacheValidator:
                 return 0.0
         return min(max(self.latency_s, asyncio.get_running_loop().time() - started_s), _FRESH_S_MAX)
 
-    def is_fresh(self, grace_s: float = 0.0) -> bool:
+    def is_validation_fresh(self, grace_s: float = 0.0) -> bool:
         """Return True if the last validation still holds, or expired less than ``grace_s`` ago. Sends no request."""
         return (
             self._tree.applied_revision >= self._store_revision
             and asyncio.get_running_loop().time() < self._fresh_until_s + grace_s
         )
 
-    async def confirm_cache_is_current(self, since_s: float | None = None) -> bool:
+    async def is_cache_confirmed_current(self, since_s: float | None = None) -> bool:
         """Return True if the cache is current, or was at some time after ``since_s``; False if the watch is lagging.
 
         Fetch the store's revision if the last response is too old, and raise the store's error if that fails.
@@ -123,7 +123,7 @@ class CacheValidator:
             await self._fetch_revision_coalesced()
         return False
 
-    async def catch_up(self, *, data_at_risk: bool = False) -> None:
+    async def wait_for_watch_to_catch_up(self, *, data_at_risk: bool = False) -> None:
         """Wait until the watch has reported all current changes: up to 5 s, or 2 minutes with ``data_at_risk``.
 
         This includes local changes. A program may have renamed a file that another machine renamed before, and an inode
@@ -147,10 +147,10 @@ class CacheValidator:
         if not (is_known or directory.is_new) and self._tree.path(directory) == path:
             with suppress(NotFound, NotADirectory):
                 observed = await self._store.read_entry(path, is_directory=True)
-                self.note_revision(observed.revision, observed.sent_s)
+                self.note_store_revision(observed.revision, observed.sent_s)
                 is_known = directory.is_same_file(observed.entry)
             if not is_known:
-                await self.catch_up()
+                await self.wait_for_watch_to_catch_up()
         return self._tree.path(directory) != path
 
     async def _fetch_revision_coalesced(self) -> None:
@@ -163,7 +163,7 @@ class CacheValidator:
     async def _fetch_revision(self) -> None:
         try:
             observed = await self._store.read_entry(self._tree.root_path, is_directory=True)
-            self.note_revision(observed.revision, observed.sent_s)
+            self.note_store_revision(observed.revision, observed.sent_s)
         finally:
             self._fetch_task = None
 

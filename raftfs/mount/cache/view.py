@@ -14,7 +14,7 @@ from raftfs import paths
 from raftfs.errors import NotADirectory, NotFound
 from raftfs.mount.cache import replies
 from raftfs.mount.cache.inode_table import InodeTable
-from raftfs.mount.cache.inodes import Inode, LinkStatOverride, decode_name
+from raftfs.mount.cache.inodes import Inode, LinkStatOverride, decode_file_name
 from raftfs.mount.cache.kernel_names import StaleNameGuard, stale_cached_path
 from raftfs.mount.cache.lookup_prefetch import LookupPrefetcher
 from raftfs.mount.cache.permissions import WritePermissions
@@ -88,12 +88,12 @@ class CachedView:
         A known name is served from the cache if that was validated within the last few milliseconds. An unknown name
         goes to the store, because a program may have just learned of a new file and must find it.
         """
-        parent, name = self.tree[request.node_id], decode_name(request.body[:-1])
+        parent, name = self.tree[request.node_id], decode_file_name(request.body[:-1])
         node, now_s = self.tree.child(parent, name), asyncio.get_running_loop().time()
-        is_fresh = self.validator.is_fresh() and now_s > self.name_guard.bypass_until_s
+        is_fresh = self.validator.is_validation_fresh() and now_s > self.name_guard.bypass_until_s
         if node is not None and (node.is_new or (node.is_current and is_fresh)):
-            return self._reply_to_lookup(node, now_s, self.validator.sent_s)
-        if not parent.may_contain(name) and self.validator.is_fresh(_WRITEBACK_TTL_S):
+            return self._record_lookup_and_reply(node, now_s, self.validator.sent_s)
+        if not parent.may_have_child_named(name) and self.validator.is_validation_fresh(_WRITEBACK_TTL_S):
             raise FuseError(errno.ENOENT)
         return self._look_up_in_store(parent, name, now_s, request.pid)
 
@@ -103,22 +103,22 @@ class CachedView:
         validate_since_s = since_s if since_s <= self.name_guard.bypass_until_s else None
         is_checked = self._cached_child_if_current(
             parent, name
-        ) is not None and await self.validator.confirm_cache_is_current(validate_since_s)
+        ) is not None and await self.validator.is_cache_confirmed_current(validate_since_s)
         if is_checked and (
             known := self._cached_child_if_current(parent, name)
         ):  # it may have changed during validation
-            return self._reply_to_lookup(known, since_s, self.validator.sent_s)
+            return self._record_lookup_and_reply(known, since_s, self.validator.sent_s)
         try:
             node = await self.fetch_child(parent, name)
         except FuseError:
-            if await self._exists_at_old_path(parent, name) and not is_in_create_syscall(thread):
-                self.name_guard.reject_if_stale(parent, thread)
+            if await self._exists_under_old_parent_path(parent, name) and not is_in_create_syscall(thread):
+                self.name_guard.reject_if_path_is_stale(parent, thread)
             raise
         if is_miss:
-            self._prefetcher.note_miss(parent)
-        return self._reply_to_lookup(node, since_s, node.observed.sent_s, self.validator.latency_s)
+            self._prefetcher.note_cache_miss(parent)
+        return self._record_lookup_and_reply(node, since_s, node.observed.sent_s, self.validator.latency_s)
 
-    async def _exists_at_old_path(self, parent: Inode, name: str) -> bool:
+    async def _exists_under_old_parent_path(self, parent: Inode, name: str) -> bool:
         """Return True if a name that ``parent`` lacks exists under that directory's path before a remote rename. The
         program may have meant that path, so the lookup must be repeated instead of failing with ENOENT."""
         if (parent_path := stale_cached_path(parent)) is None:
@@ -133,19 +133,19 @@ class CachedView:
         node = self.tree.child(parent, name)
         return node if node is not None and node.is_current else None
 
-    def _reply_to_lookup(self, node: Inode, since_s: float, verified_s: float, ttl_s: float = 0.0) -> bytes:
+    def _record_lookup_and_reply(self, node: Inode, since_s: float, verified_s: float, ttl_s: float = 0.0) -> bytes:
         """Return the LOOKUP reply for a call made at ``since_s``. The store certainly had the file under this name at
         ``verified_s``. The reply is valid for at least ``ttl_s``, even if the rest of the cache is not."""
         node.looked_up_s, node.name_verified_s = since_s, max(node.name_verified_s, verified_s)
-        return self.lookup_reply(node, max(ttl_s, self.validator.remaining_ttl_s()))
+        return self.reference_and_encode_lookup(node, max(ttl_s, self.validator.remaining_ttl_s()))
 
-    def lookup_reply(self, node: Inode, ttl_s: float = 0.0, attributes: bytes | None = None) -> bytes:
+    def reference_and_encode_lookup(self, node: Inode, ttl_s: float = 0.0, attributes: bytes | None = None) -> bytes:
         """Return a lookup reply, and count the reference that it gives the kernel. If the inode is current, the kernel
         may cache the reply for ``ttl_s``. ``attributes``: the encoded attributes, if the caller already has them."""
         self.tree.increment_lookup_count(node)
         return replies.lookup_reply(node, attributes or self.pack_attributes(node), self._grant_kernel_ttl(node, ttl_s))
 
-    def invalidate_root(self, *, is_watching: bool = True) -> None:
+    def invalidate_root_attributes(self, *, is_watching: bool = True) -> None:
         """Invalidate the kernel's cached attributes of the mounted directory. ``is_watching``: later changes will be
         reported too, so the kernel may cache the new attributes."""
         self.is_watching = is_watching
@@ -184,7 +184,7 @@ class CachedView:
                 if known is not None:
                     await self.detach_unless_moved(known, path)
                 raise FuseError(errno.ENOENT) from None
-            self.validator.note_revision(observed.revision, observed.sent_s)
+            self.validator.note_store_revision(observed.revision, observed.sent_s)
             is_known = known is not None and known.is_same_file(observed.entry)
             if not is_known and await self.validator.was_directory_moved_or_removed(
                 parent, parent_path, observed.revision
@@ -198,7 +198,7 @@ class CachedView:
         known = self.tree.child(parent, name)
         if known is not None and not known.is_same_file(observed.entry):
             await self.detach_unless_moved(known, self.tree.path(known))
-        return self.tree.get_or_add(parent, name, observed)
+        return self.tree.get_add_or_replace(parent, name, observed)
 
     async def detach_unless_moved(self, node: Inode, path: str | None) -> None:
         """Detach an inode that the store no longer has at ``path``.
@@ -206,7 +206,7 @@ class CachedView:
         If the file was moved, open descriptors must follow it, so first wait for the watch to catch up.
         """
         if node.ref_count or node.is_directory:
-            await self.validator.catch_up(data_at_risk=node.is_dirty)
+            await self.validator.wait_for_watch_to_catch_up(data_at_risk=node.is_dirty)
         elif node.parent is not None and path is not None:
             await self.validator.was_directory_moved_or_removed(node.parent, paths.split(path)[0])
         if path is not None and self.tree.path(node) == path:
@@ -214,12 +214,12 @@ class CachedView:
 
     async def has_directory_moved(self, parent: Inode, path: str) -> bool:
         """Return True if a directory that the store did not find at ``path`` is now at another path."""
-        await self.validator.catch_up()
+        await self.validator.wait_for_watch_to_catch_up()
         return self.tree.path(parent) not in (path, None)
 
-    def note_name_changes(self, first: int, last: int, *parents: Inode) -> None:
+    def note_local_namespace_change(self, first: int, last: int, *parents: Inode) -> None:
         """Record that a local transaction (revisions ``first`` to ``last``) added or removed names in ``parents``."""
-        self.validator.note_own_change(first, last)
+        self.validator.note_local_change_revisions(first, last)
         for parent in parents:
             parent.names_revision = max(parent.names_revision, last)
             self.touch_directory(parent)
@@ -239,10 +239,10 @@ class CachedView:
             node.link_override = None
             if asyncio.get_running_loop().time() < override.until_s:
                 attributes = replies.replace_st_ino(self.pack_attributes(node), override.st_ino)
-                return replies.attributes_reply(attributes, 0.0)
-        if (node.is_current and self.validator.is_fresh()) or node.is_dirty or self.tree.path(node) is None:
+                return replies.encode_attributes_reply(attributes, 0.0)
+        if (node.is_current and self.validator.is_validation_fresh()) or node.is_dirty or self.tree.path(node) is None:
             return self.attributes_reply(node, self.validator.remaining_ttl_s())
-        return self._fetch_attributes(node)
+        return self._fetch_attributes_and_reply(node)
 
     def fake_hard_link_inode_once(self, copy: Inode, source: Inode, thread: int) -> None:
         """Show a copy with the inode number of its source, once, to the thread that called ``link``. Programs such as
@@ -251,29 +251,29 @@ class CachedView:
             thread, source.st_ino, asyncio.get_running_loop().time() + _LINK_OVERRIDE_S
         )
 
-    async def _fetch_attributes(self, node: Inode) -> Reply:
+    async def _fetch_attributes_and_reply(self, node: Inode) -> Reply:
         """Handle GETATTR after querying the store. For the mounted directory, fall back to the cached attributes after
         a short timeout, because `umount` requests them and must work without a cluster."""
         with suppress(TimeoutError):
             async with asyncio.timeout(_ROOT_FETCH_TIMEOUT_S if node is self.tree.root else None):
-                if not (node.is_current and await self.validator.confirm_cache_is_current() and node.is_current):
+                if not (node.is_current and await self.validator.is_cache_confirmed_current() and node.is_current):
                     await self.refresh(node)
         return self.attributes_reply(node, self.validator.remaining_ttl_s())
 
     def attributes_reply(self, node: Inode, ttl_s: float = 0.0) -> bytes:
         """Return a GETATTR or SETATTR reply, which the kernel may cache for ``ttl_s`` if the inode is current."""
-        return replies.attributes_reply(self.pack_attributes(node), self._grant_kernel_ttl(node, ttl_s))
+        return replies.encode_attributes_reply(self.pack_attributes(node), self._grant_kernel_ttl(node, ttl_s))
 
     def pack_attributes(self, node: Inode) -> bytes:
         """Encode the attributes, without write permission bits where the mount's token cannot write."""
-        path = None if self.permissions.is_all_writable else self.tree.path(node)
+        path = None if self.permissions.is_whole_mount_writable else self.tree.path(node)
         return replies.encode_attributes(node, self.owner, may_write=path is None or self.permissions.may_write(path))
 
     async def revalidate(self, node: Inode, since_s: float) -> bool:
         """Revalidate a file, and return True if it still has its name. Afterwards the mount knows every version that
         was closed before ``since_s``, and the kernel has no pages of an older one."""
         is_checked = node.is_current and (
-            node.observed.sent_s >= since_s or await self.validator.confirm_cache_is_current(since_s)
+            node.observed.sent_s >= since_s or await self.validator.is_cache_confirmed_current(since_s)
         )
         if is_checked and node.is_current:
             await self.invalidate_old_pages(node)
@@ -286,7 +286,7 @@ class CachedView:
         if (path := self.tree.path(node)) is None or (found := await self.store.read_small_file(path)) is None:
             return None
         observed, data = found
-        self.validator.note_revision(observed.revision, observed.sent_s)
+        self.validator.note_store_revision(observed.revision, observed.sent_s)
         if self.tree.path(node) != path or not node.is_same_file(observed.entry):
             return None
         node.update_entry(observed, self.tree.applied_revision)
@@ -300,7 +300,7 @@ class CachedView:
             except (NotFound, NotADirectory):
                 await self.detach_unless_moved(node, path)
                 continue
-            self.validator.note_revision(observed.revision, observed.sent_s)
+            self.validator.note_store_revision(observed.revision, observed.sent_s)
             if not node.is_same_file(observed.entry):
                 await self.detach_unless_moved(node, path)
                 continue
@@ -324,7 +324,7 @@ class CachedView:
                     await self._invalidate_pages(node)
                     node.page_cache_revision = revision
 
-    def invalidate_for_open(self, node: Inode) -> None:
+    def invalidate_attributes_on_open(self, node: Inode) -> None:
         """Invalidate a file's cached attributes on ``open``, or the kernel would read only up to the old size."""
         if node.kernel_has_attributes:
             node.kernel_has_attributes = False

@@ -20,7 +20,7 @@ class CachedBlock:
 
     def __init__(self, task: asyncio.Task[bytes]) -> None:
         self.task, self.readers, self.used_s = task, 0, 0.0
-        task.add_done_callback(has_failed)
+        task.add_done_callback(has_fetch_failed)
 
     async def wait_for_data(self) -> bytes:
         self.readers += 1
@@ -50,11 +50,11 @@ class BlockCache:
 
         Return None if the cache is full of blocks in use: evicting them would make all readers thrash.
         """
-        if (block := self._own_blocks.get(number)) is not None and has_failed(block.task):
+        if (block := self._own_blocks.get(number)) is not None and has_fetch_failed(block.task):
             self._evict(number)
             block = None
         if block is None:
-            if not self._free_slot(own_max):
+            if not self._try_free_slot(own_max):
                 return None
             block = self._own_blocks[number] = CachedBlock(asyncio.create_task(fetch(number)))
             self._all_blocks[block] = self, number
@@ -63,7 +63,7 @@ class BlockCache:
         self._all_blocks.move_to_end(block)
         return block
 
-    def _free_slot(self, own_max: int) -> bool:
+    def _try_free_slot(self, own_max: int) -> bool:
         if len(self._own_blocks) >= own_max:
             number, block = next(iter(self._own_blocks.items()))
             if block.readers:
@@ -88,6 +88,6 @@ class BlockCache:
             self._evict(number)
 
 
-def has_failed(task: asyncio.Task[bytes]) -> bool:
+def has_fetch_failed(task: asyncio.Task[bytes]) -> bool:
     """Return True if a fetch failed or was cancelled. As a done callback, this keeps asyncio from logging the error."""
     return task.done() and (task.cancelled() or task.exception() is not None)

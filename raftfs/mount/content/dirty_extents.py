@@ -118,7 +118,7 @@ class DirtyExtents:
             offset = extent.stop
         yield from _stored_or_zero_extents(offset, stop, stored_end)
 
-    def has_remote_data(self, start: int, stop: int) -> bool:
+    def has_remote_extent_in_range(self, start: int, stop: int) -> bool:
         return any(isinstance(extent, RemoteExtent) for extent in self._overlapping_extents(start, stop))
 
     def extent_ready_for_upload(self) -> BufferedExtent | None:
@@ -143,7 +143,7 @@ class DirtyExtents:
         self.buffered_bytes += len(data)
         self._min_size = max(self._min_size, start + len(data))
 
-    def insert_remote(self, start: int, length: int, part: Held | Slice) -> None:
+    def insert_remote_extent(self, start: int, length: int, part: Held | Slice) -> None:
         self._extents.insert(self._remove_range(start, start + length), RemoteExtent(start, start + length, part))
         self._min_size = max(self._min_size, start + length)
 
@@ -169,7 +169,7 @@ class DirtyExtents:
             self.buffered_bytes -= len(extent.data)
             self._extents[self._extents.index(extent)] = RemoteExtent(extent.start, extent.stop, upload)
 
-    def spill(self, file: SpillFile) -> None:
+    def spill_to_file(self, file: SpillFile) -> None:
         """Move buffered data to a temporary file. After an OSError, the data is still in memory."""
         for extent in self._extents:
             if isinstance(extent, BufferedExtent):
@@ -196,19 +196,19 @@ class DirtyExtents:
         self._extents = [extent for extent in self._extents if not isinstance(extent, RemoteExtent)]
 
     def _overlapping_extents(self, start: int, stop: int) -> Iterator[NewExtent]:
-        for index in range(self._index_at_offset(start), len(self._extents)):
+        for index in range(self._first_extent_ending_after(start), len(self._extents)):
             if self._extents[index].start >= stop:
                 return
             yield self._extents[index]
 
-    def _index_at_offset(self, start: int) -> int:
+    def _first_extent_ending_after(self, start: int) -> int:
         """Return the index of the first new extent that ends after the offset ``start``."""
         index = bisect_right(self._extents, start, key=lambda piece: piece.start)
         return index - 1 if index and self._extents[index - 1].stop > start else index
 
     def _remove_range(self, start: int, stop: int) -> int:
         """Remove a range from all extents, and return the index at which to insert an extent for it."""
-        first = self._index_at_offset(start)
+        first = self._first_extent_ending_after(start)
         if start >= stop:
             return first
         out = list(self._overlapping_extents(start, stop))

@@ -45,7 +45,7 @@ from raftfs.mount.content.dirty_extents import (
     UnchangedExtent,
     ZeroExtent,
 )
-from raftfs.mount.content.readahead import VersionReader
+from raftfs.mount.content.readahead import FileVersionReader
 from raftfs.mount.content.unlinked_data import SPILL_THRESHOLD_BYTES, SpillFile, spill_directory
 from raftfs.mount.content.unsaved_files import LocalCopy
 from raftfs.mount.kernel.channel import FuseError
@@ -56,7 +56,7 @@ from raftfs.mount.store_client import (
     MetadataChanges,
     MountClient,
     PreparedAppend,
-    apply_changes,
+    apply_metadata_changes,
 )
 
 log = logging.getLogger(__name__)
@@ -108,7 +108,7 @@ class FileContent:
         # The version below the dirty extents. Saves are conditional on it.
         self._version = node.observed
         # Always has the same ``contents_revision`` as ``_version``.
-        self._reader = VersionReader(store, node.observed)
+        self._reader = FileVersionReader(store, node.observed)
         self._spill_file: SpillFile | None = None
 
     def __repr__(self) -> str:
@@ -136,12 +136,12 @@ class FileContent:
     def refresh(self) -> None:
         """Rebase the changes onto the inode's newest version. During a save, this is deferred until the save ends."""
         if not self._is_saving:
-            self._switch_to_inode_version()
+            self._rebase_onto_inode_version()
 
-    def _switch_to_inode_version(self) -> None:
+    def _rebase_onto_inode_version(self) -> None:
         if self._version.entry.contents_revision != self._node.entry.contents_revision:
             self._reader.close()
-            self._reader = VersionReader(self._store, self._node.observed)
+            self._reader = FileVersionReader(self._store, self._node.observed)
         self._version = self._node.observed
 
     def cache_version_data(self, contents_revision: int, data: bytes) -> None:
@@ -162,7 +162,7 @@ class FileContent:
             stop = min(start + size, self.size)
             if start >= stop:
                 return b""
-            await self._save_if_range_not_in_memory(start, stop)
+            await self._save_if_range_has_remote_data(start, stop)
             data = bytearray(stop - start)
             stored_size = self._version.entry.size
             for extent in list(self._dirty.extents_in_range(stored_size, start, stop)):
@@ -185,10 +185,10 @@ class FileContent:
             try:
                 return await reader.read(start, stop)
             except (Pruned, Conflict, NotFound):
-                if self._reader is reader and not await self._reopen_pruned_reader(reader):
+                if self._reader is reader and not await self._try_reopen_pruned_reader(reader):
                     raise FuseError(errno.ESTALE) from None
 
-    async def _reopen_pruned_reader(self, reader: VersionReader) -> bool:
+    async def _try_reopen_pruned_reader(self, reader: FileVersionReader) -> bool:
         """Recover from a pruned revision: if the file's content is unchanged, read it at the current revision from now
         on. Return False if the file has changed or no longer exists."""
         path = self._tree.path(self._node)
@@ -201,7 +201,7 @@ class FileContent:
         if observed.entry.contents_revision != reader.observed.entry.contents_revision:
             return False
         self._reader.close()
-        self._reader = VersionReader(self._store, observed)
+        self._reader = FileVersionReader(self._store, observed)
         return True
 
     async def write(self, start: int, data: bytes | memoryview, *, append: bool, thread: int = 0) -> None:
@@ -216,15 +216,15 @@ class FileContent:
                 self._spill_or_raise()
             if append and not self._node.is_new and self._tree.path(self._node) is not None:
                 self._dirty.appended += data
-                self._note_append(start, start + len(data), thread)
+                self._note_possibly_split_append(start, start + len(data), thread)
             else:
                 start = self.size if append else start
                 await self._save_if_range_not_editable(start, start + len(data))
                 self._dirty.write(start, data)
-                await self._upload_ready_extent()
+                await self._upload_full_extent_early()
             self._touch()
 
-    async def spill(self) -> None:
+    async def spill_to_disk_if_unlinked(self) -> None:
         """Move a deleted file's unsaved data from memory to the local disk, if that has enough free space."""
         async with self._lock:
             with suppress(FuseError):
@@ -237,7 +237,7 @@ class FileContent:
         self._dirty.convert_appends_to_writes(self._version.entry.size)
         try:
             self._spill_file = self._spill_file or SpillFile()
-            self._dirty.spill(self._spill_file)
+            self._dirty.spill_to_file(self._spill_file)
         except OSError as error:
             reason = f"{spill_directory()} cannot hold its data. Free some space there, or set TMPDIR for the mount"
             if self.logged_error != reason:
@@ -245,7 +245,7 @@ class FileContent:
                 log.warning("%s is deleted but still open, and %s (%s)", self._node.entry.path, reason, error)
             raise FuseError(errno.ENOSPC) from None
 
-    def _note_append(self, start: int, stop: int, thread: int) -> None:
+    def _note_possibly_split_append(self, start: int, stop: int, thread: int) -> None:
         """Record whether a second part of this append may follow.
 
         If an append starts inside an uncached page, the kernel writes it in two parts: up to the end of that page, and
@@ -257,7 +257,7 @@ class FileContent:
         else:
             self._append_complete.set()
 
-    def end_append(self, thread: int | None = None) -> None:
+    def mark_append_complete(self, thread: int | None = None) -> None:
         """Record that the kernel will send no further part of ``thread``'s append; None means any thread's."""
         if thread in (None, self._append_thread):
             self._append_complete.set()
@@ -269,7 +269,7 @@ class FileContent:
             if self._tree.path(self._node) is None:
                 raise FuseError(errno.EOPNOTSUPP)
             await self._save_if_range_not_editable(start, start + length)
-            self._dirty.insert_remote(start, length, part)
+            self._dirty.insert_remote_extent(start, length, part)
             self._touch()
 
     async def resize(self, size: int, *, only_grow: bool = False) -> None:
@@ -300,20 +300,20 @@ class FileContent:
             await self._save_until_clean()
             if self._dirty.appended:  # the file was unlinked, so no other machine appends to it
                 self._dirty.convert_appends_to_writes(self._version.entry.size)
-        await self._save_if_range_not_in_memory(start, stop)
+        await self._save_if_range_has_remote_data(start, stop)
 
-    async def _save_if_range_not_in_memory(self, start: int, stop: int) -> None:
+    async def _save_if_range_has_remote_data(self, start: int, stop: int) -> None:
         """Save the file if the range includes remote extents, which are not in memory but can be read from the new
         version. Raise FuseError (ESTALE) if the file was unlinked, because it cannot be saved then."""
-        if self._dirty.has_remote_data(start, stop):
+        if self._dirty.has_remote_extent_in_range(start, stop):
             await self._save_until_clean()
-            if self._dirty.has_remote_data(start, stop):
+            if self._dirty.has_remote_extent_in_range(start, stop):
                 raise FuseError(errno.ESTALE)
 
     async def prepare_for_unlink(self) -> None:
         """Keep all data readable through open descriptors after the file loses its name."""
         async with self._lock:
-            await self._save_if_range_not_in_memory(0, self.size)
+            await self._save_if_range_has_remote_data(0, self.size)
 
     def _touch(self) -> None:
         self._node.touch()
@@ -358,10 +358,10 @@ class FileContent:
                 raise
             self._dirty.drop_remote_extents()  # a save whose response was lost has consumed these uploads
         except (PreconditionFailed, *_NO_FILE_ERRORS):
-            await self._resolve_conflict(path)
+            await self._resolve_save_conflict(path)
         except InvalidRequest:  # the stored version may now be too short for the slices
             before = self._version.entry.revision
-            await self._resolve_conflict(path)
+            await self._resolve_save_conflict(path)
             if self._version.entry.revision == before:
                 raise
         else:
@@ -386,7 +386,7 @@ class FileContent:
             node.page_cache_revision = observed.entry.contents_revision
         node.mark_saved(observed, changes, self._tree.applied_revision)
         self._may_be_saved = False
-        self._switch_to_inode_version()
+        self._rebase_onto_inode_version()
 
     async def to_local_copy(self, *, may_fetch: bool = True) -> LocalCopy:
         """Return the file's data for a local copy. ``may_fetch``: also try briefly to fetch the stored data."""
@@ -416,7 +416,7 @@ class FileContent:
             self._node.is_current, self._node.page_cache_revision = False, 0
             return copy
 
-    async def _resolve_conflict(self, path: str) -> None:
+    async def _resolve_save_conflict(self, path: str) -> None:
         """Handle a save that the store rejected because the file at ``path`` has changed.
 
         If another machine modified the file, rebase onto its new version. If the path has another file or none, wait
@@ -426,9 +426,9 @@ class FileContent:
             observed = await self._store.read_entry(path)
             if self._node.is_same_file(observed.entry):
                 self._node.update_entry(observed, self._tree.applied_revision)
-                self._switch_to_inode_version()
+                self._rebase_onto_inode_version()
                 return
-        await self._validator.catch_up(data_at_risk=True)
+        await self._validator.wait_for_watch_to_catch_up(data_at_risk=True)
         if self._tree.path(self._node) == path:
             self._tree.detach(self._node)
 
@@ -451,12 +451,12 @@ class FileContent:
             raise
         self._pending_append = None
         appended = result.results[0]
-        self._validator.note_own_change(appended.revision, result.revision)
+        self._validator.note_local_change_revisions(appended.revision, result.revision)
         del self._dirty.appended[: prepared.size]
         return version.model_copy(update={
             "path": path, "size": appended.size, "revision": result.results[-1].revision,
             "contents_revision": appended.revision,
-            "metadata": apply_changes(for_new_contents(version.metadata), prepared.changes),
+            "metadata": apply_metadata_changes(for_new_contents(version.metadata), prepared.changes),
         })  # fmt: skip
 
     async def _save_new_version(self, path: str, changes: MetadataChanges) -> Entry:
@@ -465,7 +465,7 @@ class FileContent:
         entry = self._version.entry
         options: dict[str, Any] = {
             "if_match": entry.revision, "content_type": entry.content_type or guess_content_type(path),
-            "metadata": apply_changes(for_new_contents(entry.metadata), changes),
+            "metadata": apply_metadata_changes(for_new_contents(entry.metadata), changes),
             "lease": self._locks.lease_for_paths(path),
         }  # fmt: skip
         extents = list(self._dirty.extents_in_range(entry.size))
@@ -484,7 +484,7 @@ class FileContent:
         except TRANSIENT_ERRORS as error:
             self._may_be_saved |= error.outcome != "not_applied"
             raise
-        self._validator.note_own_change(entry.revision, entry.revision)
+        self._validator.note_local_change_revisions(entry.revision, entry.revision)
         return entry
 
     async def _parts_to_compose(self, path: str) -> list[Part]:
@@ -509,7 +509,7 @@ class FileContent:
         whole, rest = divmod(size, part)
         return [Held(await self._store.upload_part(path, bytes(part)))] * whole + await self._hole_parts(path, rest)
 
-    async def _upload_ready_extent(self) -> None:
+    async def _upload_full_extent_early(self) -> None:
         """Start uploading a full extent in the background. If too many uploads are in flight, wait for one."""
         extent, path = self._dirty.extent_ready_for_upload(), self._tree.path(self._node)
         if extent is not None and path is not None:

@@ -6,7 +6,7 @@ import asyncio
 from itertools import pairwise
 from typing import Final
 
-from raftfs.mount.content.block_cache import BLOCK_BYTES, CACHED_BLOCKS_MAX, BlockCache, has_failed
+from raftfs.mount.content.block_cache import BLOCK_BYTES, CACHED_BLOCKS_MAX, BlockCache, has_fetch_failed
 from raftfs.mount.store_client import EntryAtRevision, MountClient
 
 _READAHEAD_BLOCKS: Final = 3
@@ -15,7 +15,7 @@ _FETCH_BYTES_MIN: Final = 128 * 1024  # a request costs more than transferring t
 _RANDOM_FETCHES_MAX: Final = 16  # after this many random fetches, a file that fits is cached whole
 
 
-class VersionReader:
+class FileVersionReader:
     """Fetches the data of one file version. Each new version gets a new reader."""
 
     def __init__(self, store: MountClient, observed: EntryAtRevision) -> None:
@@ -31,7 +31,7 @@ class VersionReader:
         self._is_closed = False
 
     def __repr__(self) -> str:
-        return f"<VersionReader of {self.observed.entry.path!r}, {len(self._blocks)} blocks in memory>"
+        return f"<FileVersionReader of {self.observed.entry.path!r}, {len(self._blocks)} blocks in memory>"
 
     async def read(self, start: int, stop: int) -> bytes:
         """Read a range, up to the end of the version. Raise Pruned if the store no longer has the version."""
@@ -42,9 +42,9 @@ class VersionReader:
         if len(self._last_fetch[1]) == self.observed.entry.size:
             return self._last_fetch[1][start:stop]
         edges = [start, *range((start // BLOCK_BYTES + 1) * BLOCK_BYTES, stop, BLOCK_BYTES), stop]
-        return b"".join([await self._read_in_block(*part, is_sequential) for part in pairwise(edges)])
+        return b"".join([await self._read_within_one_block(*part, is_sequential) for part in pairwise(edges)])
 
-    async def _read_in_block(self, start: int, stop: int, is_sequential: bool) -> bytes:
+    async def _read_within_one_block(self, start: int, stop: int, is_sequential: bool) -> bytes:
         number, size = start // BLOCK_BYTES, self.observed.entry.size
         caches_all = self._random_fetches > _RANDOM_FETCHES_MAX and size <= CACHED_BLOCKS_MAX * BLOCK_BYTES
         own_max = CACHED_BLOCKS_MAX if caches_all else _WINDOW_BLOCKS
@@ -66,7 +66,7 @@ class VersionReader:
         size = self.observed.entry.size
         if 0 < size <= _FETCH_BYTES_MIN and self._prefetch_task is None and self._last_fetch[1] == b"":
             self._prefetch_task = asyncio.create_task(self._fetch_range(0, size))
-            self._prefetch_task.add_done_callback(has_failed)
+            self._prefetch_task.add_done_callback(has_fetch_failed)
 
     async def _read_uncached(self, start: int, stop: int, is_sequential: bool) -> bytes:
         """Read a range without the block cache, fetching little more than that range."""

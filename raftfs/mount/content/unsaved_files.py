@@ -33,7 +33,7 @@ class LocalCopy(NamedTuple):
     missing_bytes: int = 0
 
 
-class UnsavedFile(NamedTuple):
+class UnsavedFileRecord(NamedTuple):
     """Describes the local copy of an unsaved file: its ``path`` in the store, the ``mount`` point through which it was
     written, the local ``file`` with its data, and the number of ``missing_bytes`` that only the store has."""
 
@@ -55,11 +55,11 @@ def default_unsaved_directory() -> Path:
     return Path("/var/lib/raftfs-mount") if os.getuid() == 0 else Path.home() / ".local/state/raftfs/unsaved"
 
 
-def list_unsaved(directory: Path) -> Iterator[UnsavedFile]:
+def list_unsaved(directory: Path) -> Iterator[UnsavedFileRecord]:
     """Yield the unsaved files in a directory, oldest first. Raise PermissionError if it belongs to another user."""
     for about in sorted(directory.glob(f"*/{_ABOUT_FILE}")):
         fields = json.loads(about.read_bytes())
-        yield UnsavedFile(**fields, file=_data_path(about.parent, fields["path"]))
+        yield UnsavedFileRecord(**fields, file=_copy_data_file_path(about.parent, fields["path"]))
 
 
 @contextmanager
@@ -78,14 +78,14 @@ def hold_mount_running_lock(directory: Path, mount: Path) -> Iterator[None]:
 def wait_for_mount_exit(directory: Path, mount: Path, within_s: float) -> bool:
     """Wait until the mount's processes have saved everything and exited. Return False on timeout."""
     deadline_s = time.monotonic() + within_s
-    while any(_is_held_by_mount(file, mount) for file in directory.glob(f"{_LOCK_FILE_PREFIX}*")):
+    while any(_is_lock_held_by_mount(file, mount) for file in directory.glob(f"{_LOCK_FILE_PREFIX}*")):
         if time.monotonic() > deadline_s:
             return False
         time.sleep(_POLL_INTERVAL_S)
     return True
 
 
-def _is_held_by_mount(file: Path, mount: Path) -> bool:
+def _is_lock_held_by_mount(file: Path, mount: Path) -> bool:
     """Return True if the lock file belongs to this mount point and its process is still running."""
     try:
         with file.open() as opened:
@@ -100,11 +100,11 @@ def _is_held_by_mount(file: Path, mount: Path) -> bool:
     return False
 
 
-def _data_path(directory: Path, path: str) -> Path:
+def _copy_data_file_path(directory: Path, path: str) -> Path:
     return directory / _DATA_DIRECTORY / path.rpartition("/")[2]
 
 
-class UnsavedFiles:
+class UnsavedCopyStore:
     def __init__(self, directory: Path, mount: Path) -> None:
         self._directory, self._mount = directory, str(mount)
 
@@ -113,14 +113,14 @@ class UnsavedFiles:
         try:
             self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             directory = Path(tempfile.mkdtemp(prefix=time.strftime("%Y%m%d-%H%M%S-"), dir=self._directory))
-            file = _data_path(directory, path)
+            file = _copy_data_file_path(directory, path)
             file.parent.mkdir(mode=0o700)
             with open(os.open(file, os.O_CREAT | os.O_WRONLY, 0o600), "wb") as opened:
                 opened.truncate(copy.size)
                 for start, data in copy.extents:
                     opened.seek(start)
                     opened.write(data)
-            record = UnsavedFile(path, self._mount, reason, time.time(), copy.missing_bytes, file)
+            record = UnsavedFileRecord(path, self._mount, reason, time.time(), copy.missing_bytes, file)
             about = {name: value for name, value in record._asdict().items() if name != "file"}
             with open(os.open(directory / "new", os.O_CREAT | os.O_WRONLY, 0o600), "w") as opened_about:
                 json.dump(about, opened_about)

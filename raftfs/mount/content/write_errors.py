@@ -10,7 +10,7 @@ from raftfs.mount.cache.inodes import Inode
 from raftfs.mount.kernel.channel import FuseError
 
 
-class WriteErrors:
+class WriteErrorTracker:
     def __init__(self) -> None:
         self._writers: dict[Inode, set[int]] = {}
         self._errors: dict[int, int] = {}
@@ -28,14 +28,14 @@ class WriteErrors:
             self._writers.pop(node, None)
             self._unreported.pop(node, None)
 
-    def fail_handle(self, handle: int, code: int) -> None:
+    def record_handle_error(self, handle: int, code: int) -> None:
         """Record that a write through this handle failed with the errno ``code``."""
         self._errors.setdefault(handle, code)
 
-    def fail_file(self, node: Inode, code: int) -> None:
+    def record_file_error(self, node: Inode, code: int) -> None:
         """Record that a file's changes were discarded. Any of its current writers may have made them."""
         for handle in self._writers.get(node, ()):
-            self.fail_handle(handle, code)
+            self.record_handle_error(handle, code)
             self._unreported[node] = code
 
     def raise_if_failed(self, handle: int) -> None:

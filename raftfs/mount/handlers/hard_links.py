@@ -12,7 +12,7 @@ from raftfs.disk.file_attributes import CTIME, MTIME, time_text
 from raftfs.errors import NotADirectory, NotFound, PreconditionFailed
 from raftfs.models.transactions import TransactionResult
 from raftfs.mount.cache import replies
-from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode, decode_name, new_random_file_id
+from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode, decode_file_name, new_random_file_id
 from raftfs.mount.cache.view import CachedView
 from raftfs.mount.content.file_content import FileContent
 from raftfs.mount.handlers.open_files import OpenFiles
@@ -42,9 +42,9 @@ class HardLinkHandler:
         if not self._view.copies_links:
             raise FuseError(errno.EPERM)
         source, parent = self._tree[abi.LINK.unpack_from(request.body)[0]], self._tree[request.node_id]
-        name = decode_name(abi.parse_names(request.body, abi.LINK.size)[0])
+        name = decode_file_name(abi.parse_names(request.body, abi.LINK.size)[0])
         for node in (parent, source):
-            self._view.name_guard.reject_if_stale(node, request.pid)
+            self._view.name_guard.reject_if_path_is_stale(node, request.pid)
         source.ref_count += 1  # so that the inode follows a remote rename
         try:
             await self._files.save(source)
@@ -54,12 +54,12 @@ class HardLinkHandler:
             result = await self._copy_file(source, parent, name, request.pid)
         finally:
             self._tree.release(source)
-        self._view.note_name_changes(result.results[0].revision, result.revision, parent)
+        self._view.note_local_namespace_change(result.results[0].revision, result.revision, parent)
         node = await self._view.fetch_child(parent, name)
         if source.writers and source.content is not None:
             self._copies[source.content] = _LinkedCopy(node, result.revision)
         self._view.fake_hard_link_inode_once(node, source, request.pid)
-        return self._view.lookup_reply(node)
+        return self._view.reference_and_encode_lookup(node)
 
     async def _copy_file(self, source: Inode, parent: Inode, name: str, thread: int) -> TransactionResult:
         """Copy the current version of a file. Raise AlreadyExists if the name is taken."""
@@ -77,10 +77,10 @@ class HardLinkHandler:
                     assert parent_path is not None, "``child_path`` has checked it"
                     if not await self._view.has_directory_moved(parent, parent_path):
                         raise
-        self._view.name_guard.reject_if_stale(source, thread)
+        self._view.name_guard.reject_if_path_is_stale(source, thread)
         raise FuseError(errno.ENOENT)
 
-    async def unlink_by_renaming_over_copy(self, node: Inode) -> bool:
+    async def try_unlink_by_renaming_over_copy(self, node: Inode) -> bool:
         """Instead of deleting a file that is open for writing and has an unchanged copy, rename it over the copy. For
         any other file, do nothing and return False.
 
@@ -102,7 +102,7 @@ class HardLinkHandler:
             result = await self._store.commit(transaction, lease=self._locks.lease_for_paths(origin, path))
         except (PreconditionFailed, NotFound, NotADirectory):
             return False
-        self._view.note_name_changes(result.revision, result.revision, old_parent, parent)
+        self._view.note_local_namespace_change(result.revision, result.revision, old_parent, parent)
         old_parent.drop_possible_child_name(old_name)
         self._tree.move(node, parent, name, result.revision)
         return True

@@ -49,17 +49,17 @@ class MetadataHandlers:
             self._tree.release(node)
 
     @contextmanager
-    def guard_stale_name(self, node: Inode, thread: int) -> Iterator[None]:
+    def rejecting_stale_names(self, node: Inode, thread: int) -> Iterator[None]:
         """Guard an attribute change: raise FuseError (ESTALE), once, if the kernel may have reached the file through a
         stale name. Open files are exempt, because the kernel does not retry calls on a descriptor."""
         is_by_name = node.content is None and not node.is_directory
         if is_by_name:
-            self._view.name_guard.reject_if_stale(node, thread)
+            self._view.name_guard.reject_if_path_is_stale(node, thread)
         yield
         if is_by_name and self._tree.path(node) is None:  # the store has another file there, which is still unchanged
-            self._view.name_guard.reject_if_stale(node, thread)
+            self._view.name_guard.reject_if_path_is_stale(node, thread)
 
-    async def save_pending(self, node: Inode) -> None:
+    async def save_pending_metadata(self, node: Inode) -> None:
         if node.pending_metadata and self._tree.path(node) is not None:
             await self._save_changes(node, dict(node.pending_metadata))
 
@@ -72,7 +72,7 @@ class MetadataHandlers:
             except (NotFound, NotADirectory, PreconditionFailed):
                 await self._view.refresh(node)
                 continue
-            self._view.validator.note_own_change(entry.revision, entry.revision)
+            self._view.validator.note_local_change_revisions(entry.revision, entry.revision)
             if node.page_cache_revision == node.entry.contents_revision:
                 # The data is unchanged, even if it gets a new revision.
                 node.page_cache_revision = entry.contents_revision
@@ -104,29 +104,29 @@ class MetadataHandlers:
     def get_xattr(self, request: FuseRequest) -> Reply:
         size, _ = abi.GET_XATTR.unpack_from(request.body)
         (name,) = abi.parse_names(request.body, abi.GET_XATTR.size)
-        return _xattr_reply(size, xattrs.get_value(self._tree[request.node_id].metadata, name))
+        return _xattr_reply(size, xattrs.get_xattr_value(self._tree[request.node_id].metadata, name))
 
     def list_xattrs(self, request: FuseRequest) -> Reply:
         size, _ = abi.GET_XATTR.unpack_from(request.body)
-        return _xattr_reply(size, xattrs.list_names(self._tree[request.node_id].metadata))
+        return _xattr_reply(size, xattrs.list_xattr_names(self._tree[request.node_id].metadata))
 
     async def set_xattr(self, request: FuseRequest) -> Reply:
         size, flags = abi.SET_XATTR.unpack_from(request.body)
         name, _, rest = request.body[abi.SET_XATTR.size :].partition(b"\0")
         node = self._tree[request.node_id]
-        changes = xattrs.changes_to_set(node.metadata, name, rest[:size], flags)
+        changes = xattrs.metadata_changes_for_setxattr(node.metadata, name, rest[:size], flags)
         after = node.metadata | changes
         used = sum(len(key.encode()) + len((value or "").encode()) for key, value in after.items())
         if used > limits.METADATA_BYTES_MAX - _RESERVED_BYTES or len(after) > limits.METADATA_KEYS_MAX - _RESERVED_KEYS:
             raise FuseError(errno.ENOSPC)
-        with self.guard_stale_name(node, request.pid):
+        with self.rejecting_stale_names(node, request.pid):
             await self.change_metadata(node, changes)
         return b""
 
     async def remove_xattr(self, request: FuseRequest) -> Reply:
         node = self._tree[request.node_id]
-        with self.guard_stale_name(node, request.pid):
-            await self.change_metadata(node, xattrs.changes_to_remove(node.metadata, request.body[:-1]))
+        with self.rejecting_stale_names(node, request.pid):
+            await self.change_metadata(node, xattrs.metadata_changes_for_removexattr(node.metadata, request.body[:-1]))
         return b""
 
 

@@ -19,7 +19,7 @@ from raftfs.errors import AlreadyExists, IsADirectory, NotADirectory, NotFound, 
 from raftfs.models import Entry
 from raftfs.models.transactions import TransactionResult
 from raftfs.mount.cache import replies
-from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode, decode_name, new_random_file_id
+from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode, decode_file_name, new_random_file_id
 from raftfs.mount.cache.view import CachedView
 from raftfs.mount.handlers.hard_links import HardLinkHandler
 from raftfs.mount.handlers.open_files import OpenFiles
@@ -47,7 +47,7 @@ class NamespaceHandlers:
     def _get_directory_unless_stale(self, node_id: int, request: FuseRequest) -> Inode:
         """Return a request's directory. Raise FuseError (ESTALE), once, if it was possibly reached by a stale name."""
         directory = self._tree[node_id]
-        self._view.name_guard.reject_if_stale(directory, request.pid)
+        self._view.name_guard.reject_if_path_is_stale(directory, request.pid)
         return directory
 
     # Creating
@@ -68,9 +68,9 @@ class NamespaceHandlers:
             **self._new_metadata(request, parent, mode),
         }
         is_free = not is_exclusive and self._tree.child(parent, name) is None
-        lease = self._locks.lease_for_journal(self._view.child_path(parent, name)) if is_free else None
+        lease = self._locks.lease_for_deferred_journal(self._view.child_path(parent, name)) if is_free else None
         if lease is not None or (
-            self._writeback.can_defer_create(parent, name) and not self._is_under_lock(parent, name)
+            self._writeback.can_defer_create(parent, name) and not self._is_name_covered_by_lock(parent, name)
         ):
             node = await self._writeback.create_deferred(parent, name, "file", new_metadata, content_type, lease)
             if data:
@@ -85,10 +85,10 @@ class NamespaceHandlers:
             )
 
         entry = await self._run_retrying_if_parent_moved(parent, name, write)
-        self._view.note_name_changes(entry.revision, entry.revision, parent)
+        self._view.note_local_namespace_change(entry.revision, entry.revision, parent)
         return await self._view.get_or_add(parent, name, EntryAtRevision(entry, entry.revision))
 
-    def _is_under_lock(self, parent: Inode, name: str) -> bool:
+    def _is_name_covered_by_lock(self, parent: Inode, name: str) -> bool:
         """Return True if a file lock covers this name, so that ``Writeback``, which uses no lease, must not save it."""
         return self._locks.lease_for_paths(self._view.child_path(parent, name)) is not None
 
@@ -118,7 +118,7 @@ class NamespaceHandlers:
     async def create(self, request: FuseRequest) -> Reply:
         """Handle CREATE. Without O_EXCL, open the existing file if another client has created it meanwhile."""
         flags, mode, _, _ = abi.CREATE.unpack_from(request.body)
-        name = decode_name(abi.parse_names(request.body, abi.CREATE.size)[0])
+        name = decode_file_name(abi.parse_names(request.body, abi.CREATE.size)[0])
         while True:
             try:
                 node = await self._create_file(
@@ -131,7 +131,7 @@ class NamespaceHandlers:
                 with suppress(NotFound):  # it was deleted again, so retry creating it
                     return await self._open_existing(request, name, flags)
             else:
-                return self._view.lookup_reply(node) + self._files.open_inode(node, flags)
+                return self._view.reference_and_encode_lookup(node) + self._files.open_inode(node, flags)
 
     async def _open_existing(self, request: FuseRequest, name: str, flags: int) -> Reply:
         """Open a file that another client created after the kernel's lookup. Raise NotFound if it was deleted again.
@@ -156,31 +156,31 @@ class NamespaceHandlers:
         try:
             if flags & os.O_TRUNC:
                 await self._files.resize(node, 0, abi.SetattrFlag.KILL_PRIVILEGES)
-            return self._view.lookup_reply(node) + self._files.open_inode(node, flags)
+            return self._view.reference_and_encode_lookup(node) + self._files.open_inode(node, flags)
         finally:
             self._tree.release(node)
 
     async def mknod(self, request: FuseRequest) -> Reply:
         mode, device, _, _ = abi.MAKE_NODE.unpack_from(request.body)
-        name = decode_name(abi.parse_names(request.body, abi.MAKE_NODE.size)[0])
+        name = decode_file_name(abi.parse_names(request.body, abi.MAKE_NODE.size)[0])
         metadata = {DEVICE: str(device)} if device else {}
-        return self._view.lookup_reply(await self._create_file(request, name, mode, metadata=metadata))
+        return self._view.reference_and_encode_lookup(await self._create_file(request, name, mode, metadata=metadata))
 
     async def symlink(self, request: FuseRequest) -> Reply:
         name, target = abi.parse_names(request.body)
         mode = stat.S_IFLNK | 0o777
-        return self._view.lookup_reply(
-            await self._create_file(request, decode_name(name), mode, target, content_type=SYMLINK_TYPE)
+        return self._view.reference_and_encode_lookup(
+            await self._create_file(request, decode_file_name(name), mode, target, content_type=SYMLINK_TYPE)
         )
 
     async def mkdir(self, request: FuseRequest) -> Reply:
         mode, _ = abi.MAKE_DIRECTORY.unpack_from(request.body)
-        name = decode_name(abi.parse_names(request.body, abi.MAKE_DIRECTORY.size)[0])
+        name = decode_file_name(abi.parse_names(request.body, abi.MAKE_DIRECTORY.size)[0])
         parent = self._get_directory_unless_stale(request.node_id, request)
         new_metadata = self._new_metadata(request, parent, stat.S_IFDIR | stat.S_IMODE(mode))
         if self._writeback.can_defer_create(parent, name):
             node = await self._writeback.create_deferred(parent, name, "directory", new_metadata)
-            return self._view.lookup_reply(node)
+            return self._view.reference_and_encode_lookup(node)
         await self._writeback.ensure_saved(parent)
 
         async def create_directory(path: str) -> TransactionResult:
@@ -190,10 +190,10 @@ class NamespaceHandlers:
             return await self._store.commit(transaction)
 
         result = await self._run_retrying_if_parent_moved(parent, name, create_directory)
-        self._view.note_name_changes(result.results[0].revision, result.revision, parent)
+        self._view.note_local_namespace_change(result.results[0].revision, result.revision, parent)
         node = await self._view.fetch_child(parent, name, is_directory=True)
         await self._writeback.note_new_directory(node, result.revision)
-        return self._view.lookup_reply(node)
+        return self._view.reference_and_encode_lookup(node)
 
     # Deleting
 
@@ -204,10 +204,10 @@ class NamespaceHandlers:
         return await self._remove(request, Transaction.rmdir)
 
     async def _remove(self, request: FuseRequest, add_operation: Callable[[Transaction, str], None]) -> Reply:
-        parent, name = self._get_directory_unless_stale(request.node_id, request), decode_name(request.body[:-1])
+        parent, name = self._get_directory_unless_stale(request.node_id, request), decode_file_name(request.body[:-1])
         node = parent.children.get(name)
         if node is not None and (
-            self._writeback.remove_unsent(node) or await self._links.unlink_by_renaming_over_copy(node)
+            self._writeback.try_remove_unsent(node) or await self._links.try_unlink_by_renaming_over_copy(node)
         ):
             return b""
         await self._save_deferred_creates(node)
@@ -222,10 +222,10 @@ class NamespaceHandlers:
             return await self._commit_unless_parent_moved(transaction, node, path, self._locks.lease_for_paths(path))
 
         result = await self._run_retrying_if_parent_moved(parent, name, remove)
-        self._view.note_name_changes(result.revision, result.revision, parent)
+        self._view.note_local_namespace_change(result.revision, result.revision, parent)
         parent.drop_possible_child_name(name)
         if node is not None and (parent_path := self._tree.path(parent)) is not None:
-            await self._detach_removed(node, paths.join(parent_path, name))
+            await self._detach_removed_inode(node, paths.join(parent_path, name))
         return b""
 
     async def _commit_unless_parent_moved(
@@ -249,9 +249,9 @@ class NamespaceHandlers:
         for node in filter(None, nodes):
             await self._writeback.ensure_saved(node)
             if node.is_directory:
-                await self._writeback.try_to_save()
+                await self._writeback.save_due_and_log_errors()
 
-    async def _detach_removed(self, node: Inode, path: str) -> None:
+    async def _detach_removed_inode(self, node: Inode, path: str) -> None:
         """Detach an inode after a local program has deleted or replaced the file at ``path``. If the inode is open,
         wait for the watch first: the file may have moved earlier, so that the program deleted a different one."""
         if node.content is not None:
@@ -262,24 +262,24 @@ class NamespaceHandlers:
     # Renaming
 
     async def rename(self, request: FuseRequest) -> Reply:
-        return await self._rename_entry(request, abi.RENAME.unpack_from(request.body)[0], 0, abi.RENAME.size)
+        return await self._rename_or_exchange(request, abi.RENAME.unpack_from(request.body)[0], 0, abi.RENAME.size)
 
     async def rename_with_flags(self, request: FuseRequest) -> Reply:
         target, flags, _ = abi.RENAME2.unpack_from(request.body)
-        return await self._rename_entry(request, target, flags, abi.RENAME2.size)
+        return await self._rename_or_exchange(request, target, flags, abi.RENAME2.size)
 
-    async def _rename_entry(self, request: FuseRequest, target: int, flags: int, names_offset: int) -> Reply:
+    async def _rename_or_exchange(self, request: FuseRequest, target: int, flags: int, names_offset: int) -> Reply:
         """Rename a file or directory, or exchange two. If the cached entries were outdated, refetch them and retry."""
         if flags & ~(_NO_REPLACE | _EXCHANGE):
             raise FuseError(errno.EINVAL)
-        old, new = map(decode_name, abi.parse_names(request.body, names_offset))
+        old, new = map(decode_file_name, abi.parse_names(request.body, names_offset))
         parent, target_parent = (
             self._get_directory_unless_stale(request.node_id, request),
             self._get_directory_unless_stale(target, request),
         )
         known = parent.children.get(old)
-        may_defer = not flags and not self._is_under_lock(target_parent, new)
-        if known is not None and may_defer and self._writeback.rename_unsent(known, target_parent, new):
+        may_defer = not flags and not self._is_name_covered_by_lock(target_parent, new)
+        if known is not None and may_defer and self._writeback.try_rename_unsent(known, target_parent, new):
             return b""
         await self._writeback.ensure_saved(target_parent)
         await self._save_deferred_creates(known, target_parent.children.get(new))
@@ -305,11 +305,11 @@ class NamespaceHandlers:
                 ):
                     raise
         first_revision = result.revision - len(transaction.operations) + 1
-        self._view.note_name_changes(first_revision, result.revision, parent, target_parent)
+        self._view.note_local_namespace_change(first_revision, result.revision, parent, target_parent)
         moved.name_stale_s = float("-inf")  # the watch may have reported it first, but the kernel knows the new name
         if self._tree.applied_revision < result.revision:  # the watch will report remote changes under the old paths
             for top in filter(None, (moved, existing if flags & _EXCHANGE else None)):
-                for node in self._tree.invalidate_subtree(top, result.revision):
+                for node in self._tree.note_unreported_subtree_changes(top, result.revision):
                     node.is_current = node.is_new
         if flags & _EXCHANGE:
             assert existing is not None, "or the store had refused it"
@@ -321,12 +321,12 @@ class NamespaceHandlers:
                 self._tree.move(moved, target_parent, new, result.revision)
             else:  # before any await: a save that sees only the old path would treat the file as deleted
                 self._tree.set_location(moved, target_parent, new, result.revision)
-                await self._detach_removed(existing, target_path)
+                await self._detach_removed_inode(existing, target_path)
         return b""
 
     async def _has_type_changed(self, parent: Inode, name: str, known: Inode | None) -> bool:
         """Return True if another machine has changed whether a name is a file, a directory or absent."""
-        await self._view.validator.catch_up()
+        await self._view.validator.wait_for_watch_to_catch_up()
         try:
             now: Inode | None = await self._view.fetch_child(parent, name)
         except FuseError:

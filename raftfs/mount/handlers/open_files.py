@@ -20,8 +20,8 @@ from raftfs.mount.cache import replies
 from raftfs.mount.cache.inodes import Inode
 from raftfs.mount.cache.view import CachedView
 from raftfs.mount.content.file_content import FileContent
-from raftfs.mount.content.unsaved_files import UnsavedFiles
-from raftfs.mount.content.write_errors import WriteErrors
+from raftfs.mount.content.unsaved_files import UnsavedCopyStore
+from raftfs.mount.content.write_errors import WriteErrorTracker
 from raftfs.mount.handlers.metadata import MetadataHandlers
 from raftfs.mount.kernel import abi, errnos
 from raftfs.mount.kernel.abi import FuseRequest, SetattrFlag
@@ -50,7 +50,7 @@ class OpenFiles:
         locks: LockManager,
         metadata: MetadataHandlers,
         writeback: Writeback,
-        unsaved: UnsavedFiles,
+        unsaved: UnsavedCopyStore,
     ) -> None:
         self._view, self._store, self._tree = view, view.store, view.tree
         self._locks, self._metadata, self._writeback = locks, metadata, writeback
@@ -60,7 +60,7 @@ class OpenFiles:
         # An upper bound on the unsaved bytes in memory: the last count, plus everything written since.
         self._buffered_bytes = 0
         self._next_handles = count(1)
-        self._errors = WriteErrors()
+        self._errors = WriteErrorTracker()
         # Open files that are known to have been deleted while their locks, if any, were still held.
         self._deleted: set[Inode] = set()
         self._wal_commits: dict[Inode, sqlite_files.WalCommitDetector] = {}
@@ -89,7 +89,7 @@ class OpenFiles:
     def open_inode(self, node: Inode, flags: int) -> bytes:
         """Open a file, and return the OPEN reply with its new handle."""
         content = self._ensure_content(node)
-        self._view.invalidate_for_open(node)
+        self._view.invalidate_attributes_on_open(node)
         node.ref_count += 1
         node.writers += _is_writable_open(flags)
         is_cached = node.page_cache_revision == node.entry.contents_revision and not node.alias_ids
@@ -108,7 +108,7 @@ class OpenFiles:
             self._with_content.add(node)
         return node.content
 
-    def _close_if_unused(self, node: Inode) -> None:
+    def _drop_content_if_unused(self, node: Inode) -> None:
         """Drop the ``content`` of a closed file, unless it has changes that can still be saved."""
         if node.content is not None and not _is_open(node) and not (node.is_dirty and self._tree.path(node)):
             node.content.close()
@@ -127,12 +127,12 @@ class OpenFiles:
                 await self._save_before_unlock(node)
             elif node.writers and not node.is_new:
                 await self._try_to_save(node)  # pages of a mapped file may have been written after the last FLUSH
-            await self._locks.on_release(node, handle)
+            await self._locks.release_handle_locks(node, handle)
         finally:
             self._errors.remove_handle(node, handle)
             node.writers -= _is_writable_open(flags)
             self._tree.release(node)
-            self._close_if_unused(node)
+            self._drop_content_if_unused(node)
         return b""
 
     # Reading and writing
@@ -146,14 +146,14 @@ class OpenFiles:
         node = self._tree[request.node_id]
         data = memoryview(request.body)[abi.WRITE.size : abi.WRITE.size + size]
         append = bool(flags & os.O_APPEND) and not write_flags & abi.WRITE_FROM_CACHE
-        await self._reserve_buffer(node, size)
+        await self._reserve_write_buffer(node, size)
         try:
             await self._prepare_to_modify_file(node, max(start, node.size) + size)
         except FuseError as rejection:
             node.page_cache_revision = 0  # the page cache has the rejected data
             if write_flags & abi.WRITE_FROM_CACHE:  # the kernel may name any handle through which the file is mapped
-                self._errors.fail_file(node, rejection.code)
-            self._errors.fail_handle(handle, rejection.code)
+                self._errors.record_file_error(node, rejection.code)
+            self._errors.record_handle_error(handle, rejection.code)
             raise
         if not write_flags & abi.WRITE_FROM_CACHE:
             self._errors.raise_if_failed(handle)
@@ -161,35 +161,35 @@ class OpenFiles:
         if write_flags & abi.WRITE_KILL_SUIDGID:
             node.pending_metadata |= self.changes_to_clear_setuid_setgid(node)
         if not (append or write_flags & abi.WRITE_FROM_CACHE) and await self._is_wal_commit(node, start + size):
-            await self._save_data(node)
+            await self._save_or_discard_data(node)
         return abi.WRITE_OUT.pack(size, 0)
 
     async def _is_wal_commit(self, node: Inode, stop: int) -> bool:
         """Return True if a write up to this offset has committed a transaction of a locked SQLite database."""
-        if not (sqlite_files.is_wal(node) and self._locks.is_under_lock(node)):
+        if not (sqlite_files.is_wal_file(node) and self._locks.is_covered_by_local_lock(node)):
             return False
         commits = self._wal_commits.setdefault(node, sqlite_files.WalCommitDetector())
         return await commits.completes_commit(stop, self._ensure_content(node).read)
 
-    async def _reserve_buffer(self, node: Inode, size: int) -> None:
+    async def _reserve_write_buffer(self, node: Inode, size: int) -> None:
         """Wait for write buffer space, which throttles a program that writes faster than the store. Raise FuseError
         (ENOSPC) if neither the store nor the local disk accepts any data."""
         self._buffered_bytes += size
         if (
             self._buffered_bytes <= _WRITE_BUFFER_BYTES_MAX
-            or self._count_buffered_bytes() + size <= _WRITE_BUFFER_BYTES_MAX
+            or self._recount_buffered_bytes() + size <= _WRITE_BUFFER_BYTES_MAX
         ):
             return
-        await self._writeback.try_to_save()
+        await self._writeback.save_due_and_log_errors()
         await self.save_all()
         await self._evict_unsaveable_buffers()
-        if self._count_buffered_bytes() + size > _WRITE_BUFFER_BYTES_MAX:
+        if self._recount_buffered_bytes() + size > _WRITE_BUFFER_BYTES_MAX:
             raise FuseError(errno.ENOSPC)
 
     async def _evict_unsaveable_buffers(self) -> None:
         """Free half of the write buffer from files that cannot be saved, largest first, so that they do not block other
         writers. Deleted files spill to disk; rejected changes are discarded and reported."""
-        excess = self._count_buffered_bytes() - _WRITE_BUFFER_BYTES_MAX // 2
+        excess = self._recount_buffered_bytes() - _WRITE_BUFFER_BYTES_MAX // 2
         held = [
             (node.content.buffered_bytes, node, node.content)
             for node in self._with_content
@@ -198,7 +198,7 @@ class OpenFiles:
         for size, node, content in sorted(held, key=lambda one: one[0], reverse=True):
             if excess <= 0:
                 return
-            await content.spill()
+            await content.spill_to_disk_if_unlinked()
             await self._try_to_save(node, is_final=True)
             excess -= size - content.buffered_bytes
 
@@ -211,7 +211,7 @@ class OpenFiles:
         if self._locks.is_fenced(node):
             raise FuseError(errno.EIO)
 
-    def _count_buffered_bytes(self) -> int:
+    def _recount_buffered_bytes(self) -> int:
         self._buffered_bytes = sum(
             node.content.buffered_bytes
             for node in self._with_content
@@ -240,7 +240,7 @@ class OpenFiles:
                 await self.save(node)
         finally:
             self._tree.release(node)
-            self._close_if_unused(node)
+            self._drop_content_if_unused(node)
 
     async def write_initial_data(self, node: Inode, data: bytes) -> None:
         await self._ensure_content(node).write(0, data, append=False)
@@ -249,7 +249,7 @@ class OpenFiles:
         try:
             return await self._ensure_content(node).read(0, node.size)
         finally:
-            self._close_if_unused(node)
+            self._drop_content_if_unused(node)
 
     async def fallocate(self, request: FuseRequest) -> Reply:
         _, start, length, mode, _ = abi.FALLOCATE.unpack_from(request.body)
@@ -286,21 +286,21 @@ class OpenFiles:
         handle, _, _, owner = abi.FLUSH.unpack_from(request.body)
         node = self._tree[request.node_id]
         if node.content is not None:
-            node.content.end_append(request.pid)
+            node.content.mark_append_complete(request.pid)
         try:
             if self._locks.process_holds_lock(node, owner):
                 await self._save_before_unlock(node)
-            elif not node.is_new or self._writeback.is_journal(node):
+            elif not node.is_new or self._writeback.is_deferred_sqlite_journal(node):
                 await self.save(node)
         finally:
-            await self._locks.on_flush(node, owner)
+            await self._locks.release_process_locks(node, owner)
         self._errors.raise_if_failed(handle)
         return b""
 
     async def fsync(self, request: FuseRequest) -> Reply:
         node = self._tree[request.node_id]
         if node.content is not None:
-            node.content.end_append()  # the kernel blocks all writes to the file during this request
+            node.content.mark_append_complete()  # the kernel blocks all writes to the file during this request
         handle = int.from_bytes(request.body[:8], "little")
         try:
             await self.save(node)
@@ -315,12 +315,12 @@ class OpenFiles:
             raise FuseError(node.save_errno)
         if node.content is not None and node.content.is_dirty:
             try:
-                await self._save_data(node)
+                await self._save_or_discard_data(node)
             finally:
                 await self._view.invalidate_old_pages(node)
-        await self._metadata.save_pending(node)
+        await self._metadata.save_pending_metadata(node)
 
-    async def _save_data(self, node: Inode) -> None:
+    async def _save_or_discard_data(self, node: Inode) -> None:
         """Save a file's data, or discard it and raise FuseError (EIO) if it can never be saved. This does not touch the
         page cache, so it can be called during a write, which holds a page lock."""
         try:
@@ -328,7 +328,7 @@ class OpenFiles:
                 raise LeaseLost(_LOCK_LOST_MESSAGE, outcome="not_applied")
             await self._ensure_content(node).save()
             if self._tree.path(node) is None and node.is_moved_out and node.is_dirty:
-                await self._discard_changes(
+                await self._discard_changes_to_local_copy(
                     node, PreconditionFailed("another client moved it out of the mounted directory")
                 )
                 raise FuseError(errno.ESTALE)
@@ -338,7 +338,7 @@ class OpenFiles:
         except (LeaseLost, UploadNotFound) as error:
             if isinstance(error, LeaseLost):
                 self._locks.note_lease_lost(node)
-            await self._discard_changes(node, error)
+            await self._discard_changes_to_local_copy(node, error)
             raise FuseError(errno.EIO) from None
 
     async def _save_before_unlock(self, node: Inode) -> None:
@@ -348,13 +348,15 @@ class OpenFiles:
             try:
                 await self.save(each)
             except (RaftfsError, FuseError) as error:
-                await self._discard_changes(each, error)
+                await self._discard_changes_to_local_copy(each, error)
                 await self._view.invalidate_old_pages(each)
 
-    async def _discard_changes(self, node: Inode, error: Exception) -> None:
+    async def _discard_changes_to_local_copy(self, node: Inode, error: Exception) -> None:
         """Discard a file's rejected changes, write a local copy, and make its writable handles report an error."""
         if node.content is not None and node.is_dirty:
-            self._errors.fail_file(node, error.code if isinstance(error, FuseError) else errnos.errno_for(error))
+            self._errors.record_file_error(
+                node, error.code if isinstance(error, FuseError) else errnos.errno_for(error)
+            )
             path = self._tree.path(node) or node.entry.path
             has_bytes, copy = node.content.is_dirty, await node.content.discard_changes()
             if has_bytes and not node.save_errno:  # otherwise ``Writeback`` has written a copy
@@ -372,7 +374,7 @@ class OpenFiles:
             await self.save(node)
         except (RaftfsError, FuseError) as error:
             if not isinstance(error, TRANSIENT_ERRORS) and (is_final or not _is_open(node)):
-                await self._discard_changes(node, error)
+                await self._discard_changes_to_local_copy(node, error)
             elif node.content is not None and node.content.logged_error != str(error):
                 node.content.logged_error = str(error)
                 log.warning("%s cannot be saved yet: %s", node.entry.path, error)
@@ -380,7 +382,7 @@ class OpenFiles:
     async def save_all(self, *, is_final: bool = False) -> None:
         await asyncio.gather(*(self._try_to_save(node, is_final=is_final) for node in list(self._with_content)))
 
-    def has_unsaved(self) -> bool:
+    def has_saveable_changes(self) -> bool:
         """Return True if any file has unsaved data that can still be saved. New files are left to ``Writeback``."""
         return any(
             node.content is not None and node.content.is_dirty and not node.is_new and self._tree.path(node)
@@ -402,7 +404,7 @@ class OpenFiles:
         """Save the open files that are due (``FileContent.should_save``), and retry failed saves of closed files."""
         now_s = asyncio.get_running_loop().time()
         for node in list(self._with_content):
-            self._close_if_unused(node)
+            self._drop_content_if_unused(node)
             has_bytes = node.content is not None and node.content.is_dirty
             if has_bytes and node.content is not None and _is_open(node) and not node.content.should_save(now_s):
                 continue
@@ -414,7 +416,7 @@ class OpenFiles:
     async def get_lock(self, request: FuseRequest) -> Reply:
         node = self._tree[request.node_id]
         await self._writeback.ensure_saved(node)
-        return await self._send_lock_request(node, lambda: self._locks.get_conflicting_lock(node, request))
+        return await self._send_lock_request_with_refresh(node, lambda: self._locks.getlk_reply(node, request))
 
     async def set_lock(self, request: FuseRequest) -> Reply:
         return await self._change_lock(request, wait=False)
@@ -427,10 +429,12 @@ class OpenFiles:
         node = self._tree[request.node_id]
         # The save continues if the program is killed.
         await asyncio.shield(self._save_before_lock_change(node, is_unlock_request(request)))
-        if grant := await self._send_lock_request(node, lambda: self._locks.set_lock(node, request, wait=wait)):
+        if grant := await self._send_lock_request_with_refresh(
+            node, lambda: self._locks.set_lock(node, request, wait=wait)
+        ):
             since_s = asyncio.get_running_loop().time()
             if grant.revision is not None:
-                self._view.validator.note_revision(grant.revision, since_s := grant.requested_s)
+                self._view.validator.note_store_revision(grant.revision, since_s := grant.requested_s)
             for each in (node, *sqlite_files.files_covered_by_lock_on(node)):
                 if not each.is_new:
                     await self._view.revalidate(each, since_s)
@@ -443,7 +447,7 @@ class OpenFiles:
             await (self._try_to_save(other) if sqlite_files.is_wal_index(node) else self.save(other))
         await self.save(node)
 
-    async def _send_lock_request(self, node: Inode, send: Callable[[], Awaitable[T]]) -> T:
+    async def _send_lock_request_with_refresh(self, node: Inode, send: Callable[[], Awaitable[T]]) -> T:
         """Send a lock request, first fetching the file's inode number and current path if necessary."""
         if node.entry.inode is None:
             await self._view.refresh(node)

@@ -57,7 +57,7 @@ class OpenDirectory:
             _pack_dirent(dirent, next_offset) for next_offset, dirent in await self._entries_that_fit(offset, size, 0)
         )
 
-    async def read_plus(self, offset: int, size: int) -> bytes:
+    async def read_with_attributes(self, offset: int, size: int) -> bytes:
         """Handle READDIRPLUS: like ``read``, with a lookup reply for each entry. The replies' TTL starts only when all
         are ready, so that they have not expired when the program calls ``stat``."""
         started_s = asyncio.get_running_loop().time()
@@ -65,7 +65,7 @@ class OpenDirectory:
         found: dict[int, tuple[Inode, EntryAtRevision, bytes]] = {}
         for next_offset, dirent in names:
             if dirent.entry is not None and (
-                node := self._tree.get_or_add_listed(self._node, dirent.entry, self._revision)
+                node := self._tree.get_or_add_from_listing(self._node, dirent.entry, self._revision)
             ):
                 found[next_offset] = node, node.observed, self._view.pack_attributes(node)
         ttl_s = await self._view.validator.listing_ttl_s(started_s) if found else 0.0
@@ -76,7 +76,7 @@ class OpenDirectory:
                 parts.append(_EMPTY_LOOKUP_REPLY)
             else:
                 is_same = node.observed is observed and node.content is None
-                parts.append(self._view.lookup_reply(node, ttl_s, attributes if is_same else None))
+                parts.append(self._view.reference_and_encode_lookup(node, ttl_s, attributes if is_same else None))
             parts.append(_pack_dirent(dirent, next_offset))
         return b"".join(parts)
 

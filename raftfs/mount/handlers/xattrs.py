@@ -30,7 +30,7 @@ _NAME_BYTES_MAX: Final = 255  # XATTR_NAME_MAX of Linux
 _XATTR_CREATE, _XATTR_REPLACE = 1, 2
 
 
-def get_value(metadata: Mapping[str, str], name: bytes) -> bytes:
+def get_xattr_value(metadata: Mapping[str, str], name: bytes) -> bytes:
     """Return the value of an attribute, or raise FuseError (ENODATA, EOPNOTSUPP)."""
     value = metadata.get(_name_to_key(name, errno.ENODATA if name.startswith(_ENODATA_PREFIXES) else errno.EOPNOTSUPP))
     if value is None:
@@ -43,12 +43,14 @@ def get_value(metadata: Mapping[str, str], name: bytes) -> bytes:
     return value.encode()
 
 
-def list_names(metadata: Mapping[str, str]) -> bytes:
+def list_xattr_names(metadata: Mapping[str, str]) -> bytes:
     """Return the names of all attributes, each terminated by a NUL."""
     return b"".join(name + b"\0" for name in map(_key_to_name, metadata) if name is not None)
 
 
-def changes_to_set(metadata: Mapping[str, str], name: bytes, value: bytes, flags: int) -> MetadataChanges:
+def metadata_changes_for_setxattr(
+    metadata: Mapping[str, str], name: bytes, value: bytes, flags: int
+) -> MetadataChanges:
     """Return the metadata change that sets an attribute, or raise FuseError (EEXIST, ENODATA, EOPNOTSUPP)."""
     key = _name_to_key(name, errno.EOPNOTSUPP)
     if flags & _XATTR_CREATE and key in metadata:
@@ -63,7 +65,7 @@ def changes_to_set(metadata: Mapping[str, str], name: bytes, value: bytes, flags
     return {key: text if is_text else _BASE64_PREFIX + b64encode(value).decode()}
 
 
-def changes_to_remove(metadata: Mapping[str, str], name: bytes) -> MetadataChanges:
+def metadata_changes_for_removexattr(metadata: Mapping[str, str], name: bytes) -> MetadataChanges:
     """Return the metadata change that removes an attribute, or raise FuseError (ENODATA)."""
     key = _name_to_key(name, errno.ENODATA)
     if key not in metadata:

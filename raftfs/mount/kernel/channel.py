@@ -58,7 +58,7 @@ class FuseChannel:
         # Requests whose handler is waiting, by ``unique``. ``pid`` is 0 once a killed caller has received its reply.
         self._running: dict[int, tuple[FuseRequest, asyncio.Task[None]]] = {}
         self._loop = asyncio.get_running_loop()
-        self._kill_check_task = self._loop.create_task(self._release_killed_callers(), name="mount-signals")
+        self._kill_check_task = self._loop.create_task(self._unblock_killed_callers(), name="mount-signals")
         # Writing a notification can block until the kernel has replies to some requests, so it needs a thread.
         self._notify_executor = ThreadPoolExecutor(1, "mount-notices")
         # Resolves when the directory is unmounted, or fails with an OSError if the connection breaks.
@@ -122,7 +122,7 @@ class FuseChannel:
         if waiting is not None and waiting[0].opcode == Opcode.SETLKW:
             waiting[1].cancel()
 
-    async def _release_killed_callers(self) -> None:
+    async def _unblock_killed_callers(self) -> None:
         """Reply to killed programs, which cannot exit until they get a reply. Their writes still run to completion."""
         already_running: set[int] = set()
         while True:

@@ -20,7 +20,7 @@ from raftfs import limits
 from raftfs.client.api.leases import HeldLease
 from raftfs.errors import LeaseHeld, LeaseLost, RaftfsError
 from raftfs.models import DelegationEntry
-from raftfs.mount.lock_table import LockTarget, RangeLock, apply_lock
+from raftfs.mount.lock_table import LockTarget, RangeLock, locks_after_request
 from raftfs.mount.store_client import TRANSIENT_ERRORS
 
 log = logging.getLogger(__name__)
@@ -95,10 +95,10 @@ class Delegations:
     async def lock(self, target: LockTarget, requested: RangeLock, *, may_delegate: bool = True) -> int | None:
         """Acquire or release a lock. Return the store's revision from the response, or None if there is none. Raise
         LeaseHeld if another owner has a conflicting lock, LeaseLost, or another error of the store."""
-        async with self._exclusive_access(target) as file:
-            after, revision = apply_lock(file.locks, requested), None
+        async with self._hold_file_mutex(target) as file:
+            after, revision = locks_after_request(file.locks, requested), None
             file.used_s = asyncio.get_running_loop().time()
-            self._check_lease()
+            self._raise_if_lease_lost()
             if any(lock.conflicts_with(requested) for lock in file.locks):
                 raise LeaseHeld(f"a process on this machine has locked {target.path}")
             fits_delegation = max(len(after), len(file.locks)) <= limits.DELEGATED_LOCKS_MAX
@@ -113,18 +113,18 @@ class Delegations:
             ):
                 revision = await self._request_delegation(target, file)
             if file.number:
-                self._check_lease()
+                self._raise_if_lease_lost()
             else:
                 revision = await self._store.lock(target, self.lease, requested)
             file.locks = after
             return revision
 
-    def _check_lease(self) -> None:
+    def _raise_if_lease_lost(self) -> None:
         if self.is_lost:
             raise LeaseLost(f"the lease {self.lease.name} is no longer held", outcome="not_applied")
 
     @asynccontextmanager
-    async def _exclusive_access(self, target: LockTarget) -> AsyncIterator[_FileLockState]:
+    async def _hold_file_mutex(self, target: LockTarget) -> AsyncIterator[_FileLockState]:
         file = self._files.get(target.key) or self._files.setdefault(target.key, _FileLockState(target))
         file.users += 1
         try:
@@ -185,14 +185,14 @@ class Delegations:
             while (self._known_numbers or self._may_have_unknown) and not self.is_lost:
                 await asyncio.sleep(_RECALL_POLL_S if self._known_numbers else _SLOW_RECALL_POLL_S)
                 try:
-                    await self._handle_recalls()
+                    await self._return_recalled_and_idle()
                 except RaftfsError as error:
                     log.warning("cannot watch for lock requests from other machines: %s", error)
                     await asyncio.sleep(_SLOW_RECALL_POLL_S)
         finally:
             self._recall_task = None
 
-    async def _handle_recalls(self) -> None:
+    async def _return_recalled_and_idle(self) -> None:
         mine = {file.target: file.number for file in self._files.values() if file.number}
         reported = {one.number: one for one in await self._store.delegations(self.lease)}
         returns = [
@@ -212,7 +212,7 @@ class Delegations:
         await asyncio.gather(*returns)
 
     async def _return_delegation_if_held(self, target: LockTarget, number: int) -> None:
-        async with self._exclusive_access(target) as file:
+        async with self._hold_file_mutex(target) as file:
             if file.number == number:
                 await self._return_delegation(target, file)
 

@@ -61,7 +61,7 @@ class DirectoryLocks:
             return
         if (directory := self._by_inode.get(node)) is None:
             directory = self._by_inode[node] = _DirectoryLock(self._view, self._locks, self._mount_point, node)
-            task = asyncio.create_task(self._run_while_open(node, directory), name="mount-directory-lock")
+            task = asyncio.create_task(self._rotate_token_while_open(node, directory), name="mount-directory-lock")
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
         directory.may_delegate = node.node_id in self._recent_opens
@@ -80,7 +80,7 @@ class DirectoryLocks:
             if not directory.handle_count:
                 directory.unused.set()
 
-    async def _run_while_open(self, node: Inode, directory: _DirectoryLock) -> None:
+    async def _rotate_token_while_open(self, node: Inode, directory: _DirectoryLock) -> None:
         try:
             while directory.handle_count:
                 await directory.rotate_token_among_machines()
@@ -130,20 +130,20 @@ class _DirectoryLock:
 
     async def _get_token_or_block_local_locks(self) -> None:
         self._has_token = False
-        request = asyncio.create_task(self._request_lock_token())
+        request = asyncio.create_task(self._try_acquire_lock_token())
         try:
             await asyncio.wait([request], timeout=_TOKEN_WAIT_S)
             if not (request.done() and request.result()):
-                await self._start_lock_holding_process()
+                await self._try_start_lock_holding_process()
                 if not request.done():
                     self.ready.set()
-                if not (await request or await self._request_lock_token()):
+                if not (await request or await self._try_acquire_lock_token()):
                     return
         finally:
             request.cancel()
         await self._stop_lock_holding_process()
 
-    async def _request_lock_token(self) -> bool:
+    async def _try_acquire_lock_token(self) -> bool:
         """Request the directory's lock in the store, and return True if local programs may now lock the directory. Also
         return True if the store grants this mount no locks at all, as with read-only access: locking is then local."""
         try:
@@ -151,7 +151,7 @@ class _DirectoryLock:
             if self._lease_and_target is None or self._lease_and_target[0] is not delegations:
                 if self._node.entry.inode is None:
                     await self._view.refresh(self._node)
-                self._lease_and_target = delegations, await self._locks.resolve_target(self._node)
+                self._lease_and_target = delegations, await self._locks.resolve_lock_target(self._node)
             target = self._lease_and_target[1]
             is_waiting = _WAITER_LOCK in delegations.locks_of(target, _WAITER_LOCK.owner)
             try:
@@ -177,7 +177,7 @@ class _DirectoryLock:
             locks = await self._locks.list_locks(target)
             if (
                 any(lock.overlaps(_WAITER_LOCK) and not is_local for lock, is_local in locks)
-                and await self._start_lock_holding_process()
+                and await self._try_start_lock_holding_process()
             ):
                 self._has_token = False
                 await delegations.lock(target, _TOKEN_LOCK._replace(kind="none"))
@@ -195,14 +195,14 @@ class _DirectoryLock:
             else:
                 return
 
-    async def _start_lock_holding_process(self) -> bool:
+    async def _try_start_lock_holding_process(self) -> bool:
         """Have the helper process take the local lock. Return False if it cannot because a local program holds the
         lock. The mount process must not open its own files (see ``helper_process``)."""
         if self._blocker is not None:
             return True
         if (path := self._view.tree.path(self._node)) is None:
             return False
-        local = self._mount_point.joinpath(*self._view.tree.relative_parts(path))
+        local = self._mount_point.joinpath(*self._view.tree.components_below_mount_root(path))
         self._blocker = await asyncio.create_subprocess_exec(
             sys.executable, "-I", "-S", "-c", _BLOCKER_SCRIPT, local, str(self._node.st_ino), cwd="/",
             start_new_session=True, stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE,

@@ -70,7 +70,7 @@ class LockGrant(NamedTuple):
     revision: int | None
 
 
-class _LockHolder:
+class _LockOwnerState:
     def __init__(self) -> None:
         # Held during each request for this owner, so that the store receives them in order.
         self.mutex = asyncio.Lock()
@@ -89,7 +89,7 @@ class _LockedFile:
         self.key, self.target = key, target
         # The paths that the file had when it was locked.
         self.paths: set[str] = set()
-        self.holders: dict[int, _LockHolder] = {}
+        self.holders: dict[int, _LockOwnerState] = {}
         self.is_fence_logged = False
 
     def lease_of_owner(self, owner: int) -> Delegations | None:
@@ -135,7 +135,7 @@ class LockManager:
     def __repr__(self) -> str:
         return f"<LockManager on {len(self._files)} files, under {self._lease}>"
 
-    async def resolve_target(self, node: Inode) -> LockTarget:
+    async def resolve_lock_target(self, node: Inode) -> LockTarget:
         now_s = asyncio.get_running_loop().time()
         if not self._can_lock_by_inode and now_s > self._format_checked_s + _FORMAT_CHECK_INTERVAL_S:
             self._can_lock_by_inode = (await self._store.bookmark()).timeline is not None  # both came with format 5
@@ -149,8 +149,8 @@ class LockManager:
             return LockTarget(path or entry.path)
         return LockTarget(path or entry.path, entry.inode, revision)
 
-    async def get_conflicting_lock(self, node: Inode, request: FuseRequest) -> bytes:
-        call, target = _parse_lock_call(request), await self.resolve_target(node)
+    async def getlk_reply(self, node: Inode, request: FuseRequest) -> bytes:
+        call, target = _parse_lock_call(request), await self.resolve_lock_target(node)
         self._reject_if_fenced(node)
         locks, file = await self.list_locks(target), self._files.get(_file_key(node))
         if self._is_wal_used_elsewhere(node, call.lock, locks):
@@ -183,7 +183,7 @@ class LockManager:
             self._logged_wal_index = node.entry.path
             log.warning(
                 "another machine has the SQLite database %s open in WAL mode, so it is locked here; to share it, use "
-                "journal_mode=DELETE", sqlite_files.database_path(node.entry.path),
+                "journal_mode=DELETE", sqlite_files.owning_database_path(node.entry.path),
             )  # fmt: skip
         return is_used
 
@@ -228,13 +228,13 @@ class LockManager:
 
     async def _attempt_lock(self, node: Inode, call: _LockCall) -> LockGrant | None:
         """Make one attempt at a program's lock call. Raise LeaseHeld if another owner has a conflicting lock."""
-        target, key = await self.resolve_target(node), _file_key(node)
+        target, key = await self.resolve_lock_target(node), _file_key(node)
         file = self._files.setdefault(key, _LockedFile(key, target))
         if target.key == file.target.key:
             file.target = target
         file.paths.add(target.path)
         self._by_path.setdefault(target.path, set()).add(file)
-        holder = file.holders.setdefault(call.owner, _LockHolder())
+        holder = file.holders.setdefault(call.owner, _LockOwnerState())
         async with holder.mutex:
             if holder.is_closed:  # the file was closed while this call waited for the mutex
                 return await self._attempt_lock(node, call)
@@ -248,7 +248,7 @@ class LockManager:
                     self._remove_holder(file, call.owner, holder)
 
     async def _lock_under_lease(
-        self, node: Inode, file: _LockedFile, holder: _LockHolder, call: _LockCall
+        self, node: Inode, file: _LockedFile, holder: _LockOwnerState, call: _LockCall
     ) -> LockGrant | None:
         """Acquire or release a lock under the lease of the owner's other locks on this file, if it has any."""
         unlocks, held = call.kind == fcntl.F_UNLCK, file.lease_of_owner(call.owner) is not None
@@ -300,13 +300,13 @@ class LockManager:
         file = self._files.get(_file_key(node))
         return file is not None and any(file.lease_of_owner(owner) for owner in _owners_using_handle(file, handle))
 
-    async def on_flush(self, node: Inode, owner_id: int) -> None:
+    async def release_process_locks(self, node: Inode, owner_id: int) -> None:
         """Release all of a process's locks on a file, because it has closed one of its descriptors of the file."""
         file = self._files.get(_file_key(node))
         if file is not None and _store_owner_id(owner_id) in file.holders:
-            await self._release_owners(file, [_store_owner_id(owner_id)])
+            await self._release_locks_of_owners(file, [_store_owner_id(owner_id)])
 
-    async def on_release(self, node: Inode, handle: int) -> None:
+    async def release_handle_locks(self, node: Inode, handle: int) -> None:
         """Release the locks that belong to an open file, because its last descriptor was closed."""
         if (file := self._files.get(_file_key(node))) is None:
             return
@@ -316,18 +316,20 @@ class LockManager:
             holder.handles.remove(handle)
             if not holder.handles and file.has_lost_locks(owner):  # now, since the program may be reopening the file
                 self._remove_holder(file, owner, holder)
-        await self._release_owners(file, [owner for owner in owners if owner in file.holders])
+        await self._release_locks_of_owners(file, [owner for owner in owners if owner in file.holders])
 
-    async def _release_owners(self, file: _LockedFile, owners: list[int]) -> None:
+    async def _release_locks_of_owners(self, file: _LockedFile, owners: list[int]) -> None:
         """Release these owners' locks on the file, and wait until the store has done so."""
-        tasks = [asyncio.create_task(self._release_owner(file, owner, file.holders[owner])) for owner in owners]
+        tasks = [
+            asyncio.create_task(self._release_locks_of_owner(file, owner, file.holders[owner])) for owner in owners
+        ]
         for task in tasks:
             self._release_tasks[task] = file.key
             task.add_done_callback(self._release_tasks.pop)
         for task in tasks:
             await asyncio.shield(task)
 
-    async def _release_owner(self, file: _LockedFile, owner: int, holder: _LockHolder) -> None:
+    async def _release_locks_of_owner(self, file: _LockedFile, owner: int, holder: _LockOwnerState) -> None:
         """Release all of one owner's locks on the file, retrying until the store responds or the lease is lost. An
         owner that has lost its locks keeps the file fenced for as long as it has a handle."""
         async with holder.mutex:  # after any requests in flight for this owner
@@ -348,7 +350,7 @@ class LockManager:
             if not (holder.handles and file.has_lost_locks(owner)):
                 self._remove_holder(file, owner, holder)
 
-    def _remove_holder(self, file: _LockedFile, owner: int, holder: _LockHolder) -> None:
+    def _remove_holder(self, file: _LockedFile, owner: int, holder: _LockOwnerState) -> None:
         holder.is_closed = True
         if file.holders.get(owner) is not holder:
             return
@@ -368,7 +370,7 @@ class LockManager:
         if not self._files:
             return []
         found: list[_LockedFile] = []
-        for path in {*changed, *map(sqlite_files.database_path, changed)}:
+        for path in {*changed, *map(sqlite_files.owning_database_path, changed)}:
             found += self._by_path.get(path, ())
             if (node := self._tree.find(path)) is not None and _file_key(node) in self._files:
                 found.append(self._files[_file_key(node)])
@@ -380,7 +382,7 @@ class LockManager:
         own = self._files.get(_file_key(node))
         return [*([own] if own else []), *self._locked_files_covering_paths(self._tree.path(node) or node.entry.path)]
 
-    def is_under_lock(self, node: Inode) -> bool:
+    def is_covered_by_local_lock(self, node: Inode) -> bool:
         return _lease_preferring_lost(self._locked_files_covering_inode(node)) is not None
 
     async def verify_lease(self, node: Inode) -> None:
@@ -404,7 +406,7 @@ class LockManager:
         delegations = _lease_preferring_lost(self._locked_files_covering_paths(*changed))
         return None if delegations is None else delegations.lease
 
-    def lease_for_journal(self, path: str) -> HeldLease | None:
+    def lease_for_deferred_journal(self, path: str) -> HeldLease | None:
         """Return the mount's lease if ``path`` is an SQLite journal whose database is write-locked under a delegation.
         Saving the journal can then be deferred: another machine must recall the delegation before it looks for one."""
         if (
@@ -412,7 +414,7 @@ class LockManager:
             or (delegations := _lease_preferring_lost(self._locked_files_covering_paths(path))) is None
         ):
             return None
-        database = self._tree.find(sqlite_files.database_path(path))
+        database = self._tree.find(sqlite_files.owning_database_path(path))
         file = None if database is None else self._files.get(_file_key(database))
         locks = None if file is None else delegations.delegated_locks(file.target)
         return delegations.lease if any(lock.kind == "write" for lock in locks or ()) else None
@@ -434,7 +436,7 @@ class LockManager:
                 self._delegations = Delegations(self._store, self._lease)
             return self._delegations
 
-    def cancel_requests(self) -> None:
+    def cancel_lock_requests(self) -> None:
         """Cancel all lock requests, because the mount is about to release its lease."""
         for file in list(self._files.values()):
             for owner, holder in list(file.holders.items()):

@@ -23,12 +23,12 @@ _WAL_MAGIC: Final = (0x377F0682, 0x377F0683)
 _FRAME_HEADER: Final = Struct(">4xIQ8x")  # pages in the database if this frame commits, else 0; salt
 
 
-def database_path(path: str) -> str:
+def owning_database_path(path: str) -> str:
     """Return the path of the database to which an SQLite auxiliary file belongs, or any other path unchanged."""
     return _AUXILIARY_SUFFIX.sub("", path)
 
 
-def is_wal(node: Inode) -> bool:
+def is_wal_file(node: Inode) -> bool:
     return node.name.endswith(_WAL_SUFFIX)
 
 

@@ -17,7 +17,7 @@ _CACHE_TTL_S: Final = 10.0
 _CACHED_KEYS_MAX: Final = 10_000
 
 
-class AccessKeys:
+class AccessKeyCache:
     """A cache of the access keys that this gateway has seen. ``options`` holds the gateway's own endpoints and
     credentials. Without credentials, the cluster has no access control and all keys share ``gateway_store``.
 
@@ -57,11 +57,11 @@ class AccessKeys:
     def start_secret_read(self, access_key: str) -> asyncio.Task[str | None]:
         """Return a task for a linearizable read of the secret, sent after this call. It is shared: do not cancel it."""
         if (task := self._queued_reads.get(access_key)) is None:
-            task = self._queued_reads[access_key] = asyncio.create_task(self._read_secret(access_key))
-            task.add_done_callback(partial(self._on_read_done, access_key))
+            task = self._queued_reads[access_key] = asyncio.create_task(self._read_and_cache_secret(access_key))
+            task.add_done_callback(partial(self._on_secret_read_done, access_key))
         return task
 
-    async def _read_secret(self, access_key: str) -> str | None:
+    async def _read_and_cache_secret(self, access_key: str) -> str | None:
         if (previous := self._reads_in_flight.get(access_key)) is not None:
             await asyncio.wait([previous])
         self._reads_in_flight[access_key] = self._queued_reads.pop(access_key)
@@ -79,7 +79,7 @@ class AccessKeys:
         self._secrets[access_key] = now_s, secret
         return secret
 
-    def _on_read_done(self, access_key: str, task: asyncio.Task[str | None]) -> None:
+    def _on_secret_read_done(self, access_key: str, task: asyncio.Task[str | None]) -> None:
         if self._reads_in_flight.get(access_key) is task:
             del self._reads_in_flight[access_key]
         if not task.cancelled():

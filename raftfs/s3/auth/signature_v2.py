@@ -22,7 +22,7 @@ _SIGNED_PARAMETERS: Final = frozenset({
 })  # fmt: skip
 
 
-def is_presigned(request: S3Request) -> bool:
+def is_presigned_with_v2(request: S3Request) -> bool:
     return request.query.get("AWSAccessKeyId") is not None and request.query.get("Signature") is not None
 
 

@@ -52,15 +52,15 @@ class Signer(NamedTuple):
     time: str
     seed_signature: str
 
-    def sign(self, kind: str, *lines: str) -> str:
+    def sign_chunk_or_trailer(self, kind: str, *lines: str) -> str:
         """Return the signature of a chunk (``kind`` "PAYLOAD") or "TRAILER". ``lines``: prior signature, digests."""
-        return _hmac(self.signing_key, "\n".join((f"{ALGORITHM}-{kind}", self.time, self.scope, *lines))).hex()
+        return _hmac_sha256(self.signing_key, "\n".join((f"{ALGORITHM}-{kind}", self.time, self.scope, *lines))).hex()
 
 
 ANONYMOUS_SIGNER: Final = Signer("", "", b"", "", "", "")
 
 
-class _Credential(NamedTuple):
+class _ParsedCredential(NamedTuple):
     access_key: str
     date: str
     region: str
@@ -71,32 +71,32 @@ class _Credential(NamedTuple):
         return f"{self.date}/{self.region}/{self.service}/aws4_request"
 
 
-def _hmac(key: bytes, text: str) -> bytes:
+def _hmac_sha256(key: bytes, text: str) -> bytes:
     return hmac.digest(key, text.encode("utf-8", "surrogateescape"), "sha256")
 
 
 @lru_cache(256)
-def _signing_key(secret: str, date: str, region: str, service: str) -> bytes:
+def _derive_signing_key(secret: str, date: str, region: str, service: str) -> bytes:
     key = f"AWS4{secret}".encode()
     for part in (date, region, service, "aws4_request"):
-        key = _hmac(key, part)
+        key = _hmac_sha256(key, part)
     return key
 
 
 @lru_cache(1024)
-def _parse_credential(text: str, error_code: str) -> _Credential:
+def _parse_credential(text: str, error_code: str) -> _ParsedCredential:
     """Parse ``KEY/20260131/REGION/s3/aws4_request``, in which the key may contain slashes."""
     parts = text.rsplit("/", 4)
     if len(parts) != 5 or parts[-1] != "aws4_request" or parts[-2] != "s3":
         raise S3Error(error_code, f"the credential {text!r} does not have the form KEY/YYYYMMDD/REGION/s3/aws4_request")
-    return _Credential(*parts[:4])
+    return _ParsedCredential(*parts[:4])
 
 
 class UnverifiedSignature(NamedTuple):
     """A request's parsed but unverified signature. ``signed_headers`` is a semicolon-separated list of names.
     ``payload`` is the declared payload hash, which the signature of a presigned URL need not cover."""
 
-    credential: _Credential
+    credential: _ParsedCredential
     time: str
     signature: str
     signed_headers: str
@@ -110,10 +110,10 @@ class UnverifiedSignature(NamedTuple):
         return signer
 
 
-def _make_signer(credential: _Credential, time: str, seed: str, secret: str | None) -> Signer:
+def _make_signer(credential: _ParsedCredential, time: str, seed: str, secret: str | None) -> Signer:
     if secret is None:
         raise S3Error("InvalidAccessKeyId", AWSAccessKeyId=credential.access_key)
-    key = _signing_key(secret, credential.date, credential.region, credential.service)
+    key = _derive_signing_key(secret, credential.date, credential.region, credential.service)
     return Signer(credential.access_key, secret, key, credential.scope, time, seed)
 
 
@@ -156,14 +156,14 @@ def _parse_header_signature(request: S3Request, now: datetime) -> UnverifiedSign
             "RequestTimeTooSkewed", RequestTime=f"{time:{_TIME_FORMAT}}", ServerTime=format_time(now),
             MaxAllowedSkewMilliseconds=str(CLOCK_SKEW_MAX // timedelta(milliseconds=1)),
         )  # fmt: skip
-    if _strftime(time, _DATE_FORMAT) != credential.date:
+    if _format_time_cached(time, _DATE_FORMAT) != credential.date:
         raise S3Error(
             "AuthorizationHeaderMalformed", "the date in the credential does not match the date of the request"
         )
     payload = request.headers.get(_PAYLOAD_HEADER)
     if payload is None:
         raise S3Error("InvalidRequest", f"Missing required header for this request: {_PAYLOAD_HEADER}")
-    return UnverifiedSignature(credential, _strftime(time, _TIME_FORMAT), match[3], match[2], payload)
+    return UnverifiedSignature(credential, _format_time_cached(time, _TIME_FORMAT), match[3], match[2], payload)
 
 
 @lru_cache(256)
@@ -172,7 +172,7 @@ def _parse_time(text: str) -> datetime:
 
 
 @lru_cache(256)
-def _strftime(time: datetime, form: str) -> str:
+def _format_time_cached(time: datetime, form: str) -> str:
     """Format a time, which must be in UTC because equal times in different zones share a cache entry."""
     return f"{time:{form}}"
 
@@ -203,7 +203,7 @@ def _parse_query_signature(request: S3Request, now: datetime) -> UnverifiedSigna
         raise S3Error(code, "X-Amz-Date must be in the ISO8601 format \"yyyyMMdd'T'HHmmss'Z'\"") from None
     if not 0 <= lifetime_s <= _EXPIRES_S_MAX:
         raise S3Error(code, f"X-Amz-Expires must be from 0 to {_EXPIRES_S_MAX} seconds")
-    if _strftime(time, _DATE_FORMAT) != credential.date:
+    if _format_time_cached(time, _DATE_FORMAT) != credential.date:
         raise S3Error(code, "the date in the credential does not match the date of the request")
     if time - now > CLOCK_SKEW_MAX:
         raise S3Error("AccessDenied", "Request is not valid yet", ServerTime=format_time(now))
@@ -216,7 +216,7 @@ def _parse_query_signature(request: S3Request, now: datetime) -> UnverifiedSigna
 
 def _verify_signature(request: S3Request, signer: Signer, claim: UnverifiedSignature) -> None:
     """Raise S3Error unless the request's signature is correct and covers all required headers."""
-    if unsigned := _unsigned_headers(tuple(request.headers), claim.signed_headers, in_url=claim.is_presigned):
+    if unsigned := _headers_lacking_signature(tuple(request.headers), claim.signed_headers, in_url=claim.is_presigned):
         raise S3Error(
             "AccessDenied", "There were headers present in the request which were not signed", HeadersNotSigned=unsigned
         )
@@ -224,7 +224,7 @@ def _verify_signature(request: S3Request, signer: Signer, claim: UnverifiedSigna
     for path in _candidate_paths(request):
         for payload in payloads:
             text = _string_to_sign(signer, _canonical_request(request, path, claim.signed_headers, payload))
-            if hmac.compare_digest(_hmac(signer.signing_key, text).hex(), signer.seed_signature):
+            if hmac.compare_digest(_hmac_sha256(signer.signing_key, text).hex(), signer.seed_signature):
                 return
     canonical = _canonical_request(request, request.raw_path, claim.signed_headers, claim.payload)
     raise S3Error(
@@ -234,7 +234,7 @@ def _verify_signature(request: S3Request, signer: Signer, claim: UnverifiedSigna
 
 
 @lru_cache(1024)
-def _unsigned_headers(headers: tuple[str, ...], signed: str, *, in_url: bool) -> str:
+def _headers_lacking_signature(headers: tuple[str, ...], signed: str, *, in_url: bool) -> str:
     """Return the comma-separated names of the headers that must be signed but are not listed in ``signed``."""
     included = set(signed.split(";"))
     if in_url:
@@ -284,7 +284,7 @@ async def authenticate_form(fields: Mapping[str, str], get_secret: SecretLookup)
     credential = _parse_credential(fields.get("x-amz-credential", ""), "InvalidArgument")
     secret = await get_secret(credential.access_key)
     signer = _make_signer(credential, fields.get("x-amz-date", ""), fields["x-amz-signature"], secret)
-    if not hmac.compare_digest(_hmac(signer.signing_key, fields["policy"]).hex(), signer.seed_signature):
+    if not hmac.compare_digest(_hmac_sha256(signer.signing_key, fields["policy"]).hex(), signer.seed_signature):
         raise S3Error(
             "SignatureDoesNotMatch", AWSAccessKeyId=signer.access_key, SignatureProvided=signer.seed_signature
         )

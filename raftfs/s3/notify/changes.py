@@ -103,19 +103,21 @@ async def _diff_listings(
 ) -> AsyncIterator[ObjectChange]:
     old, new = await anext(old_entries, None), await anext(new_entries, None)
     while old is not None or new is not None:
-        if old is not None and (new is None or sort_key(_key_path(old)) < sort_key(_key_path(new))):
-            yield ObjectChange(_key_path(old), True)
+        if old is not None and (
+            new is None or sort_key(_path_with_directory_slash(old)) < sort_key(_path_with_directory_slash(new))
+        ):
+            yield ObjectChange(_path_with_directory_slash(old), True)
             old = await anext(old_entries, None)
             continue
         assert new is not None
         is_same = False
-        if old is not None and _key_path(old) == _key_path(new):
+        if old is not None and _path_with_directory_slash(old) == _path_with_directory_slash(new):
             is_same = new.type == "directory" or old.contents_revision == new.contents_revision
             old = await anext(old_entries, None)
         if not is_same:
-            yield ObjectChange(_key_path(new), False, new.size if new.type == "file" else 0, new)
+            yield ObjectChange(_path_with_directory_slash(new), False, new.size if new.type == "file" else 0, new)
         new = await anext(new_entries, None)
 
 
-def _key_path(entry: Entry) -> str:
+def _path_with_directory_slash(entry: Entry) -> str:
     return f"{entry.path}/" if entry.type == "directory" else entry.path

@@ -17,7 +17,7 @@ from raftfs.errors import RaftfsError
 from raftfs.models import WatchEvent
 from raftfs.outgoing.webhook import Webhook
 from raftfs.s3.notify.position import STATE_DIRECTORY, DeliveryPosition, DeliveryPositionFile
-from raftfs.s3.notify.records import MessageBuilder
+from raftfs.s3.notify.records import WebhookMessageBuilder
 
 log = logging.getLogger(__name__)
 
@@ -81,7 +81,7 @@ class _DeliverySession:
                 try:
                     await self._watch_and_deliver()
                 except errors.Pruned:
-                    await self._skip_to_present()
+                    await self._skip_to_current_revision()
         except asyncio.CancelledError:
             if self._save_due_s < math.inf:  # save the position, so that the next gateway sends no duplicates
                 with suppress(RaftfsError, TimeoutError):
@@ -90,16 +90,16 @@ class _DeliverySession:
 
     async def _watch_and_deliver(self) -> None:
         notifier = self._notifier
-        records = MessageBuilder(notifier.store, notifier.name, notifier.region)
+        records = WebhookMessageBuilder(notifier.store, notifier.name, notifier.region)
         # The watch yields an empty step every few seconds, so the position is also saved after the last change.
-        async with aclosing(notifier.store._watch_bookmarks(paths.ROOT, self._position.bookmark)) as steps:
+        async with aclosing(notifier.store._watch_with_bookmarks(paths.ROOT, self._position.bookmark)) as steps:
             async for _, events in steps:
                 for event in events:
                     await self._deliver_event(records, event)
                 if time.monotonic() >= self._save_due_s:
                     await self._save_position()
 
-    async def _deliver_event(self, records: MessageBuilder, event: WatchEvent) -> None:
+    async def _deliver_event(self, records: WebhookMessageBuilder, event: WatchEvent) -> None:
         name, hook = self._notifier.name, self._notifier.hook
         async for path, messages in records.messages_for_event(self._position, event):
             # Save before posting: only a successful write proves that this cluster has not become a standby.
@@ -109,13 +109,13 @@ class _DeliverySession:
                 self._lease.check()
                 await hook.post(message.id, message.body, f"revision {event.revision} for {name}", log.warning)
             self._position = replace(self._position, after=path)
-            self._schedule_save(limits.S3_NOTIFY_SAVE_S)
+            self._schedule_position_save(limits.S3_NOTIFY_SAVE_S)
         self._position = DeliveryPosition(self._position.cluster, event.revision, timeline=event.timeline)
         # Also advance past changes that match no rule, or the position would become too old to resume from.
         if not all(paths.is_inside(change.path, STATE_DIRECTORY) for change in event.changes):
-            self._schedule_save(limits.S3_NOTIFY_UNTOLD_SAVE_S)
+            self._schedule_position_save(limits.S3_NOTIFY_UNTOLD_SAVE_S)
 
-    async def _skip_to_present(self) -> None:
+    async def _skip_to_current_revision(self) -> None:
         """Resume at the current revision, because the pending changes have been pruned from the history."""
         old, now = self._position, await self._notifier.store.bookmark()
         self._position = DeliveryPosition(old.cluster, now.revision, timeline=now.timeline)
@@ -128,7 +128,7 @@ class _DeliverySession:
             now.revision,
         )
 
-    def _schedule_save(self, wait_s: float) -> None:
+    def _schedule_position_save(self, wait_s: float) -> None:
         self._save_due_s = min(self._save_due_s, time.monotonic() + wait_s)
 
     async def _save_position(self) -> None:

@@ -16,7 +16,7 @@ from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.http.request import Request
-from raftfs.client.synchronization.remote_sync import find_cluster_id
+from raftfs.client.synchronization.remote_sync import fetch_cluster_id
 from raftfs.models import Bookmark
 from raftfs.models.replication import FollowStatus
 
@@ -52,7 +52,7 @@ class DeliveryPositionFile:
     async def load_or_create(self) -> DeliveryPosition:
         """Return the stored position. If it is missing or invalid for this cluster, first store a new one: the point of
         promotion on a former standby, otherwise the current revision. Raise Forbidden if writes are rejected."""
-        cluster = await find_cluster_id(self._store)
+        cluster = await fetch_cluster_id(self._store)
         while True:
             stored, version = await self._read()
             if stored is not None and stored.cluster == cluster and self._read_only_revision <= stored.revision:

@@ -40,7 +40,7 @@ class _BucketConfig(NamedTuple):
     rules: list[NotificationRule]
 
 
-class MessageBuilder:
+class WebhookMessageBuilder:
     """Builds the messages for the receiver ``name``. It must see every event of a watch on the root, in order."""
 
     def __init__(self, store: AsyncClient, name: str, region: str) -> None:
@@ -59,11 +59,13 @@ class MessageBuilder:
             if not slash or not is_bucket_name(bucket):
                 continue
             if not key:
-                earlier[bucket] = await self._get_bucket_config(bucket, position.revision)
+                earlier[bucket] = await self._cached_bucket_config(bucket, position.revision)
                 del self._bucket_cache[bucket]
-            new = await self._get_bucket_config(bucket, event.revision)
+            new = await self._cached_bucket_config(bucket, event.revision)
             old = earlier.get(bucket, new)
-            matches = NotificationRule.may_match_below if changed.kind == "tree" else NotificationRule.matches_key
+            matches = (
+                NotificationRule.may_match_in_directory if changed.kind == "tree" else NotificationRule.matches_key
+            )
             if (not key and changed.kind != "tree") or not any(matches(rule, key) for rule in (*old.rules, *new.rules)):
                 continue
             try:
@@ -84,7 +86,7 @@ class MessageBuilder:
                     error.detail,
                 )
 
-    async def _get_bucket_config(self, name: str, revision: int) -> _BucketConfig:
+    async def _cached_bucket_config(self, name: str, revision: int) -> _BucketConfig:
         if name not in self._bucket_cache:
             if len(self._bucket_cache) >= limits.S3_NOTIFY_BUCKETS_MAX:
                 self._bucket_cache.clear()
@@ -107,9 +109,10 @@ class MessageBuilder:
         except errors.NotFound:
             return _BucketConfig(BucketSettings(), [])
         try:
-            found = rules.from_json(entry.metadata.get(bucket_settings.NOTIFICATION_KEY, ""))
+            found = rules.rules_from_json(entry.metadata.get(bucket_settings.NOTIFICATION_KEY, ""))
             return _BucketConfig(
-                bucket_settings.from_metadata(entry.metadata), [one for one in found if one.receiver == self._name]
+                bucket_settings.settings_from_metadata(entry.metadata),
+                [one for one in found if one.receiver == self._name],
             )
         except ValueError as error:
             log.error("no notifications are sent for bucket %s, because its settings cannot be read: %s", name, error)
@@ -127,7 +130,7 @@ class MessageBuilder:
         if not (matching := [rule for rule in bucket.rules if rule.matches_key(key)]):
             return []
         if not change.is_removed:
-            kind, fields = rules.PUT_EVENT, _new_object_fields(change, bucket.settings)
+            kind, fields = rules.PUT_EVENT, _created_object_fields(change, bucket.settings)
         elif (
             marker := await self._delete_marker_id(change.path, bucket.settings, position.revision, event.revision)
         ) is not None:
@@ -139,7 +142,7 @@ class MessageBuilder:
         fields = {"key": quote_plus(key, safe="/"), **fields, "sequencer": f"{event.revision:016X}"}
         return [
             WebhookMessage(self._message_id(position.cluster, event, change, rule),
-                self._event_document(event, kind, rule, name, fields))
+                self._encode_s3_event_json(event, kind, rule, name, fields))
             for rule in matching if rule.matches_event(kind)
         ]  # fmt: skip
 
@@ -158,7 +161,7 @@ class MessageBuilder:
         digest = hashlib.sha256(msgspec.json.encode((self._name, rule.id, change.path))).hexdigest()
         return f"{cluster}-r{event.revision}-{digest[:32]}"
 
-    def _event_document(
+    def _encode_s3_event_json(
         self, event: WatchEvent, kind: str, rule: NotificationRule, bucket: str, fields: dict[str, str | int]
     ) -> bytes:
         record = {
@@ -176,7 +179,7 @@ class MessageBuilder:
         return msgspec.json.encode({"Records": [record]})
 
 
-def _new_object_fields(change: ObjectChange, settings: BucketSettings) -> dict[str, str | int]:
+def _created_object_fields(change: ObjectChange, settings: BucketSettings) -> dict[str, str | int]:
     """Return the record fields for a new object. Parsers require an ETag, so it is empty if the version is gone."""
     found: dict[str, str | int] = {"size": change.size, "eTag": ""}
     if (entry := change.entry) is not None:

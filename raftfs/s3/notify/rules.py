@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from raftfs.s3.protocol.errors import S3Error, not_implemented
+from raftfs.s3.protocol.errors import S3Error, not_implemented_error
 from raftfs.s3.protocol.xml import Element, Value
 from raftfs.wording import describe_decode_error
 
@@ -44,7 +44,7 @@ class NotificationRule(msgspec.Struct, frozen=True, omit_defaults=True):
     def matches_key(self, key: str) -> bool:
         return key.startswith(self.prefix) and key.endswith(self.suffix)
 
-    def may_match_below(self, directory: str) -> bool:
+    def may_match_in_directory(self, directory: str) -> bool:
         """Return True if a key that starts with ``directory`` could match."""
         return directory.startswith(self.prefix) or self.prefix.startswith(directory)
 
@@ -60,13 +60,13 @@ def parse_rules(document: Element, receivers: Collection[str]) -> list[Notificat
     ids = set[str]()
     for rule in rules:
         if rule.receiver not in receivers:
-            raise _invalid_argument(
+            raise _invalid_argument_error(
                 f"{rule.arn} is not a notification target of this gateway: `raftfs s3 run --notify NAME=URL` defines a "
                 "target with the ARN arn:raftfs:sqs::NAME:webhook",
                 rule.arn,
             )
         if rule.id in ids:
-            raise _invalid_argument(f"Several configurations have the Id {rule.id}", rule.id)
+            raise _invalid_argument_error(f"Several configurations have the Id {rule.id}", rule.id)
         ids.add(rule.id)
     return rules
 
@@ -77,7 +77,7 @@ def _parse_rule(kind: str, element: Element) -> NotificationRule:
         raise S3Error("MalformedXML", f"{element.name} requires an Event element")
     for event in events:
         if event not in _SUPPORTED_EVENTS:
-            raise not_implemented(f"the event {event} (supported events: {', '.join(_SUPPORTED_EVENTS)})")
+            raise not_implemented_error(f"the event {event} (supported events: {', '.join(_SUPPORTED_EVENTS)})")
     filters = dict[str, str]()
     for each in (
         each
@@ -87,7 +87,7 @@ def _parse_rule(kind: str, element: Element) -> NotificationRule:
     ):
         name = each.required_text("Name").strip()
         if name.lower() not in ("prefix", "suffix") or name.lower() in filters:
-            raise _invalid_argument(
+            raise _invalid_argument_error(
                 f"Unexpected filter rule {name}: a filter can have at most one prefix rule and one suffix rule", name
             )
         filters[name.lower()] = each.required_text("Value")
@@ -96,7 +96,7 @@ def _parse_rule(kind: str, element: Element) -> NotificationRule:
     )
 
 
-def _invalid_argument(message: str, value: str) -> S3Error:
+def _invalid_argument_error(message: str, value: str) -> S3Error:
     return S3Error("InvalidArgument", message, ArgumentValue=value)
 
 
@@ -104,7 +104,7 @@ def to_json(rules: Sequence[NotificationRule]) -> str:
     return msgspec.json.encode(rules).decode()
 
 
-def from_json(text: str) -> list[NotificationRule]:
+def rules_from_json(text: str) -> list[NotificationRule]:
     """Parse the rules in a bucket's metadata. Raise ValueError if they are malformed: any client can write there."""
     try:
         return msgspec.json.decode(text or "[]", type=list[NotificationRule])
@@ -112,7 +112,7 @@ def from_json(text: str) -> list[NotificationRule]:
         raise ValueError(describe_decode_error(error)) from None
 
 
-def to_xml(rules: Sequence[NotificationRule]) -> Value:
+def rules_to_xml(rules: Sequence[NotificationRule]) -> Value:
     return {
         f"{kind}Configuration": [_rule_to_xml(rule) for rule in rules if rule.kind == kind]
         for kind in _DESTINATION_KINDS

@@ -16,7 +16,7 @@ from raftfs.s3.operations.objects import stat_object
 from raftfs.s3.operations.public_access import PRIVATE
 from raftfs.s3.protocol import xml
 from raftfs.s3.protocol.attributes import OWNER_ID
-from raftfs.s3.protocol.errors import S3Error, not_implemented, to_s3_error
+from raftfs.s3.protocol.errors import S3Error, not_implemented_error, to_s3_error
 
 _ALL_USERS_URI: Final = "http://acs.amazonaws.com/groups/global/AllUsers"
 _XSI_TYPE: Final = 'xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type'
@@ -45,7 +45,7 @@ async def put_acl(call: S3Call) -> Response:
     entry = await _stat_object_or_bucket(call)
     acl = public_access.requested_acl(call) or (PRIVATE if call.request.header("x-amz-grant-full-control") else "")
     if call.request.body.size != 0:
-        acl = await _read_canned_acl(call)
+        acl = await _canned_acl_from_body(call)
     if not acl:
         raise S3Error("MissingRequestBodyError")
     if acl == PRIVATE:
@@ -53,16 +53,16 @@ async def put_acl(call: S3Call) -> Response:
         return Response()
     await public_access.require_acls_enabled(call)
     if isinstance(entry, Version) and entry.until is not None:
-        raise not_implemented(f"{PUBLIC_READ} for an old version")
+        raise not_implemented_error(f"{PUBLIC_READ} for an old version")
     if call.is_directory_key:
-        raise not_implemented(f"{PUBLIC_READ} on a key that ends with / (set it on the bucket instead)")
+        raise not_implemented_error(f"{PUBLIC_READ} on a key that ends with / (set it on the bucket instead)")
     await public_access.make_public(call, entry.path, entry.contents_revision if call.key else None)
     return Response()
 
 
-async def _read_canned_acl(call: S3Call) -> str:
+async def _canned_acl_from_body(call: S3Call) -> str:
     """Return the canned ACL that is equivalent to the AccessControlPolicy in the request body."""
-    document = await call.read_xml("AccessControlPolicy")
+    document = await call.read_xml_body("AccessControlPolicy")
     owner, grants = document.find("Owner"), document.find("AccessControlList")
     found = {
         (person.stripped_text("ID") or person.stripped_text("URI"), grant.stripped_text("Permission"))

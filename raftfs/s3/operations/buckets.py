@@ -16,10 +16,10 @@ from raftfs.s3 import bucket_settings, cors
 from raftfs.s3.call import OWNER_ELEMENT, PUBLIC_READ, S3Call, xml_response
 from raftfs.s3.notify import rules as notifications
 from raftfs.s3.operations import public_access
-from raftfs.s3.operations.listing import decode_token, encode_token
+from raftfs.s3.operations.listing import decode_token, encode_continuation_token
 from raftfs.s3.operations.objects import parse_tag_set, parse_tagging, tag_set_xml
-from raftfs.s3.operations.version_listing import has_versions
-from raftfs.s3.protocol.errors import S3Error, not_implemented, to_s3_error
+from raftfs.s3.operations.version_listing import bucket_has_versions
+from raftfs.s3.protocol.errors import S3Error, not_implemented_error, to_s3_error
 from raftfs.s3.protocol.request import is_bucket_name
 from raftfs.s3.protocol.xml import time_from_ms
 
@@ -43,7 +43,7 @@ async def list_buckets(call: S3Call) -> Response:
     ]
     if len(found) > limit:
         found = found[:limit]
-        token = encode_token(found[-1].name) if found else None
+        token = encode_continuation_token(found[-1].name) if found else None
     return xml_response("ListAllMyBucketsResult", {
         "Owner": OWNER_ELEMENT,
         "Buckets": {"Bucket": [
@@ -62,12 +62,12 @@ async def create_bucket(call: S3Call) -> Response:
     """Create a bucket. As on AWS, creating a bucket that the client already owns succeeds only in us-east-1."""
     if _NEW_NAME_PATTERN.fullmatch(call.bucket) is None or _IPV4_PATTERN.fullmatch(call.bucket):
         raise S3Error("InvalidBucketName", BucketName=call.bucket)
-    ownership = _check_ownership(call.request.header("x-amz-object-ownership"))
+    ownership = _validate_object_ownership(call.request.header("x-amz-object-ownership"))
     if (ownership, call.request.header("x-amz-acl")) == (public_access.OWNER_ENFORCED, PUBLIC_READ):
         raise S3Error("InvalidBucketAclWithObjectOwnership")
     tags = dict[str, str]()
     if call.request.body.size != 0:  # any region in the document is ignored
-        document = await call.read_xml("CreateBucketConfiguration")
+        document = await call.read_xml_body("CreateBucketConfiguration")
         if (found := document.find("Tags")) is not None:
             tags = parse_tag_set(found, limits.S3_BUCKET_TAGS_MAX)
     metadata = {bucket_settings.TAGS_KEY: json.dumps(tags, ensure_ascii=False)} if tags else {}
@@ -85,23 +85,23 @@ async def create_bucket(call: S3Call) -> Response:
         if call.settings.region != "us-east-1" or (metadata and metadata.items() - entry.metadata.items()):
             raise S3Error("BucketAlreadyOwnedByYou", BucketName=call.bucket) from None
     else:
-        await public_access.remove_share(call, call.bucket_path)  # left by an earlier directory of this name
+        await public_access.remove_public_share(call, call.bucket_path)  # left by an earlier directory of this name
         call.bucket_cache.invalidate(call.bucket_path)
     if call.request.header("x-amz-acl") == PUBLIC_READ:
         await public_access.make_public(call, call.bucket_path)
     return Response(headers={"Location": f"/{call.bucket}"})
 
 
-def _check_ownership(ownership: str) -> str:
+def _validate_object_ownership(ownership: str) -> str:
     """Return ``ownership`` if it is empty or supported; otherwise raise NotImplemented."""
     if ownership not in ("", *_OWNERSHIP_MODES):
-        raise not_implemented(f"the object ownership {ownership}")
+        raise not_implemented_error(f"the object ownership {ownership}")
     return ownership
 
 
 async def delete_bucket(call: S3Call) -> Response:
     try:
-        if (await call.bucket_settings_for(call.bucket_path)).versioning and await has_versions(call):
+        if (await call.bucket_settings_for(call.bucket_path)).versioning and await bucket_has_versions(call):
             raise S3Error(
                 "BucketNotEmpty", "The bucket you tried to delete is not empty. You must delete all versions in the "
                 "bucket.", BucketName=call.bucket,
@@ -111,7 +111,7 @@ async def delete_bucket(call: S3Call) -> Response:
         raise S3Error("BucketNotEmpty", BucketName=call.bucket) from None
     except (errors.NotFound, errors.NotADirectory):
         raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
-    await public_access.remove_share(call, call.bucket_path)
+    await public_access.remove_public_share(call, call.bucket_path)
     call.bucket_cache.invalidate(call.bucket_path)
     return Response(status=204)
 
@@ -133,7 +133,7 @@ async def head_bucket(call: S3Call) -> Response:
     return Response(headers={"x-amz-bucket-region": call.settings.region})
 
 
-async def get_location(call: S3Call) -> Response:
+async def get_bucket_location(call: S3Call) -> Response:
     await _stat_bucket(call)
     region = call.settings.region
     return xml_response("LocationConstraint", None if region == "us-east-1" else region)
@@ -145,14 +145,14 @@ async def get_versioning(call: S3Call) -> Response:
 
 
 async def put_versioning(call: S3Call) -> Response:
-    document = await call.read_xml("VersioningConfiguration")
+    document = await call.read_xml_body("VersioningConfiguration")
     if document.stripped_text("MfaDelete") not in (None, "Disabled"):
-        raise not_implemented("MFA delete")
+        raise not_implemented_error("MFA delete")
     status = document.stripped_text("Status")
     if status not in ("Enabled", "Suspended"):
         raise S3Error("MalformedXML", "Status must be Enabled or Suspended")
     entry = await _stat_bucket(call)
-    current = bucket_settings.from_metadata(entry.metadata)
+    current = bucket_settings.settings_from_metadata(entry.metadata)
     if status == current.versioning:
         return Response()
     # The change applies to all revisions after the current one.
@@ -165,10 +165,10 @@ async def put_versioning(call: S3Call) -> Response:
         bucket_settings.VERSIONING_KEY: status,
         bucket_settings.VERSIONING_TOGGLES_KEY: " ".join(map(str, toggles)),
     }
-    return await _update_bucket(call, changes, 200, if_match=entry.revision)
+    return await _set_metadata_and_respond(call, changes, 200, if_match=entry.revision)
 
 
-async def _update_bucket(
+async def _set_metadata_and_respond(
     call: S3Call, metadata: Mapping[str, str | None], status: int, *, if_match: int | None = None
 ) -> Response:
     await _stat_bucket(call)
@@ -186,31 +186,31 @@ async def get_cors(call: S3Call) -> Response:
     text = (await _stat_bucket(call)).metadata.get(bucket_settings.CORS_KEY)
     if text is None:
         raise S3Error("NoSuchCORSConfiguration", BucketName=call.bucket)
-    return xml_response("CORSConfiguration", {"CORSRule": cors.to_xml(cors.from_json(text))})
+    return xml_response("CORSConfiguration", {"CORSRule": cors.rules_to_xml(cors.rules_from_json(text))})
 
 
 async def put_cors(call: S3Call) -> Response:
-    rules = cors.parse_rules(await call.read_xml("CORSConfiguration"))
-    return await _update_bucket(call, {bucket_settings.CORS_KEY: cors.to_json(rules)}, 200)
+    rules = cors.parse_rules(await call.read_xml_body("CORSConfiguration"))
+    return await _set_metadata_and_respond(call, {bucket_settings.CORS_KEY: cors.to_json(rules)}, 200)
 
 
 async def delete_cors(call: S3Call) -> Response:
-    return await _update_bucket(call, {bucket_settings.CORS_KEY: None}, 204)
+    return await _set_metadata_and_respond(call, {bucket_settings.CORS_KEY: None}, 204)
 
 
-async def get_notification(call: S3Call) -> Response:
+async def get_notification_config(call: S3Call) -> Response:
     text = (await _stat_bucket(call)).metadata.get(bucket_settings.NOTIFICATION_KEY, "")
-    return xml_response("NotificationConfiguration", notifications.to_xml(notifications.from_json(text)))
+    return xml_response("NotificationConfiguration", notifications.rules_to_xml(notifications.rules_from_json(text)))
 
 
-async def put_notification(call: S3Call) -> Response:
-    rules = notifications.parse_rules(await call.read_xml("NotificationConfiguration"), call.receivers)
+async def put_notification_config(call: S3Call) -> Response:
+    rules = notifications.parse_rules(await call.read_xml_body("NotificationConfiguration"), call.receivers)
     await _stat_bucket(call)
     # Store the position before the rules, so that no later change is missed, however late a gateway gets the lease.
     for name, position in call.receivers.items():
         if any(rule.receiver == name for rule in rules):
             await position.load_or_create()
-    return await _update_bucket(
+    return await _set_metadata_and_respond(
         call, {bucket_settings.NOTIFICATION_KEY: notifications.to_json(rules) if rules else None}, 200
     )
 
@@ -223,28 +223,28 @@ async def get_tagging(call: S3Call) -> Response:
 
 
 async def put_tagging(call: S3Call) -> Response:
-    tags = parse_tagging(await call.read_xml("Tagging"), limits.S3_BUCKET_TAGS_MAX)
-    return await _update_bucket(call, {bucket_settings.TAGS_KEY: json.dumps(tags, ensure_ascii=False)}, 204)
+    tags = parse_tagging(await call.read_xml_body("Tagging"), limits.S3_BUCKET_TAGS_MAX)
+    return await _set_metadata_and_respond(call, {bucket_settings.TAGS_KEY: json.dumps(tags, ensure_ascii=False)}, 204)
 
 
 async def delete_tagging(call: S3Call) -> Response:
-    return await _update_bucket(call, {bucket_settings.TAGS_KEY: None}, 204)
+    return await _set_metadata_and_respond(call, {bucket_settings.TAGS_KEY: None}, 204)
 
 
-async def get_ownership(call: S3Call) -> Response:
+async def get_ownership_controls(call: S3Call) -> Response:
     ownership = (await _stat_bucket(call)).metadata.get(bucket_settings.OWNERSHIP_KEY, _OWNERSHIP_MODES[0])
     return xml_response("OwnershipControls", {"Rule": {"ObjectOwnership": ownership}})
 
 
-async def put_ownership(call: S3Call) -> Response:
+async def put_ownership_controls(call: S3Call) -> Response:
     """Set the object ownership. All objects have the same owner, so this only enables or disables ACLs."""
-    rule = (await call.read_xml("OwnershipControls")).find("Rule")
-    ownership = _check_ownership("none" if rule is None else rule.required_text("ObjectOwnership").strip())
+    rule = (await call.read_xml_body("OwnershipControls")).find("Rule")
+    ownership = _validate_object_ownership("none" if rule is None else rule.required_text("ObjectOwnership").strip())
     await _stat_bucket(call)
     if ownership == public_access.OWNER_ENFORCED:
         if await public_access.is_public_path(call, call.bucket_path):
             raise S3Error("InvalidBucketAclWithObjectOwnership")
         for each in await call.store.shares():
             if each.type == "public" and paths.is_inside(each.path, call.bucket_path):
-                await public_access.remove_share(call, each.path)
-    return await _update_bucket(call, {bucket_settings.OWNERSHIP_KEY: ownership}, 200)
+                await public_access.remove_public_share(call, each.path)
+    return await _set_metadata_and_respond(call, {bucket_settings.OWNERSHIP_KEY: ownership}, 200)

@@ -16,7 +16,7 @@ from raftfs.http import Response
 from raftfs.models import Entry, Version
 from raftfs.models.transactions import ComposeOperation, FilePart
 from raftfs.s3.call import S3Call, object_path, xml_response
-from raftfs.s3.conditions import check_read_conditions, write_condition
+from raftfs.s3.conditions import evaluate_read_conditions, write_condition
 from raftfs.s3.operations import public_access, writing
 from raftfs.s3.operations.objects import stat_object
 from raftfs.s3.protocol import attributes, checksums
@@ -53,11 +53,11 @@ class CopySourceObject:
     async def stat(self, call: S3Call) -> Entry:
         """Return the source's entry, or raise S3Error if it fails the request's copy-source conditions."""
         entry = await stat_object(call, self.bucket, self.key, self.version)
-        if condition := check_read_conditions(call.request.headers, entry, prefix="x-amz-copy-source-"):
+        if condition := evaluate_read_conditions(call.request.headers, entry, prefix="x-amz-copy-source-"):
             raise S3Error("PreconditionFailed", Condition=condition)
         return entry
 
-    def file_part(self, entry: Entry, start: int = 0, stop: int | None = None) -> FilePart:
+    def byte_range_reference(self, entry: Entry, start: int = 0, stop: int | None = None) -> FilePart:
         """Return a reference to bytes [start, stop) of the version ``entry``. ``stop`` defaults to the end."""
         revision = entry.at if isinstance(entry, Version) else entry.revision
         stop = entry.size if stop is None else stop
@@ -88,18 +88,18 @@ async def copy_object(call: S3Call) -> Response:
     if text := call.request.header("x-amz-checksum-algorithm"):
         algorithm = checksums.parse_algorithm(text)
         if attributes.stored_checksums(entry).algorithm != algorithm:
-            sums = await compute_checksums(call, source.file_part(entry), algorithm)
+            sums = await download_and_checksum(call, source.byte_range_reference(entry), algorithm)
             metadata = without_checksums(metadata) | attributes.checksums_to_metadata(sums, entry.size)
     is_public = await public_access.prepare_acl_before_write(call)
     if call.is_directory_key:
         if entry.size:
-            raise writing.directory_content_error(call)
+            raise writing.directory_with_content_error(call)
         revision = await writing.create_directory_key(
             call, content_type or attributes.DEFAULT_CONTENT_TYPE, metadata, condition
         )
     else:
         operation = ComposeOperation(
-            path=call.path, parts=[source.file_part(entry)] if entry.size else [], content_type=content_type,
+            path=call.path, parts=[source.byte_range_reference(entry)] if entry.size else [], content_type=content_type,
             metadata=metadata, parents=True,
         )  # fmt: skip
         revision = await writing.compose(call, operation, condition)
@@ -110,7 +110,7 @@ async def copy_object(call: S3Call) -> Response:
         "LastModified": time_from_ms(created.modified_ms), "ETag": f'"{attributes.stored_checksums(created).etag}"',
         **attributes.stored_checksums(created).xml_elements,
     }  # fmt: skip
-    headers = await call.new_version_header(revision) | await source.version_header(call, entry)
+    headers = await call.version_header_after_write(revision) | await source.version_header(call, entry)
     return xml_response("CopyObjectResult", content, headers=headers)
 
 
@@ -122,7 +122,7 @@ def _is_replace_directive(call: S3Call, name: str) -> bool:
     return value == "REPLACE"
 
 
-async def compute_checksums(call: S3Call, part: FilePart, algorithm: str) -> Checksums:
+async def download_and_checksum(call: S3Call, part: FilePart, algorithm: str) -> Checksums:
     """Download a part of a file and return its ETag and checksum."""
     md5, hasher = hashlib.md5(usedforsecurity=False), checksums.new_hasher(algorithm)
     assert part.path is not None

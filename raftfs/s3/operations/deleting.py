@@ -16,17 +16,17 @@ from raftfs.http import Response
 from raftfs.limits import REVISIONS_MAX, TRANSACTION_OPERATIONS_MAX
 from raftfs.models.transactions import RemoveOperation, TransactionRequest, WriteOperation
 from raftfs.s3.bucket_settings import NULL_ID
-from raftfs.s3.call import S3Call, object_path, translate_errors, xml_response
+from raftfs.s3.call import S3Call, object_path, translate_write_errors, xml_response
 from raftfs.s3.conditions import DeleteCondition, write_conditionally
 from raftfs.s3.operations import writing
-from raftfs.s3.operations.object_versions import delete_marker_headers, iter_history, parse_version_id, stat_version
+from raftfs.s3.operations.object_versions import delete_marker_headers, iter_key_history, parse_version_id, stat_version
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.s3.protocol.xml import Value
 
 _CONCURRENCY: Final = 16
 
 
-class _Deletion(NamedTuple):
+class _DeletionResult(NamedTuple):
     """The result of a delete: its delete marker's id, if any, and whether the key's directory may now be empty."""
 
     marker: str | None = None
@@ -69,15 +69,15 @@ async def _purge_versions(call: S3Call, key: str, versions: Sequence[str]) -> di
     if key.endswith("/"):  # a directory has only the null version; others belong to the key without the slash
         if NULL_ID not in versions:
             return {}
-        with translate_errors(key), suppress(errors.NotFound, errors.NotADirectory):
+        with translate_write_errors(key), suppress(errors.NotFound, errors.NotADirectory):
             await _delete_directory_key(call, path)
         return {NULL_ID: False}
     found: dict[str, bool] = {}
     while True:
-        ids, current = await _find_revisions(call, path, versions)
+        ids, current = await _find_revisions_of_versions(call, path, versions)
         revisions = sorted(ids)  # newest last, so that no other version briefly becomes current
         # If a newer version or a metadata change has appeared meanwhile, look up the revisions again.
-        with translate_errors(key), suppress(errors.PreconditionFailed):
+        with translate_write_errors(key), suppress(errors.PreconditionFailed):
             for start in range(0, len(revisions), TRANSACTION_OPERATIONS_MAX):
                 batch = revisions[start : start + TRANSACTION_OPERATIONS_MAX]
                 done = await call.store.forget(path, batch, if_match=current)
@@ -86,14 +86,16 @@ async def _purge_versions(call: S3Call, key: str, versions: Sequence[str]) -> di
             return found
 
 
-async def _find_revisions(call: S3Call, path: str, versions: Sequence[str]) -> tuple[dict[int, str], int | None]:
+async def _find_revisions_of_versions(
+    call: S3Call, path: str, versions: Sequence[str]
+) -> tuple[dict[int, str], int | None]:
     """Return a map from each store revision of ``versions`` to its version id (a metadata change adds a revision), and
     the revision of the current version if that is in ``versions``, otherwise None."""
     ids = {parse_version_id(version): version for version in versions if version != NULL_ID}
     ids.pop(0, None)
     oldest = 0 if NULL_ID in versions else min(ids, default=REVISIONS_MAX)
     found, current = dict[int, str](), None
-    async for one in iter_history(call, path):
+    async for one in iter_key_history(call, path):
         if one.start_revision < oldest:
             break
         if one.is_null and NULL_ID in versions:  # delete all, or an older null version would become visible
@@ -107,41 +109,41 @@ async def _find_revisions(call: S3Call, path: str, versions: Sequence[str]) -> t
     return found, current
 
 
-async def _delete_conditionally(call: S3Call, key: str, condition: DeleteCondition) -> _Deletion:
+async def _delete_conditionally(call: S3Call, key: str, condition: DeleteCondition) -> _DeletionResult:
     """Delete an object like ``_delete_key``, provided that it meets ``condition``."""
 
     async def check() -> int | None:
-        return await _check_delete_condition(call, key, condition)
+        return await _resolve_delete_condition(call, key, condition)
 
     return await write_conditionally(await check(), check, lambda revision: _delete_key(call, key, revision))
 
 
-async def _delete_key(call: S3Call, key: str, if_match: int | None = None) -> _Deletion:
+async def _delete_key(call: S3Call, key: str, if_match: int | None = None) -> _DeletionResult:
     """Delete an object. A missing object is not an error. ``if_match`` is the required revision; 0 means that the
     object was already found missing."""
     if if_match == 0:
-        return _Deletion()
+        return _DeletionResult()
     try:
         path = object_path(call.bucket, key)
     except S3Error as error:
         if error.code != "InvalidArgument":
             raise
         await call.require_bucket()
-        return _Deletion()  # no object can have such a key
+        return _DeletionResult()  # no object can have such a key
     settings = await call.bucket_settings_for(call.bucket_path)
-    with translate_errors(key):
+    with translate_write_errors(key):
         try:
             if key.endswith("/"):
                 await _delete_directory_key(call, path, if_match)
             elif not settings.versioning:
-                return _Deletion(may_be_empty=await call.store.remove_file(path, if_match=if_match))
+                return _DeletionResult(may_be_empty=await call.store.remove_file(path, if_match=if_match))
             elif (revision := await _create_delete_marker(call, path, if_match)) is not None:
-                return _Deletion(settings.version_id_at(revision))
+                return _DeletionResult(settings.version_id_at(revision))
         except (errors.NotFound, errors.NotADirectory):
             await call.require_bucket()
         except errors.IsADirectory:
             pass
-    return _Deletion()
+    return _DeletionResult()
 
 
 async def _create_delete_marker(call: S3Call, path: str, if_match: int | None) -> int | None:
@@ -156,7 +158,7 @@ async def _create_delete_marker(call: S3Call, path: str, if_match: int | None) -
             if if_match is not None:
                 return None
         try:
-            return (await writing.apply_operations(call, [write, remove])).revision
+            return (await writing.commit_operations(call, [write, remove])).revision
         except S3Error as error:
             if error.code in ("InvalidRequest", "QuotaExceeded", "StorageFull"):
                 return None
@@ -175,7 +177,7 @@ async def _delete_directory_key(call: S3Call, path: str, if_match: int | None = 
             await call.store.set_metadata(path, dict.fromkeys(entry.metadata), if_match=if_match)
 
 
-class _DeleteItem(NamedTuple):
+class _BatchDeleteItem(NamedTuple):
     """One ``Object`` element of a DeleteObjects request."""
 
     key: str
@@ -184,21 +186,21 @@ class _DeleteItem(NamedTuple):
 
 
 async def delete_objects(call: S3Call) -> Response:
-    document = await call.read_xml("Delete")
+    document = await call.read_xml_body("Delete")
     objects, quiet = document.find_all("Object"), (document.stripped_text("Quiet") or "").lower() == "true"
     if not 1 <= len(objects) <= limits.S3_OBJECTS_DELETED_MAX:
         raise S3Error("MalformedXML")
     await call.require_bucket()
-    by_key = defaultdict[str, list[_DeleteItem]](list)
+    by_key = defaultdict[str, list[_BatchDeleteItem]](list)
     for one in objects:
         condition = DeleteCondition.parse(
             one.stripped_text("ETag"), one.stripped_text("Size"), one.stripped_text("LastModifiedTime")
         )
         key = one.required_text("Key")
-        by_key[key.removeprefix("/")].append(_DeleteItem(key, one.stripped_text("VersionId"), condition))
+        by_key[key.removeprefix("/")].append(_BatchDeleteItem(key, one.stripped_text("VersionId"), condition))
     semaphore = asyncio.Semaphore(_CONCURRENCY)
 
-    async def delete(items: list[_DeleteItem]) -> list[tuple[_DeleteItem, str | S3Error | None]]:
+    async def delete(items: list[_BatchDeleteItem]) -> list[tuple[_BatchDeleteItem, str | S3Error | None]]:
         async with semaphore:
             return await _delete_items_of_key(call, items)
 
@@ -219,8 +221,8 @@ async def delete_objects(call: S3Call) -> Response:
 
 
 async def _delete_items_of_key(
-    call: S3Call, objects: Sequence[_DeleteItem]
-) -> list[tuple[_DeleteItem, str | S3Error | None]]:
+    call: S3Call, objects: Sequence[_BatchDeleteItem]
+) -> list[tuple[_BatchDeleteItem, str | S3Error | None]]:
     """Delete one key's items, all versions at once so that no older one briefly becomes current. Return (item, outcome)
     pairs; an outcome is an error, the id of the delete marker created or deleted, or None."""
     outcomes: dict[int, str | S3Error | None] = {}
@@ -244,7 +246,7 @@ async def _delete_items_of_key(
     return [(one, outcomes[number]) for number, one in enumerate(objects)]
 
 
-async def _check_version_preconditions(call: S3Call, item: _DeleteItem) -> None:
+async def _check_version_preconditions(call: S3Call, item: _BatchDeleteItem) -> None:
     """Raise S3Error if the version id is invalid or the version fails the item's preconditions."""
     assert item.version is not None
     try:
@@ -256,7 +258,7 @@ async def _check_version_preconditions(call: S3Call, item: _DeleteItem) -> None:
         item.condition.check(await stat_version(call, object_path(call.bucket, item.key), item.version))
 
 
-async def _check_delete_condition(call: S3Call, key: str, condition: DeleteCondition) -> int | None:
+async def _resolve_delete_condition(call: S3Call, key: str, condition: DeleteCondition) -> int | None:
     """Check the preconditions and return the object's revision, for the store to check atomically with the delete.
     Return None without preconditions, and 0 for a missing object, which satisfies any size or time condition."""
     if condition == DeleteCondition():

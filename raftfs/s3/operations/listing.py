@@ -9,14 +9,14 @@ from typing import Final, NamedTuple
 from urllib.parse import quote
 
 from raftfs import errors, limits
-from raftfs.client.gateway_client import ListedEntry
+from raftfs.client.gateway_client import KeyListingEntry
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.models import Entry
-from raftfs.s3.call import OWNER_ELEMENT, S3Call, prefix_directory, xml_response
+from raftfs.s3.call import OWNER_ELEMENT, S3Call, directory_for_key_prefix, xml_response
 from raftfs.s3.protocol import attributes
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
-from raftfs.s3.protocol.xml import ListedKey, Markup, escape, format_time_ms, render_children
+from raftfs.s3.protocol.xml import ListedKey, RawXml, escape, format_time_ms, render_children
 
 KEYS_MAX: Final = limits.S3_KEYS_MAX
 MAX_CHAR: Final = "\U0010ffff"
@@ -28,7 +28,7 @@ _UNRESERVED_KEY: Final = re.compile(r"[A-Za-z0-9/_.~-]*")
 class ObjectPage(NamedTuple):
     """One page of a listing. The next page starts after ``last_key`` (a key or common prefix; None at the end)."""
 
-    objects: list[tuple[str, ListedEntry]]
+    objects: list[tuple[str, KeyListingEntry]]
     prefixes: list[str]
     last_key: str | None
 
@@ -41,9 +41,9 @@ class _KeyPager:
         directory, slash, self._name_prefix = prefix.rpartition("/")
         self._dir_prefix = directory + slash
         self._key_start = len(call.bucket) + 2  # in a path, after the bucket's name and its slashes
-        self._path = prefix_directory(call.bucket, prefix)
+        self._path = directory_for_key_prefix(call.bucket, prefix)
 
-    async def read_page(self, after: str, limit: int) -> tuple[list[tuple[str, ListedEntry]], str | None]:
+    async def read_page(self, after: str, limit: int) -> tuple[list[tuple[str, KeyListingEntry]], str | None]:
         """Return up to ``limit`` objects after the key ``after``, and the last key if more follow."""
         start: str | None = None if self._dir_prefix else ""  # the bucket itself is not a key
         if after.startswith(self._dir_prefix):
@@ -64,7 +64,7 @@ class _KeyPager:
         found = [(self._key_of(entry), entry) for entry in page.entries]
         return found, None if page.next is None else self._dir_prefix + page.next
 
-    def _key_of(self, entry: ListedEntry) -> str:
+    def _key_of(self, entry: KeyListingEntry) -> str:
         if entry.path == self._path:
             return self._dir_prefix
         return entry.path[self._key_start :] + ("/" if entry.type == "directory" else "")
@@ -76,16 +76,16 @@ async def list_page(call: S3Call, prefix: str, delimiter: str, after: str, limit
         await call.require_bucket()
         return ObjectPage([], [], None)
     if delimiter not in ("", "/"):
-        return await _list_custom_delimiter(call, prefix, delimiter, after, limit)
+        return await _list_page_custom_delimiter(call, prefix, delimiter, after, limit)
     found, last = await _KeyPager(call, prefix, recursive=not delimiter).read_page(after, limit)
     prefixes = {key for key, entry in found if delimiter and entry.type == "directory" and key != prefix}
     return ObjectPage([each for each in found if each[0] not in prefixes], sorted(prefixes, key=str.encode), last)
 
 
-async def _list_custom_delimiter(call: S3Call, prefix: str, delimiter: str, after: str, limit: int) -> ObjectPage:
+async def _list_page_custom_delimiter(call: S3Call, prefix: str, delimiter: str, after: str, limit: int) -> ObjectPage:
     """Return a page for a delimiter other than ``/``. The store cannot group by it, so the listing skips to the end of
     each group after reading the group's first key."""
-    keys, objects, prefixes = _KeyPager(call, prefix, recursive=True), list[tuple[str, ListedEntry]](), list[str]()
+    keys, objects, prefixes = _KeyPager(call, prefix, recursive=True), list[tuple[str, KeyListingEntry]](), list[str]()
     last: str | None = after
 
     def common_prefix(key: str) -> str | None:
@@ -127,7 +127,7 @@ class KeyEncoder:
         return quote(text, safe="/-_.~") if self.encoding else self._as_xml_text(text)
 
 
-def object_xml(key: str, entry: Entry | ListedEntry, with_owner: bool) -> str:
+def object_listing_xml(key: str, entry: Entry | KeyListingEntry, with_owner: bool) -> str:
     """Return the XML elements that describe an object in a listing. ``key`` must come from ``KeyEncoder``. They are
     formatted directly, because a tree of values for each of 1,000 objects costs several times the CPU time."""
     sums = attributes.stored_checksums(entry)
@@ -151,7 +151,7 @@ async def list_objects(call: S3Call) -> Response:
         "Delimiter": encoder.encode(delimiter) or None, "IsTruncated": found.last_key is not None,
         "EncodingType": encoder.encoding or None,
         "NextMarker": None if found.last_key is None or not delimiter else encoder.encode(found.last_key),
-        "Contents": [Markup(object_xml(encoder.encode(key), entry, True)) for key, entry in found.objects],
+        "Contents": [RawXml(object_listing_xml(encoder.encode(key), entry, True)) for key, entry in found.objects],
         "CommonPrefixes": [{"Prefix": encoder.encode(each)} for each in found.prefixes],
     })  # fmt: skip
 
@@ -169,14 +169,14 @@ async def list_objects_v2(call: S3Call) -> Response:
         "Delimiter": encoder.encode(delimiter) or None,
         "KeyCount": len(found.objects) + len(found.prefixes), "IsTruncated": found.last_key is not None,
         "EncodingType": encoder.encoding or None, "ContinuationToken": token,
-        "NextContinuationToken": None if found.last_key is None else encode_token(found.last_key),
+        "NextContinuationToken": None if found.last_key is None else encode_continuation_token(found.last_key),
         "StartAfter": None if start is None else encoder.encode(start),
-        "Contents": [Markup(object_xml(encoder.encode(key), entry, owner)) for key, entry in found.objects],
+        "Contents": [RawXml(object_listing_xml(encoder.encode(key), entry, owner)) for key, entry in found.objects],
         "CommonPrefixes": [{"Prefix": encoder.encode(each)} for each in found.prefixes],
     })  # fmt: skip
 
 
-def encode_token(key: str) -> str:
+def encode_continuation_token(key: str) -> str:
     return urlsafe_b64encode(key.encode()).decode()
 
 
@@ -185,6 +185,6 @@ def decode_token(token: str) -> str:
         found = urlsafe_b64decode(token.encode("ascii")).decode()
     except (binascii.Error, ValueError):
         found = ""
-    if not found or encode_token(found) != token:
+    if not found or encode_continuation_token(found) != token:
         raise S3Error("InvalidArgument", "The continuation token provided is incorrect")
     return found

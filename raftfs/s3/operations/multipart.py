@@ -27,12 +27,19 @@ from raftfs.http.request import is_digits
 from raftfs.models import UploadEntry
 from raftfs.models.transactions import ComposeOperation, FilePart
 from raftfs.net.tokens import make_upload_name
-from raftfs.s3.call import OWNER_ELEMENT, PARTS_MAX, S3Call, prefix_directory, translate_errors, xml_response
+from raftfs.s3.call import (
+    OWNER_ELEMENT,
+    PARTS_MAX,
+    S3Call,
+    directory_for_key_prefix,
+    translate_write_errors,
+    xml_response,
+)
 from raftfs.s3.conditions import parse_date, write_condition
 from raftfs.s3.operations import public_access
-from raftfs.s3.operations.copying import CopySourceObject, compute_checksums
+from raftfs.s3.operations.copying import CopySourceObject, download_and_checksum
 from raftfs.s3.operations.listing import KeyEncoder
-from raftfs.s3.operations.writing import compose, directory_content_error
+from raftfs.s3.operations.writing import compose, directory_with_content_error
 from raftfs.s3.protocol import attributes, checksums
 from raftfs.s3.protocol.attributes import Checksums
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
@@ -76,7 +83,7 @@ class MultipartUpload(NamedTuple):
     is_public: bool
 
 
-def _parse_upload(entry: UploadEntry) -> MultipartUpload:
+def _decode_multipart_upload(entry: UploadEntry) -> MultipartUpload:
     metadata = dict(entry.metadata)
     content_type = metadata.pop(attributes.CONTENT_TYPE_KEY, attributes.DEFAULT_CONTENT_TYPE)
     algorithm, _, kind = metadata.pop(_ALGORITHM_KEY, "").partition(" ")
@@ -88,13 +95,13 @@ def _parse_upload(entry: UploadEntry) -> MultipartUpload:
     )
 
 
-async def _get_upload(call: S3Call) -> MultipartUpload:
+async def _get_requested_upload(call: S3Call) -> MultipartUpload:
     """Return the upload that the request names, or raise NoSuchUpload."""
     name = call.request.query.get_text("uploadId")
     if _UPLOAD_ID_PATTERN.fullmatch(name) and not call.is_directory_key:
         async for entry in _iter_unfinished_uploads(call, f"s3u-{name}"):
             if entry.path == call.path:  # the listing also includes uploads below the path
-                return _parse_upload(entry)
+                return _decode_multipart_upload(entry)
     await call.require_bucket()
     raise S3Error("NoSuchUpload", UploadId=name)
 
@@ -118,13 +125,13 @@ async def _load_parts(call: S3Call, upload: str) -> dict[int, UploadedPart]:
     """Return the newest part for each part number, sorted by number."""
     found: dict[int, UploadedPart] = {}
     async for entry in _iter_unfinished_uploads(call, f"s3p-{upload}-"):
-        part = _parse_part(entry)
+        part = _decode_uploaded_part(entry)
         if part.number not in found or found[part.number].sequence <= part.sequence:
             found[part.number] = part
     return dict(sorted(found.items()))
 
 
-def _parse_part(entry: UploadEntry) -> UploadedPart:
+def _decode_uploaded_part(entry: UploadEntry) -> UploadedPart:
     fields = entry.metadata
     part, sums = FilePart.model_validate_json(fields["part"]), Checksums(*fields["sums"].split(" "))
     return UploadedPart(int(fields["number"]), int(fields["size"]), sums, part, int(fields["made"]), entry.expires_ms)
@@ -132,11 +139,11 @@ def _parse_part(entry: UploadEntry) -> UploadedPart:
 
 async def create_upload(call: S3Call) -> Response:
     if call.is_directory_key:
-        raise directory_content_error(call)
+        raise directory_with_content_error(call)
     metadata = {
         **attributes.requested_metadata(call.request),
         attributes.CONTENT_TYPE_KEY: attributes.requested_type(call.request),
-        _CREATED_KEY: _now_ms(),
+        _CREATED_KEY: _now_ms_text(),
         **{
             key: call.request.headers[header]
             for key, header in _CONDITION_KEYS.items()
@@ -149,25 +156,25 @@ async def create_upload(call: S3Call) -> Response:
         raise S3Error("InvalidRequest", "x-amz-checksum-type requires x-amz-checksum-algorithm")
     if text := call.request.header("x-amz-checksum-algorithm"):
         algorithm = checksums.parse_algorithm(text)
-        kind = call.request.header("x-amz-checksum-type").upper() or checksums.default_type(algorithm)
-        checksums.check_multipart_type(algorithm, kind)
+        kind = call.request.header("x-amz-checksum-type").upper() or checksums.default_multipart_type(algorithm)
+        checksums.check_multipart_checksum_type(algorithm, kind)
         metadata[_ALGORITHM_KEY] = f"{algorithm} {kind}"
         headers = {"x-amz-checksum-algorithm": algorithm.upper(), "x-amz-checksum-type": kind}
     await call.require_bucket()
     await write_condition(call)
     name = make_upload_name()
-    with translate_errors(call.key):
+    with translate_write_errors(call.key):
         await call.store.create_upload(f"s3u-{name}", call.path, metadata)
     content = {"Bucket": call.bucket, "Key": call.key, "UploadId": name}
     return xml_response("InitiateMultipartUploadResult", content, headers=headers)
 
 
-def _now_ms() -> str:
+def _now_ms_text() -> str:
     return str(time.time_ns() // 1_000_000)
 
 
 async def upload_part(call: S3Call) -> Response:
-    number, upload = call.part_number, await _get_upload(call)
+    number, upload = call.part_number, await _get_requested_upload(call)
     content = call.open_body(upload.algorithm or None)
     if content.size is None:
         raise S3Error("MissingContentLength")
@@ -188,7 +195,7 @@ async def _store_part_data(call: S3Call, upload: str, pieces: AsyncIterator[byte
     """Store the data of a part and return the name of the store upload that holds it."""
     name = f"s3b-{upload}-{secrets.token_hex(8)}"
     try:
-        with translate_errors(call.key):
+        with translate_write_errors(call.key):
             await call.store.stage_upload(name, call.path, pieces, size)
     except S3Error as error:
         if error.status < 500:
@@ -202,15 +209,15 @@ async def _record_part(call: S3Call, upload: str, number: int, size: int, sums: 
     name = f"s3p-{upload}-{number:05}-{secrets.token_hex(8)}"
     metadata = {
         "number": str(number), "size": str(size), "sums": " ".join(filter(None, sums)),
-        "part": part.model_dump_json(exclude_defaults=True), "made": _now_ms(),
+        "part": part.model_dump_json(exclude_defaults=True), "made": _now_ms_text(),
     }  # fmt: skip
-    with translate_errors(call.key):
+    with translate_write_errors(call.key):
         await call.store.create_upload(name, call.path, metadata)
 
 
-async def copy_part(call: S3Call) -> Response:
+async def upload_part_copy(call: S3Call) -> Response:
     """Create a part from another object without copying data. The data is read only to compute a checksum."""
-    number, upload, source = call.part_number, await _get_upload(call), CopySourceObject(call)
+    number, upload, source = call.part_number, await _get_requested_upload(call), CopySourceObject(call)
     entry = await source.stat(call)
     start, stop = 0, entry.size
     if text := call.request.header("x-amz-copy-source-range"):
@@ -220,7 +227,7 @@ async def copy_part(call: S3Call) -> Response:
         start, stop = int(match[1]), int(match[2]) + 1
     if stop - start > PART_BYTES_MAX:
         raise S3Error("InvalidRequest", "The specified copy source is larger than the maximum allowable size")
-    part = source.file_part(entry, start, stop)
+    part = source.byte_range_reference(entry, start, stop)
     sums = await _copied_part_checksums(call, part, upload.algorithm)
     await _record_part(call, upload.id, number, stop - start, sums, part)
     modified = time_from_ms(entry.modified_ms)
@@ -233,11 +240,11 @@ async def _copied_part_checksums(call: S3Call, part: FilePart, algorithm: str) -
     has a form that clients do not mistake for an MD5."""
     if not algorithm:
         return Checksums(hashlib.md5(part.model_dump_json().encode(), usedforsecurity=False).hexdigest() + "-0")
-    return await compute_checksums(call, part, algorithm)
+    return await download_and_checksum(call, part, algorithm)
 
 
 async def list_parts(call: S3Call) -> Response:
-    query, encoder, upload = call.request.query, KeyEncoder(call, exact=False), await _get_upload(call)
+    query, encoder, upload = call.request.query, KeyEncoder(call, exact=False), await _get_requested_upload(call)
     limit, marker = query.get_int("max-parts", 1000, 1000), query.get_int("part-number-marker", 0, PARTS_MAX)
     following = [part for part in (await _load_parts(call, upload.id)).values() if part.number > marker]
     shown = following[:limit]
@@ -261,11 +268,11 @@ async def list_uploads(call: S3Call) -> Response:
     limit = query.get_int("max-uploads", _UPLOADS_MAX, _UPLOADS_MAX)
     await call.require_bucket()
     key_start = len(call.bucket_path) + 1
-    directory = prefix_directory(call.bucket, prefix)  # works with access to only a part of the bucket
+    directory = directory_for_key_prefix(call.bucket, prefix)  # works with access to only a part of the bucket
     found = []
     if directory is not None:
         found = [
-            (entry.path[key_start:], _parse_upload(entry), entry)
+            (entry.path[key_start:], _decode_multipart_upload(entry), entry)
             async for entry in _iter_unfinished_uploads(call, "s3u-", directory)
         ]
     found.sort(key=lambda each: (each[0], each[2].expires_ms, each[1].id))
@@ -275,7 +282,7 @@ async def list_uploads(call: S3Call) -> Response:
     for key, upload, _ in found:
         if not key.startswith(prefix) or key < key_marker or (key == key_marker and not id_marker):
             continue
-        if key == key_marker and not _is_after_marker(found, key, upload.id, id_marker):
+        if key == key_marker and not _is_after_upload_id_marker(found, key, upload.id, id_marker):
             continue
         head, is_common, _ = key[len(prefix) :].partition(delimiter) if delimiter else (key, "", "")
         common = prefix + head + delimiter
@@ -303,24 +310,26 @@ async def list_uploads(call: S3Call) -> Response:
     })  # fmt: skip
 
 
-def _is_after_marker(found: list[tuple[str, MultipartUpload, UploadEntry]], key: str, upload: str, marker: str) -> bool:
+def _is_after_upload_id_marker(
+    found: list[tuple[str, MultipartUpload, UploadEntry]], key: str, upload: str, marker: str
+) -> bool:
     """Return True if ``upload`` is listed after the upload ``marker`` of the same key."""
     order = [each[1].id for each in found if each[0] == key]
     return marker not in order or order.index(upload) > order.index(marker)
 
 
 async def abort_upload(call: S3Call) -> Response:
-    upload, header = await _get_upload(call), "x-amz-if-match-initiated-time"
+    upload, header = await _get_requested_upload(call), "x-amz-if-match-initiated-time"
     if (text := call.request.headers.get(header)) is not None:
         created = datetime.fromtimestamp(upload.created_ms // 1000, UTC)
         if parse_date(text) != created:
             raise S3Error("PreconditionFailed", Condition=header)
     await call.store.discard_upload(f"s3u-{upload.id}")
-    await _drop_parts(call, upload.id)
+    await _discard_upload_parts(call, upload.id)
     return Response(status=204)
 
 
-async def _drop_parts(call: S3Call, upload: str) -> None:
+async def _discard_upload_parts(call: S3Call, upload: str) -> None:
     """Delete the parts of a completed or aborted upload."""
     semaphore = asyncio.Semaphore(_DROP_CONCURRENCY)
 
@@ -335,16 +344,16 @@ async def _drop_parts(call: S3Call, upload: str) -> None:
 
 
 async def complete_upload(call: S3Call) -> Response:
-    document = await call.read_xml("CompleteMultipartUpload", verify_checksum=False)
+    document = await call.read_xml_body("CompleteMultipartUpload", verify_checksum=False)
     requested = document.find_all("Part")
     try:
-        upload = await _get_upload(call)
+        upload = await _get_requested_upload(call)
     except S3Error as error:
         return await _handle_retried_completion(call, error)
     if not any(header in call.request.headers for header in _CONDITION_KEYS.values()):
         call.request.headers = CIMultiDict([*call.request.headers.items(), *upload.conditions.items()])
     condition = await write_condition(call)
-    parts = _select_parts(requested, await _load_parts(call, upload.id), upload)
+    parts = _validate_requested_parts(requested, await _load_parts(call, upload.id), upload)
     sums, size = _combine_part_checksums(call, upload, parts), sum(part.size for part in parts)
     if (declared := call.request.header("x-amz-mp-object-size")) and declared != str(size):
         raise S3Error("InvalidRequest", f"The object is {size} bytes long, but x-amz-mp-object-size is {declared}")
@@ -365,8 +374,8 @@ async def complete_upload(call: S3Call) -> Response:
     if upload.is_public:
         await public_access.make_public(call, call.path, revision)
     await call.store.discard_upload(f"s3u-{upload.id}")
-    call.defer(_drop_parts(call, upload.id))
-    return _completion_response(call, sums, await call.new_version_header(revision))
+    call.defer(_discard_upload_parts(call, upload.id))
+    return _completion_response(call, sums, await call.version_header_after_write(revision))
 
 
 def _completion_response(call: S3Call, sums: Checksums, headers: dict[str, str]) -> Response:
@@ -381,14 +390,14 @@ async def _handle_retried_completion(call: S3Call, error: S3Error) -> Response:
         entry = await call.stat()
     except S3Error:
         raise error from None
-    if attributes.upload_id_of(entry) != call.request.query.get_text("uploadId"):
+    if attributes.multipart_upload_id_of(entry) != call.request.query.get_text("uploadId"):
         raise error
     return _completion_response(
-        call, attributes.stored_checksums(entry), await call.new_version_header(entry.contents_revision)
+        call, attributes.stored_checksums(entry), await call.version_header_after_write(entry.contents_revision)
     )
 
 
-def _select_parts(
+def _validate_requested_parts(
     requested: Iterable[Element], uploaded: dict[int, UploadedPart], upload: MultipartUpload
 ) -> list[UploadedPart]:
     """Validate the client's list of parts against the ``uploaded`` ones, and return the listed parts."""
@@ -403,7 +412,7 @@ def _select_parts(
         if part is None or etag != part.sums.etag:
             raise S3Error("InvalidPart", UploadId=upload.id, PartNumber=number, ETag=etag)
         declared = {
-            algorithm: each.stripped_text(checksums.element_name(algorithm)) for algorithm in checksums.ALGORITHMS
+            algorithm: each.stripped_text(checksums.xml_element_name(algorithm)) for algorithm in checksums.ALGORITHMS
         }
         if any(text and (algorithm, text) != part.sums[1:3] for algorithm, text in declared.items()):
             raise S3Error("InvalidPart", UploadId=upload.id, PartNumber=number, ETag=etag)
@@ -425,11 +434,11 @@ def _combine_part_checksums(call: S3Call, upload: MultipartUpload, parts: list[U
         b"".join(bytes.fromhex(part.sums.etag.partition("-")[0]) for part in parts), usedforsecurity=False
     )
     etag = f"{md5.hexdigest()}-{len(parts)}"
-    sent = {checksums.algorithm_of(name) or "": value for name, value in call.request.headers.items()}
+    sent = {checksums.algorithm_of_header(name) or "": value for name, value in call.request.headers.items()}
     sent.pop("", None)
     # A checksum that was not declared when the upload was created can still be computed from those of the parts.
     algorithm, sent_kind = upload.algorithm or next(iter(sent), ""), call.request.header("x-amz-checksum-type").upper()
-    kind = upload.checksum_type or (algorithm and (sent_kind or checksums.default_type(algorithm)))
+    kind = upload.checksum_type or (algorithm and (sent_kind or checksums.default_multipart_type(algorithm)))
     is_known = not algorithm or all(part.sums.algorithm == algorithm for part in parts)
     if sent.keys() - {algorithm} or sent_kind not in ("", kind) or not is_known:
         raise S3Error(
@@ -438,7 +447,7 @@ def _combine_part_checksums(call: S3Call, upload: MultipartUpload, parts: list[U
     if not algorithm:
         return Checksums(etag)
     digests = [(checksums.decode(algorithm, part.sums.checksum), part.size) for part in parts]
-    checksum = checksums.combine_parts(algorithm, kind, digests)
+    checksum = checksums.combine_part_checksums(algorithm, kind, digests)
     if algorithm in sent and sent[algorithm].partition("-")[0] != checksum.partition("-")[0]:
         raise S3Error("BadDigest", f"The {algorithm} you specified did not match the calculated checksum.")
     return Checksums(etag, algorithm, checksum, kind)

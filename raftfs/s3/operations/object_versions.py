@@ -19,13 +19,13 @@ from raftfs.limits import PAGE_ENTRIES_MAX, REVISIONS_MAX
 from raftfs.models import Entry, Removal, Version, VersionList
 from raftfs.s3.bucket_settings import NULL_ID, BucketSettings
 from raftfs.s3.call import S3Call
-from raftfs.s3.protocol.errors import S3Error, range_error, to_s3_error
+from raftfs.s3.protocol.errors import S3Error, invalid_range_error, to_s3_error
 
 _AWS_VERSION_ID_PATTERN: Final = re.compile(r"[A-Za-z0-9._-]{32}")
 """Some clients request a version id in the AWS format to probe how unknown versions are handled."""
 
 
-class HistoryEntry(NamedTuple):
+class KeyHistoryEntry(NamedTuple):
     """An entry in the history of a key: a version, or a delete marker if ``entry`` is None."""
 
     id: str
@@ -57,41 +57,43 @@ def parse_version_id(version: str) -> int:
     raise S3Error("InvalidArgument", message, ArgumentName="versionId", ArgumentValue=version)
 
 
-def sorted_history(page: VersionList) -> list[Version | Removal]:
+def merge_versions_and_removals(page: VersionList) -> list[Version | Removal]:
     """Return the versions and removals of ``page`` in one list, sorted by key and then from newest to oldest."""
-    return sorted([*page.versions, *page.removals], key=lambda one: (_key_bytes(one), -_start_revision(one)))
+    return sorted(
+        [*page.versions, *page.removals], key=lambda one: (_object_key_bytes(one), -_first_visible_revision(one))
+    )
 
 
-def _key_bytes(item: Version | Removal) -> bytes:
+def _object_key_bytes(item: Version | Removal) -> bytes:
     return (f"{item.path}/" if isinstance(item, Version) and item.type == "directory" else item.path).encode()
 
 
-def _start_revision(item: Version | Removal) -> int:
+def _first_visible_revision(item: Version | Removal) -> int:
     return item.since if isinstance(item, Version) else item.revision
 
 
 def assign_version_ids(
     settings: BucketSettings, items: Iterable[Version | Removal], seen: set[int], *, had_null: bool = False
-) -> Iterator[HistoryEntry]:
+) -> Iterator[KeyHistoryEntry]:
     """Yield a key's history with S3 version ids, newest first. ``seen`` holds the data revisions of newer versions and
     is updated. ``had_null`` is True if a newer version had the id "null"."""
     for item in items:
         is_directory = isinstance(item, Version) and item.type == "directory"  # directories have no versions
         origin = item.revision if isinstance(item, Removal) else item.contents_revision
         version = NULL_ID if is_directory else settings.version_id_at(origin)
-        is_null, since = version == NULL_ID, _start_revision(item)
+        is_null, since = version == NULL_ID, _first_visible_revision(item)
         if is_null:
             # A removal that predates versioning is not a delete marker.
             is_hidden = isinstance(item, Removal) and settings.predates_versioning(item.revision)
             version, had_null = "" if had_null or is_hidden else NULL_ID, True
         if isinstance(item, Removal):
-            yield HistoryEntry(version, item.revision, origin, since, is_null, removed_ms=item.removed_ms)
+            yield KeyHistoryEntry(version, item.revision, origin, since, is_null, removed_ms=item.removed_ms)
         else:
-            yield HistoryEntry("" if origin in seen else version, item.revision, origin, since, is_null, item)
+            yield KeyHistoryEntry("" if origin in seen else version, item.revision, origin, since, is_null, item)
             seen.add(origin)
 
 
-async def iter_history(call: S3Call, path: str) -> AsyncIterator[HistoryEntry]:
+async def iter_key_history(call: S3Call, path: str) -> AsyncIterator[KeyHistoryEntry]:
     """Yield the whole history of the file at ``path``, newest first, including hidden entries."""
     settings, before, had_null, seen = await call.bucket_settings_for(path), None, False, set[int]()
     while True:
@@ -102,7 +104,7 @@ async def iter_history(call: S3Call, path: str) -> AsyncIterator[HistoryEntry]:
         files = VersionList(
             versions=[one for one in page.versions if one.type == "file"], removals=page.removals, next=None, revision=0
         )
-        for one in assign_version_ids(settings, sorted_history(files), seen, had_null=had_null):
+        for one in assign_version_ids(settings, merge_versions_and_removals(files), seen, had_null=had_null):
             had_null = had_null or one.is_null
             yield one
         if page.next is None:
@@ -110,7 +112,7 @@ async def iter_history(call: S3Call, path: str) -> AsyncIterator[HistoryEntry]:
         before = page.next
 
 
-async def _find_version(call: S3Call, path: str, version: str) -> HistoryEntry | None:
+async def _find_version(call: S3Call, path: str, version: str) -> KeyHistoryEntry | None:
     """Return the version or delete marker with this id, if any."""
     revision = 0 if version == NULL_ID else parse_version_id(version)
     if version != NULL_ID and not revision:
@@ -121,8 +123,8 @@ async def _find_version(call: S3Call, path: str, version: str) -> HistoryEntry |
             return None
         following = None if found.until is None else await _version_at(call, path, found.until)
         if following is None or following.revision == revision or following.contents_revision != revision:
-            return HistoryEntry(version, revision, revision, found.since, False, found)
-    async for one in iter_history(call, path):
+            return KeyHistoryEntry(version, revision, revision, found.since, False, found)
+    async for one in iter_key_history(call, path):
         if one.id == version or (revision and one.origin_revision == revision):
             return one
     return None
@@ -145,7 +147,7 @@ async def stat_version(call: S3Call, path: str | None = None, version: str | Non
     if version is None or (version == NULL_ID and not (await call.bucket_settings_for(path)).versioning):
         try:
             pending = call.request.pending_read if call.request.method == "HEAD" else None
-            entry = await (call.store.stat(path) if pending is None else call.store.finish_stat(path, pending))
+            entry = await (call.store.stat(path) if pending is None else call.store.await_pending_stat(path, pending))
         except (errors.NotFound, errors.NotADirectory):
             raise await _missing_key_error(call, path, bucket) from None
         except RaftfsError as error:
@@ -174,7 +176,7 @@ async def _missing_key_error(call: S3Call, path: str, bucket: str) -> S3Error:
         and call.store is not call.anonymous_store
         and (await call.bucket_settings_for(path)).versioning
     ):
-        async for one in iter_history(call, path):
+        async for one in iter_key_history(call, path):
             if one.entry is None and one.id:
                 error.headers = delete_marker_headers(one.id)
             break
@@ -185,7 +187,7 @@ def delete_marker_headers(version: str) -> dict[str, str]:
     return {"x-amz-delete-marker": "true", "x-amz-version-id": version}
 
 
-async def open_version(call: S3Call, byte_range: str | None) -> tuple[Entry, Download]:
+async def start_version_download(call: S3Call, byte_range: str | None) -> tuple[Entry, Download]:
     """Start downloading the requested version of the object. ``byte_range`` is a Range header value, or None."""
     revision = None
     if call.request.query.get("versionId") is not None:
@@ -198,7 +200,7 @@ async def open_version(call: S3Call, byte_range: str | None) -> tuple[Entry, Dow
     except (errors.NotFound, errors.NotADirectory, errors.IsADirectory):
         raise await _missing_key_error(call, call.path, call.bucket) from None
     except errors.RangeNotSatisfiable as error:
-        raise range_error(error.size or 0, byte_range or "") from None
+        raise invalid_range_error(error.size or 0, byte_range or "") from None
     except (errors.Pruned, errors.InvalidRequest):
         raise S3Error("NoSuchVersion", Key=call.key) from None
     except RaftfsError as error:

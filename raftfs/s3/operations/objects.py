@@ -16,12 +16,12 @@ from raftfs.models import Entry, Version
 from raftfs.s3.body import VerifiedBody
 from raftfs.s3.bucket_settings import NULL_ID
 from raftfs.s3.call import S3Call, object_path, xml_response
-from raftfs.s3.conditions import check_read_conditions, etag_matches, write_condition
+from raftfs.s3.conditions import etag_matches, evaluate_read_conditions, write_condition
 from raftfs.s3.operations import public_access, writing
-from raftfs.s3.operations.object_versions import open_version, stat_version
+from raftfs.s3.operations.object_versions import start_version_download, stat_version
 from raftfs.s3.protocol import attributes, checksums
 from raftfs.s3.protocol.attributes import Checksums
-from raftfs.s3.protocol.errors import S3Error, not_implemented, range_error, to_s3_error
+from raftfs.s3.protocol.errors import S3Error, invalid_range_error, not_implemented_error, to_s3_error
 from raftfs.s3.protocol.request import S3Request
 from raftfs.s3.protocol.xml import Element, Value
 
@@ -36,10 +36,10 @@ _RESPONSE_OVERRIDES: Final = {
 async def put_object(call: S3Call) -> Response:
     if call.request.header("x-amz-checksum-type").upper() not in ("", "FULL_OBJECT"):
         raise S3Error("InvalidRequest", "An object uploaded in a single part must use the checksum type FULL_OBJECT")
-    return await put_content(call, call.open_body())
+    return await put_object_from_body(call, call.open_body())
 
 
-async def put_content(call: S3Call, content: VerifiedBody) -> Response:
+async def put_object_from_body(call: S3Call, content: VerifiedBody) -> Response:
     """Store ``content`` as the object, with the attributes given in the request headers."""
     metadata, content_type = attributes.requested_metadata(call.request), attributes.requested_type(call.request)
     is_public = await public_access.prepare_acl_before_write(call)
@@ -48,21 +48,21 @@ async def put_content(call: S3Call, content: VerifiedBody) -> Response:
         if is_public:
             await public_access.make_public(call, call.path, written.revision)
         headers = {"ETag": f'"{written.sums.etag}"', **written.sums.headers}
-        return Response(headers=headers | await call.new_version_header(written.revision))
+        return Response(headers=headers | await call.version_header_after_write(written.revision))
     if content.size or await content.read():
-        raise writing.directory_content_error(call)
+        raise writing.directory_with_content_error(call)
     await writing.create_directory_key(call, content_type, metadata, await write_condition(call))
     sums = attributes.build_checksums(content.md5, content.checksum)
     return Response(headers={"ETag": f'"{sums.etag}"', **sums.headers})
 
 
-def wants_checksum(request: S3Request) -> bool:
+def is_checksum_requested(request: S3Request) -> bool:
     return request.header("x-amz-checksum-mode").upper() == "ENABLED"
 
 
 def object_headers(entry: Entry, *, with_sums: bool) -> CIMultiDict[str]:
     """Return the response headers that describe an object, except its version id. ``with_sums`` adds its checksum."""
-    headers = attributes.stored_headers(entry)
+    headers = attributes.headers_from_metadata(entry)
     sums = attributes.stored_checksums(entry)
     headers["ETag"] = f'"{sums.etag}"'
     headers["Last-Modified"] = http_date(entry.modified_ms // 1000)
@@ -72,7 +72,7 @@ def object_headers(entry: Entry, *, with_sums: bool) -> CIMultiDict[str]:
     return headers
 
 
-class _RequestedPart(NamedTuple):
+class _RequestedRange(NamedTuple):
     """The requested part of an object. ``range`` is a Range header value, or None for the whole object. For a request
     by part number, ``part_count`` is the number of parts and ``sums`` holds the part's checksum."""
 
@@ -84,30 +84,32 @@ class _RequestedPart(NamedTuple):
 async def get_object(call: S3Call) -> Response:
     if call.is_directory_key:
         return await head_object(call)  # a directory has no content
-    part = await _find_requested_part(call)
-    entry, download = await open_version(call, part.range)
+    part = await _parse_range_or_part_number(call)
+    entry, download = await start_version_download(call, part.range)
     try:
-        headers = await _response_headers(call, entry)
-        if check_read_conditions(call.request.headers, entry):
+        headers = await _headers_with_overrides(call, entry)
+        if evaluate_read_conditions(call.request.headers, entry):
             await download.aclose()
             return _not_modified_response(headers)
         if part.range is not None and not entry.size:
-            raise range_error(0, part.range)
+            raise invalid_range_error(0, part.range)
     except BaseException:
         await download.aclose()
         raise
-    status = _add_range_headers(call, headers, part, download.start, download.stop, entry)
-    return Response(download.as_response_body(takes_sockets=call.request.takes_sockets), status=status, headers=headers)
+    status = _apply_range_to_response(call, headers, part, download.start, download.stop, entry)
+    return Response(
+        download.as_bytes_or_stream(takes_sockets=call.request.takes_sockets), status=status, headers=headers
+    )
 
 
-def _add_range_headers(
-    call: S3Call, headers: CIMultiDict[str], part: _RequestedPart, start: int, stop: int, entry: Entry
+def _apply_range_to_response(
+    call: S3Call, headers: CIMultiDict[str], part: _RequestedRange, start: int, stop: int, entry: Entry
 ) -> int:
     """Adjust the headers for a response with the bytes [start, stop), and return its status."""
     headers["Content-Length"] = str(stop - start)
     if stop - start != entry.size or part.part_count:
         attributes.drop_checksum_headers(headers)
-    if part.sums and wants_checksum(call.request):
+    if part.sums and is_checksum_requested(call.request):
         headers.update(part.sums.headers)
     if part.part_count:
         headers["x-amz-mp-parts-count"] = str(part.part_count)
@@ -117,13 +119,13 @@ def _add_range_headers(
     return 206
 
 
-async def _response_headers(call: S3Call, entry: Entry) -> CIMultiDict[str]:
+async def _headers_with_overrides(call: S3Call, entry: Entry) -> CIMultiDict[str]:
     """Return the object's headers with its version id and the request's ``response-*`` overrides."""
-    headers = object_headers(entry, with_sums=wants_checksum(call.request))
+    headers = object_headers(entry, with_sums=is_checksum_requested(call.request))
     if not _RESPONSE_OVERRIDES.keys().isdisjoint(call.request.query):
         for parameter, name in _RESPONSE_OVERRIDES.items():
             if value := call.request.query.get(parameter):
-                headers[name] = attributes.encode_header(value)
+                headers[name] = attributes.encode_header_value(value)
     headers.update(await call.version_header(entry))
     return headers
 
@@ -147,7 +149,7 @@ async def stat_object(
     if version not in (None, NULL_ID):
         raise S3Error("NoSuchVersion", Key=key)
     try:
-        found = await call.store.first_key(path)
+        found = await call.store.first_entry_in_key_order(path)
     except (errors.NotFound, errors.NotADirectory):
         found = None
     except RaftfsError as error:
@@ -157,20 +159,20 @@ async def stat_object(
     return found
 
 
-async def _find_requested_part(call: S3Call) -> _RequestedPart:
+async def _parse_range_or_part_number(call: S3Call) -> _RequestedRange:
     text = call.request.headers.get("Range")
     if call.request.query.get("partNumber") is None:
         match = None if text is None else _RANGE_PATTERN.fullmatch(text.strip())
         if match is None or (match[1] is None and match[2] is None):
-            return _RequestedPart()
+            return _RequestedRange()
         if match[1] is not None and match[2] is not None and int(match[2]) < int(match[1]):
-            return _RequestedPart()
+            return _RequestedRange()
         if_range = call.request.headers.get("If-Range")  # a date is too imprecise, so it never matches
         if if_range is not None and not etag_matches(
             if_range, attributes.stored_checksums(await stat_object(call)).etag
         ):
-            return _RequestedPart()
-        return _RequestedPart(match[0])
+            return _RequestedRange()
+        return _RequestedRange(match[0])
     if text is not None:
         raise S3Error("InvalidRequest", "Cannot specify both Range header and partNumber query parameter")
     number = call.part_number
@@ -179,19 +181,19 @@ async def _find_requested_part(call: S3Call) -> _RequestedPart:
     if number > max(1, len(sizes)):
         raise S3Error("InvalidPartNumber", ActualPartCount=str(max(1, len(sizes))), PartNumberRequested=str(number))
     if not sizes or not entry.size:
-        return _RequestedPart(None if not entry.size else f"bytes=0-{entry.size - 1}", len(sizes))
+        return _RequestedRange(None if not entry.size else f"bytes=0-{entry.size - 1}", len(sizes))
     start = sum(sizes[: number - 1])
     part = f"bytes={start}-{start + sizes[number - 1] - 1}"
-    return _RequestedPart(part, len(sizes), attributes.part_checksums(entry, number))
+    return _RequestedRange(part, len(sizes), attributes.part_checksums(entry, number))
 
 
 async def head_object(call: S3Call) -> Response:
-    part, entry = await _find_requested_part(call), await stat_object(call)
-    headers = await _response_headers(call, entry)
-    if check_read_conditions(call.request.headers, entry):
+    part, entry = await _parse_range_or_part_number(call), await stat_object(call)
+    headers = await _headers_with_overrides(call, entry)
+    if evaluate_read_conditions(call.request.headers, entry):
         return _not_modified_response(headers)
     start, stop = (0, entry.size) if part.range is None else _resolve_range(part.range, entry)
-    return Response(status=_add_range_headers(call, headers, part, start, stop, entry), headers=headers)
+    return Response(status=_apply_range_to_response(call, headers, part, start, stop, entry), headers=headers)
 
 
 def _resolve_range(byte_range: str, entry: Entry) -> tuple[int, int]:
@@ -202,11 +204,11 @@ def _resolve_range(byte_range: str, entry: Entry) -> tuple[int, int]:
     start = max(0, size - int(last)) if first is None else int(first)
     stop = size if first is None or last is None else min(size, int(last) + 1)
     if start >= stop:
-        raise range_error(size, byte_range)
+        raise invalid_range_error(size, byte_range)
     return start, stop
 
 
-async def get_attributes(call: S3Call) -> Response:
+async def get_object_attributes(call: S3Call) -> Response:
     requested = {name.strip() for name in call.request.header("x-amz-object-attributes").split(",")} - {""}
     known = {"ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"}
     if not requested or requested - known:
@@ -219,7 +221,7 @@ async def get_attributes(call: S3Call) -> Response:
     if "Checksum" in requested and sums.algorithm:
         content["Checksum"] = {
             **sums.xml_elements,
-            checksums.element_name(sums.algorithm): sums.checksum.partition("-")[0],
+            checksums.xml_element_name(sums.algorithm): sums.checksum.partition("-")[0],
         }
     if "ObjectParts" in requested and sizes:
         limit = call.request.header("x-amz-max-parts") or "1000"
@@ -268,23 +270,23 @@ def parse_tag_set(element: Element, limit: int) -> dict[str, str]:
     pairs = [(tag.required_text("Key"), tag.required_text("Value")) for tag in element.find_all("Tag")]
     if len(dict(pairs)) != len(pairs):
         raise S3Error("InvalidTag", "Cannot provide multiple Tags with the same key")
-    return attributes.check_tags(dict(pairs), limit)
+    return attributes.validate_tags(dict(pairs), limit)
 
 
 async def put_tagging(call: S3Call) -> Response:
-    return await _set_tags(call, parse_tagging(await call.read_xml("Tagging")), 200)
+    return await _set_tags_and_respond(call, parse_tagging(await call.read_xml_body("Tagging")), 200)
 
 
 async def delete_tagging(call: S3Call) -> Response:
-    return await _set_tags(call, {}, 204)
+    return await _set_tags_and_respond(call, {}, 204)
 
 
-async def _set_tags(call: S3Call, tags: dict[str, str], status: int) -> Response:
+async def _set_tags_and_respond(call: S3Call, tags: dict[str, str], status: int) -> Response:
     changes = {**attributes.changes_to_remove_tags(), **attributes.tags_to_metadata(tags)}
     while True:
         entry = await stat_object(call)
         if isinstance(entry, Version) and entry.until is not None:
-            raise not_implemented("changing tags of an old version")
+            raise not_implemented_error("changing tags of an old version")
         try:
             await call.store.set_metadata(
                 call.path, attributes.drop_part_checksums_if_too_big(entry.metadata, changes), if_match=entry.revision

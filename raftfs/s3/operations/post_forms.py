@@ -18,7 +18,7 @@ from raftfs import limits
 from raftfs.errors import IncompleteBody
 from raftfs.http import RequestBody, Response
 from raftfs.s3.call import PUBLIC_READ, S3Call, xml_response
-from raftfs.s3.operations.objects import parse_tagging, put_content
+from raftfs.s3.operations.objects import parse_tagging, put_object_from_body
 from raftfs.s3.protocol import parameters, xml
 from raftfs.s3.protocol.documents import SCHEMAS
 from raftfs.s3.protocol.errors import S3Error
@@ -49,7 +49,7 @@ class PostForm:
         if kind.get_content_type() != "multipart/form-data" or not isinstance(boundary, str):
             raise S3Error("MalformedPOSTRequest")
         self._boundary = b"\r\n--" + boundary.encode("utf-8", "surrogateescape")
-        self._source, self._buffer = _iter_body(request.body), b"\r\n"
+        self._source, self._buffer = _iter_body_with_s3_errors(request.body), b"\r\n"
         self.fields: dict[str, str] = {}
 
     async def read_fields(self) -> None:
@@ -60,7 +60,7 @@ class PostForm:
             head = await self._read_until(b"\r\n\r\n", limits.S3_FORM_BYTES_MAX)
             if head.startswith(b"--"):
                 raise S3Error("InvalidArgument", "POST requires exactly one file upload per request.")
-            name, filename = _parse_disposition(head)
+            name, filename = _parse_content_disposition(head)
             if name == "file":
                 self.fields = {
                     name: value if name in _POLICY_EXEMPT else value.replace(_FILENAME_VARIABLE, filename)
@@ -72,7 +72,9 @@ class PostForm:
             if size > limits.S3_FORM_BYTES_MAX:
                 raise S3Error("MalformedPOSTRequest", "the fields of the form are too long")
             lower, text = name.lower(), decode_text(value.decode("utf-8", "surrogateescape"))
-            if self.fields.setdefault(lower, text) != text and (_is_header_field(lower) or lower in _FORM_FIELDS):
+            if self.fields.setdefault(lower, text) != text and (
+                _is_field_mapped_to_header(lower) or lower in _FORM_FIELDS
+            ):
                 raise S3Error("InvalidArgument", f"The form has conflicting values for the field {name}")
 
     async def _read_until(self, separator: bytes, limit: int) -> bytes:
@@ -101,11 +103,11 @@ class PostForm:
             pass
 
 
-def _is_header_field(field: str) -> bool:
+def _is_field_mapped_to_header(field: str) -> bool:
     return field in _HEADER_FIELDS or field.startswith("x-amz-")
 
 
-async def _iter_body(body: RequestBody) -> AsyncIterator[bytes]:
+async def _iter_body_with_s3_errors(body: RequestBody) -> AsyncIterator[bytes]:
     try:
         async for piece in body:
             yield piece
@@ -113,7 +115,7 @@ async def _iter_body(body: RequestBody) -> AsyncIterator[bytes]:
         raise S3Error("IncompleteBody", error.detail) from None
 
 
-def _parse_disposition(head: bytes) -> tuple[str, str]:
+def _parse_content_disposition(head: bytes) -> tuple[str, str]:
     """Return the field name and the file name (empty if there is none) from a field's Content-Disposition."""
     for line in decode_text(head.decode("utf-8", "surrogateescape")).split("\r\n"):
         name, _, value = line.partition(":")
@@ -131,7 +133,7 @@ class PostPolicy:
         try:
             found: Any = json.loads(base64.b64decode(text, validate=True))
             self._expiration = datetime.fromisoformat(found["expiration"])
-            self._conditions = [each for given in found["conditions"] for each in _parse_condition(given)]
+            self._conditions = [each for given in found["conditions"] for each in _parse_policy_condition(given)]
         except (binascii.Error, ValueError, KeyError, TypeError):
             raise S3Error(
                 "InvalidPolicyDocument", "Invalid Policy: the policy is not a valid JSON policy document."
@@ -161,7 +163,7 @@ class PostPolicy:
         return minimum, maximum
 
 
-def _parse_condition(given: Any) -> list[tuple[str, str, str]]:
+def _parse_policy_condition(given: Any) -> list[tuple[str, str, str]]:
     """Parse one item of a policy's conditions into (kind, field, value) tuples, or (kind, minimum, maximum) for
     "content-length-range". Raise ValueError or TypeError if it is malformed."""
     if isinstance(given, dict):
@@ -182,8 +184,8 @@ def _parse_condition(given: Any) -> list[tuple[str, str, str]]:
 async def post_object(call: S3Call, form: PostForm, now: datetime) -> Response:
     """Store the form's file as an object. ``call`` must have the form's key and the token of the policy's signer."""
     minimum, maximum = PostPolicy(form.fields["policy"]).check({**form.fields, "bucket": call.bucket}, now)
-    parameters.check_request(call.request, "PostObject")
-    call.check_common_headers()
+    parameters.check_and_filter_request(call.request, "PostObject")
+    call.reject_unsupported_headers()
 
     async def pieces() -> AsyncIterator[bytes]:
         size = 0
@@ -195,7 +197,7 @@ async def post_object(call: S3Call, form: PostForm, now: datetime) -> Response:
         if size < minimum:
             raise S3Error("EntityTooSmall", ProposedSize=str(size), MinSizeAllowed=str(minimum))
 
-    return _form_response(call, form.fields, await put_content(call, call.open_body(source=pieces())))
+    return _form_response(call, form.fields, await put_object_from_body(call, call.open_body(source=pieces())))
 
 
 def _form_response(call: S3Call, fields: Mapping[str, str], response: Response) -> Response:
@@ -214,7 +216,7 @@ def _form_response(call: S3Call, fields: Mapping[str, str], response: Response) 
     return response
 
 
-def apply_form(request: S3Request, form: PostForm) -> S3Request:
+def apply_form_to_request(request: S3Request, form: PostForm) -> S3Request:
     """Set the request's key and headers from the form's fields, and return the request."""
     if not form.fields.get("key"):
         raise S3Error("InvalidArgument", "Bucket POST must contain a field named 'key'.")
@@ -225,7 +227,7 @@ def apply_form(request: S3Request, form: PostForm) -> S3Request:
         del headers["x-amz-acl"]
         log_ignored("header", "x-amz-acl", "PostObject")
     for name, value in form.fields.items():
-        if _is_header_field(name):
+        if _is_field_mapped_to_header(name):
             headers[name] = value
         elif name not in _FORM_FIELDS:
             log_ignored("form field", name, "PostObject")

@@ -12,7 +12,7 @@ from raftfs import errors, paths
 from raftfs.errors import RaftfsError
 from raftfs.net.tokens import public_share_name
 from raftfs.s3.call import PUBLIC_READ, S3Call
-from raftfs.s3.protocol.errors import S3Error, not_implemented, to_s3_error
+from raftfs.s3.protocol.errors import S3Error, not_implemented_error, to_s3_error
 
 OWNER_ENFORCED: Final = "BucketOwnerEnforced"
 """The object ownership setting that disables ACLs."""
@@ -47,7 +47,7 @@ async def prepare_acl_before_write(call: S3Call) -> bool:
         return False
     await require_acls_enabled(call)
     if call.is_directory_key:
-        raise not_implemented(f"{PUBLIC_READ} on a key that ends with / (set it on the bucket instead)")
+        raise not_implemented_error(f"{PUBLIC_READ} on a key that ends with / (set it on the bucket instead)")
     return True
 
 
@@ -78,7 +78,7 @@ async def make_private(call: S3Call, path: str) -> None:
     """Disallow anonymous reads of a path. Raise S3Error if a parent directory is public."""
     if not await is_public_path(call, path):
         return
-    await remove_share(call, path)
+    await remove_public_share(call, path)
     if await is_public_path(call, path):
         raise S3Error(
             "AccessControlListNotSupported",
@@ -87,7 +87,7 @@ async def make_private(call: S3Call, path: str) -> None:
         )
 
 
-async def remove_share(call: S3Call, path: str) -> None:
+async def remove_public_share(call: S3Call, path: str) -> None:
     """Remove the public share of exactly this path, if there is one."""
     try:
         await call.store.unshare(public_share_name(path))

@@ -19,7 +19,7 @@ from raftfs.s3.operations import (
     version_listing,
 )
 from raftfs.s3.protocol import parameters
-from raftfs.s3.protocol.errors import S3Error, not_implemented
+from raftfs.s3.protocol.errors import S3Error, not_implemented_error
 from raftfs.s3.protocol.request import S3Request
 
 
@@ -38,22 +38,22 @@ _BUCKET_OPERATIONS: Final[dict[tuple[str, str], S3Operation]] = {
     ("GET", "list-type"): S3Operation("ListObjectsV2", listing.list_objects_v2),
     ("GET", "versions"): S3Operation("ListObjectVersions", version_listing.list_versions),
     ("GET", "uploads"): S3Operation("ListMultipartUploads", multipart.list_uploads),
-    ("GET", "location"): S3Operation("GetBucketLocation", buckets.get_location),
+    ("GET", "location"): S3Operation("GetBucketLocation", buckets.get_bucket_location),
     ("GET", "versioning"): S3Operation("GetBucketVersioning", buckets.get_versioning),
     ("GET", "cors"): S3Operation("GetBucketCors", buckets.get_cors),
-    ("GET", "notification"): S3Operation("GetBucketNotificationConfiguration", buckets.get_notification),
+    ("GET", "notification"): S3Operation("GetBucketNotificationConfiguration", buckets.get_notification_config),
     ("GET", "tagging"): S3Operation("GetBucketTagging", buckets.get_tagging),
     ("GET", "acl"): S3Operation("GetBucketAcl", acl.get_acl),
-    ("GET", "ownershipControls"): S3Operation("GetBucketOwnershipControls", buckets.get_ownership),
+    ("GET", "ownershipControls"): S3Operation("GetBucketOwnershipControls", buckets.get_ownership_controls),
     ("HEAD", ""): S3Operation("HeadBucket", buckets.head_bucket),
     ("PUT", ""): S3Operation("CreateBucket", buckets.create_bucket),
     ("PUT", "acl"): S3Operation("PutBucketAcl", acl.put_acl),
-    ("PUT", "ownershipControls"): S3Operation("PutBucketOwnershipControls", buckets.put_ownership),
+    ("PUT", "ownershipControls"): S3Operation("PutBucketOwnershipControls", buckets.put_ownership_controls),
     ("PUT", "accelerate"): S3Operation(
         "PutBucketAccelerateConfiguration", unsupported_settings.default_value_only_handler("accelerate")
     ),
     ("PUT", "logging"): S3Operation("PutBucketLogging", unsupported_settings.default_value_only_handler("logging")),
-    ("PUT", "notification"): S3Operation("PutBucketNotificationConfiguration", buckets.put_notification),
+    ("PUT", "notification"): S3Operation("PutBucketNotificationConfiguration", buckets.put_notification_config),
     ("PUT", "requestPayment"): S3Operation(
         "PutBucketRequestPayment", unsupported_settings.default_value_only_handler("requestPayment")
     ),
@@ -70,13 +70,13 @@ _OBJECT_OPERATIONS: Final[dict[tuple[str, str], S3Operation]] = {
     ("GET", ""): S3Operation("GetObject", objects.get_object),
     ("GET", "uploadId"): S3Operation("ListParts", multipart.list_parts),
     ("GET", "tagging"): S3Operation("GetObjectTagging", objects.get_tagging),
-    ("GET", "attributes"): S3Operation("GetObjectAttributes", objects.get_attributes),
+    ("GET", "attributes"): S3Operation("GetObjectAttributes", objects.get_object_attributes),
     ("GET", "acl"): S3Operation("GetObjectAcl", acl.get_acl),
     ("HEAD", ""): S3Operation("HeadObject", objects.head_object),
     ("PUT", ""): S3Operation("PutObject", objects.put_object),
     ("PUT", "copy"): S3Operation("CopyObject", copying.copy_object),
     ("PUT", "uploadId"): S3Operation("UploadPart", multipart.upload_part),
-    ("PUT", "uploadId copy"): S3Operation("UploadPartCopy", multipart.copy_part),
+    ("PUT", "uploadId copy"): S3Operation("UploadPartCopy", multipart.upload_part_copy),
     ("PUT", "acl"): S3Operation("PutObjectAcl", acl.put_acl),
     ("PUT", "tagging"): S3Operation("PutObjectTagging", objects.put_tagging),
     ("POST", "uploads"): S3Operation("CreateMultipartUpload", multipart.create_upload),
@@ -97,8 +97,8 @@ def find_operation(request: S3Request) -> S3Operation:
     is_copy = is_copy and subresource in ("", "uploadId")
     found = table.get((request.method, f"{subresource} copy".strip() if is_copy else subresource))
     if found is not None:
-        parameters.check_request(request, found.name, subresource)
+        parameters.check_and_filter_request(request, found.name, subresource)
         return found
     if subresource and request.method in ("GET", "HEAD", "PUT", "POST", "DELETE"):
-        raise not_implemented(f"{request.method} ?{subresource}")
+        raise not_implemented_error(f"{request.method} ?{subresource}")
     raise S3Error("MethodNotAllowed", Method=request.method)

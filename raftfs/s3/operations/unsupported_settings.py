@@ -8,7 +8,7 @@ from typing import Final
 
 from raftfs.http import Response
 from raftfs.s3.call import S3Call, xml_response
-from raftfs.s3.protocol.errors import S3Error, not_implemented
+from raftfs.s3.protocol.errors import S3Error, not_implemented_error
 from raftfs.s3.protocol.xml import Value
 
 _NOT_CONFIGURED_ERRORS: Final[Mapping[str, str]] = {
@@ -52,16 +52,16 @@ def default_value_only_handler(subresource: str) -> Callable[[S3Call], Awaitable
     root, content = _DEFAULT_DOCUMENTS[subresource]
 
     async def check(call: S3Call) -> Response:
-        values = {child.name: child.content.strip() for child in (await call.read_xml(root)).children}
+        values = {child.name: child.content.strip() for child in (await call.read_xml_body(root)).children}
         if values != (content or {}):
-            raise not_implemented(f"{root} with {values}")
+            raise not_implemented_error(f"{root} with {values}")
         await call.require_bucket()
         return Response()
 
     return check
 
 
-async def _delete_setting(call: S3Call) -> Response:
+async def _delete_setting_as_noop(call: S3Call) -> Response:
     await call.require_bucket()
     return Response(status=204)
 
@@ -69,6 +69,6 @@ async def _delete_setting(call: S3Call) -> Response:
 HANDLERS: Final = {
     **{("GET", part): _fixed_error_handler(code) for part, code in _NOT_CONFIGURED_ERRORS.items()},
     **{("GET", part): _fixed_xml_handler(*document) for part, document in _DEFAULT_DOCUMENTS.items()},
-    **{("DELETE", part): _delete_setting for part in _DELETABLE_SETTINGS},
+    **{("DELETE", part): _delete_setting_as_noop for part in _DELETABLE_SETTINGS},
 }
 """(method, subresource) → handler."""

@@ -7,21 +7,21 @@ from itertools import groupby
 from typing import Final, NamedTuple
 
 from raftfs import errors, paths
-from raftfs.client.gateway_client import ListedEntry
+from raftfs.client.gateway_client import KeyListingEntry
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.models import Entry, Removal, Version, VersionList
 from raftfs.s3.bucket_settings import NULL_ID
-from raftfs.s3.call import OWNER_ELEMENT, S3Call, prefix_directory, xml_response
-from raftfs.s3.operations.listing import KEYS_MAX, MAX_CHAR, KeyEncoder, list_page, object_xml
+from raftfs.s3.call import OWNER_ELEMENT, S3Call, directory_for_key_prefix, xml_response
+from raftfs.s3.operations.listing import KEYS_MAX, MAX_CHAR, KeyEncoder, list_page, object_listing_xml
 from raftfs.s3.operations.object_versions import (
     assign_version_ids,
-    iter_history,
+    iter_key_history,
+    merge_versions_and_removals,
     parse_version_id,
-    sorted_history,
 )
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
-from raftfs.s3.protocol.xml import Markup, render_children, time_from_ms
+from raftfs.s3.protocol.xml import RawXml, render_children, time_from_ms
 
 _MARKER_PATTERN: Final = re.compile(r"([0-9]{1,16})(-null)?")
 _HISTORY_PAGES_MAX: Final = 20
@@ -45,7 +45,7 @@ class _ListedVersion(NamedTuple):
 
     key: str
     id: str
-    entry: Entry | ListedEntry | None
+    entry: Entry | KeyListingEntry | None
     is_latest: bool
     removed_ms: int = 0
 
@@ -66,7 +66,7 @@ async def list_versions(call: S3Call) -> Response:
     if query.get_text("version-id-marker") and not marker:
         raise S3Error("InvalidArgument", "A version-id marker cannot be specified without a key marker.")
     if (await call.bucket_settings_for(call.bucket_path)).versioning:
-        page = await _list_page(call, prefix, delimiter, await _parse_cursor(call, marker), limit)
+        page = await _list_version_page(call, prefix, delimiter, await _parse_cursor(call, marker), limit)
     else:
         found = await list_page(call, prefix, delimiter, marker, limit)
         versions = [_ListedVersion(key, NULL_ID, entry, True) for key, entry in found.objects]
@@ -79,8 +79,8 @@ async def list_versions(call: S3Call) -> Response:
         "NextKeyMarker": None if page.next_cursor is None else encoder.encode(page.next_cursor.key),
         "NextVersionIdMarker": None if page.next_cursor is None else page.next_cursor.version_id_marker,
         "Version": [
-            Markup(
-                object_xml(encoder.encode(one.key), one.entry, True)
+            RawXml(
+                object_listing_xml(encoder.encode(one.key), one.entry, True)
                 + render_children({"VersionId": one.id, "IsLatest": one.is_latest})
             )
             for one in page.versions if one.entry is not None
@@ -94,11 +94,11 @@ async def list_versions(call: S3Call) -> Response:
     })  # fmt: skip
 
 
-async def has_versions(call: S3Call) -> bool:
+async def bucket_has_versions(call: S3Call) -> bool:
     """Return True if the bucket has any versions or delete markers."""
     cursor: _Cursor | None = _Cursor("")
     while cursor is not None:
-        page = await _list_page(call, "", "", cursor, 1)
+        page = await _list_version_page(call, "", "", cursor, 1)
         if page.versions:
             return True
         cursor = page.next_cursor
@@ -115,16 +115,16 @@ async def _parse_cursor(call: S3Call, key: str) -> _Cursor:
     if marker != NULL_ID:
         parse_version_id(marker)
         return _Cursor(key)
-    directory, name = prefix_directory(call.bucket, key), key.rpartition("/")[2]
+    directory, name = directory_for_key_prefix(call.bucket, key), key.rpartition("/")[2]
     if directory is None or name in (".", ".."):
         return _Cursor(key)
-    async for one in iter_history(call, paths.join(directory, name)):
+    async for one in iter_key_history(call, paths.join(directory, name)):
         if one.id == NULL_ID:
             return _Cursor(key, one.start_revision, True)
     return _Cursor(key)
 
 
-async def _list_page(call: S3Call, prefix: str, delimiter: str, last: _Cursor, limit: int) -> _VersionPage:
+async def _list_version_page(call: S3Call, prefix: str, delimiter: str, last: _Cursor, limit: int) -> _VersionPage:
     """Return up to ``limit`` versions and common prefixes after ``last``. A page can be short even if more follow."""
     settings, pages = await call.bucket_settings_for(call.bucket_path), 0
     versions, prefixes = list[_ListedVersion](), list[str]()
@@ -144,7 +144,7 @@ async def _list_page(call: S3Call, prefix: str, delimiter: str, last: _Cursor, l
     seen, seen_key = set[int](), ""
     while pages < _HISTORY_PAGES_MAX:
         page, pages = await _read_history_page(call, prefix, after, before), pages + 1
-        for key, found in groupby(sorted_history(page), lambda one: key_of(call, one)):
+        for key, found in groupby(merge_versions_and_removals(page), lambda one: object_key_of(call, one)):
             is_continued = key == last.key and last.start_revision is not None
             had_null = is_continued and last.had_null
             if key != seen_key:
@@ -183,7 +183,7 @@ async def _directory_key_listing_entry(call: S3Call, prefix: str) -> _ListedVers
     return _ListedVersion(prefix, NULL_ID, found[0][1], True)
 
 
-def key_of(call: S3Call, item: Version | Removal) -> str:
+def object_key_of(call: S3Call, item: Version | Removal) -> str:
     is_directory = isinstance(item, Version) and item.type == "directory"
     return item.path[len(call.bucket_path) + 1 :] + ("/" if is_directory else "")
 
@@ -192,7 +192,7 @@ async def _read_history_page(call: S3Call, prefix: str, after: str, before: int 
     """Read a page of the store's history for keys with ``prefix``: first the versions of the key ``after`` that precede
     the revision ``before``, then the following keys."""
     directory, slash, name = prefix.rpartition("/")
-    base, path = directory + slash, prefix_directory(call.bucket, prefix)
+    base, path = directory + slash, directory_for_key_prefix(call.bucket, prefix)
     if path is None or (after > base and not after.startswith(base)):
         await call.require_bucket()
         return VersionList(versions=[], next=None, revision=0)

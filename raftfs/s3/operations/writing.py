@@ -24,7 +24,7 @@ from raftfs.models.transactions import (
 )
 from raftfs.net.tokens import make_upload_name
 from raftfs.s3.body import VerifiedBody
-from raftfs.s3.call import S3Call, translate_errors
+from raftfs.s3.call import S3Call, translate_write_errors
 from raftfs.s3.conditions import WriteCondition, write_condition, write_conditionally
 from raftfs.s3.protocol import attributes
 from raftfs.s3.protocol.attributes import Checksums
@@ -41,7 +41,7 @@ async def put_body(
 ) -> WriteResult:
     """Store the request body as an object, buffering it if it is small."""
     if content.size is None or content.size > BUFFERED_BODY_BYTES_MAX:
-        return await put_stream(
+        return await write_object_from_stream(
             call, content.pieces(), content.size,
             lambda: (attributes.build_checksums(content.md5, content.checksum), content.length), content_type, metadata,
             condition,
@@ -51,7 +51,7 @@ async def put_body(
     metadata = {**metadata, **attributes.checksums_to_metadata(sums, len(data))}
 
     async def write(condition: WriteCondition) -> int:
-        with translate_errors(call.key):
+        with translate_write_errors(call.key):
             try:
                 # The parent directory usually exists. Creating it here could also create a missing bucket.
                 entry = await call.store.write(
@@ -67,19 +67,19 @@ async def put_body(
             call.path, data, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
             if_match=condition.if_match, parents=True,
         )  # fmt: skip
-        return (await _commit_in_bucket(call, changes)).results[-1].revision
+        return (await _commit_if_bucket_exists(call, changes)).results[-1].revision
 
     return WriteResult(await write_conditionally(condition, lambda: write_condition(call), write), sums)
 
 
-async def put_stream(
+async def write_object_from_stream(
     call: S3Call, pieces: AsyncIterator[bytes], size: int | None, get_totals: Callable[[], tuple[Checksums, int]],
     content_type: str, metadata: Mapping[str, str], condition: WriteCondition,
 ) -> WriteResult:  # fmt: skip
     """Store an object from a single-use stream. After its end, ``get_totals()`` returns its checksums and size."""
     name = make_upload_name()
     try:
-        with translate_errors(call.key):
+        with translate_write_errors(call.key):
             await call.store.stage_upload(name, call.path, pieces, size)
         sums, size = get_totals()
         content = {"upload": name, "size": size} if size else {"data": b""}
@@ -90,7 +90,7 @@ async def put_stream(
                 path=call.path, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
                 if_match=condition.if_match, parents=True, **content,
             )  # fmt: skip
-            return (await apply_operations(call, [operation])).results[-1].revision
+            return (await commit_operations(call, [operation])).results[-1].revision
 
         return WriteResult(await write_conditionally(condition, lambda: write_condition(call), write), sums)
     except S3Error as error:
@@ -104,12 +104,12 @@ async def compose(call: S3Call, operation: ComposeOperation, condition: WriteCon
 
     async def write(condition: WriteCondition) -> int:
         guarded = operation.model_copy(update=condition._asdict())
-        return (await apply_operations(call, [guarded])).results[-1].revision
+        return (await commit_operations(call, [guarded])).results[-1].revision
 
     return await write_conditionally(condition, lambda: write_condition(call), write)
 
 
-def directory_content_error(call: S3Call) -> S3Error:
+def directory_with_content_error(call: S3Call) -> S3Error:
     return S3Error(
         "InvalidRequest", "A key that ends with / is stored as a directory and cannot have content", Key=call.key
     )
@@ -129,19 +129,19 @@ async def create_directory_key(
         MkdirOperation(path=call.path, parents=True, exist_ok=not condition.if_absent),
         MetadataOperation(path=call.path, metadata={**old, **new}, if_match=condition.if_match),
     ]
-    return (await apply_operations(call, operations)).results[-1].revision
+    return (await commit_operations(call, operations)).results[-1].revision
 
 
-async def apply_operations(call: S3Call, operations: Sequence[Operation]) -> TransactionResult:
+async def commit_operations(call: S3Call, operations: Sequence[Operation]) -> TransactionResult:
     """Apply the operations in one transaction, provided that the bucket exists."""
-    return await _commit_in_bucket(call, Transaction(TransactionRequest(operations=list(operations))))
+    return await _commit_if_bucket_exists(call, Transaction(TransactionRequest(operations=list(operations))))
 
 
-async def _commit_in_bucket(call: S3Call, changes: Transaction) -> TransactionResult:
+async def _commit_if_bucket_exists(call: S3Call, changes: Transaction) -> TransactionResult:
     others = list(changes.conditions)
     changes.conditions = [Precondition(path=call.bucket_path, type="directory"), *others]
     is_new = any(getattr(one, "if_absent", False) for one in changes.operations)
-    with translate_errors(call.key), translate_if_absent_failure(is_new):
+    with translate_write_errors(call.key), translate_if_absent_failure(is_new):
         try:
             return await call.store.commit(changes)
         except errors.Forbidden:  # a client with access to only a part of the bucket cannot check the bucket itself

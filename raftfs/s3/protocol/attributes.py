@@ -18,7 +18,7 @@ from multidict import CIMultiDict
 
 from raftfs import limits
 from raftfs.client.checksums import CHECKSUMS_KEY, PART_CHECKSUMS_KEY, PARTS_KEY, UPLOAD_KEY, without_checksums
-from raftfs.client.gateway_client import ListedEntry
+from raftfs.client.gateway_client import KeyListingEntry
 from raftfs.limits import METADATA_BYTES_MAX
 from raftfs.models import Entry
 from raftfs.s3.protocol import checksums
@@ -80,7 +80,7 @@ class Checksums(NamedTuple):
     @property
     def part_xml_elements(self) -> dict[str, str]:
         """The checksum as XML elements of a part, which has no ChecksumType."""
-        return {checksums.element_name(self.algorithm): self.checksum} if self.algorithm else {}
+        return {checksums.xml_element_name(self.algorithm): self.checksum} if self.algorithm else {}
 
 
 EMPTY_OBJECT_SUMS: Final = Checksums("d41d8cd98f00b204e9800998ecf8427e")
@@ -95,7 +95,7 @@ def build_checksums(md5: bytes, checksum: tuple[str, bytes] | None) -> Checksums
 
 def requested_metadata(request: S3Request) -> dict[str, str]:
     """Return the file metadata that a request's headers specify for an object."""
-    found = _user_metadata(request.headers)
+    found = _parse_user_metadata(request.headers)
     for name in _STORED_HEADERS:
         value = request.joined_header(name)
         if name == "Content-Encoding":
@@ -107,7 +107,7 @@ def requested_metadata(request: S3Request) -> dict[str, str]:
     return found
 
 
-def _user_metadata(headers: Mapping[str, str]) -> dict[str, str]:
+def _parse_user_metadata(headers: Mapping[str, str]) -> dict[str, str]:
     found: dict[str, str] = {}
     for header, value in headers.items():
         if (name := header.lower()).startswith(_USER_META_PREFIX):
@@ -176,11 +176,11 @@ def changes_to_remove_tags() -> dict[str, str | None]:
     return {_TAGS_KEY: None}
 
 
-def upload_id_of(entry: Entry) -> str | None:
+def multipart_upload_id_of(entry: Entry) -> str | None:
     return entry.metadata.get(UPLOAD_KEY)
 
 
-def stored_checksums(entry: Entry | ListedEntry) -> Checksums:
+def stored_checksums(entry: Entry | KeyListingEntry) -> Checksums:
     """Return an object's ETag and checksum. The MD5 of a file written or changed through another interface is unknown,
     so its ETag has a form that S3 clients do not mistake for an MD5."""
     if entry.type == "directory":
@@ -236,10 +236,10 @@ def _parse_tagging_header(text: str) -> Iterator[tuple[str, str]]:
         if key in seen:
             raise S3Error("InvalidTag", "Cannot provide multiple Tags with the same key")
         seen[key] = value
-    yield from check_tags(seen).items()
+    yield from validate_tags(seen).items()
 
 
-def check_tags(tags: dict[str, str], limit: int = limits.S3_TAGS_MAX) -> dict[str, str]:
+def validate_tags(tags: dict[str, str], limit: int = limits.S3_TAGS_MAX) -> dict[str, str]:
     """Return the tags if they are valid in S3; otherwise raise InvalidTag."""
     if len(tags) > limit:
         raise S3Error("InvalidTag", f"Object tags cannot be greater than {limit}")
@@ -251,10 +251,10 @@ def check_tags(tags: dict[str, str], limit: int = limits.S3_TAGS_MAX) -> dict[st
     return tags
 
 
-def stored_headers(entry: Entry) -> CIMultiDict[str]:
+def headers_from_metadata(entry: Entry) -> CIMultiDict[str]:
     """Return the response headers for an object's stored attributes, excluding its ETag, length and date."""
     found: CIMultiDict[str] = CIMultiDict(
-        {"Content-Type": encode_header(stored_content_type(entry) or DEFAULT_CONTENT_TYPE)}
+        {"Content-Type": encode_header_value(stored_content_type(entry) or DEFAULT_CONTENT_TYPE)}
     )
     missing = 0
     for key, value in entry.metadata.items():
@@ -263,10 +263,10 @@ def stored_headers(entry: Entry) -> CIMultiDict[str]:
         if _HEADER_NAME_PATTERN.fullmatch(key) is None:
             missing += 1
         else:
-            found[_USER_META_PREFIX + key] = encode_header(value)
+            found[_USER_META_PREFIX + key] = encode_header_value(value)
     for name, key in _STORED_HEADER_KEYS:
         if stored := entry.metadata.get(key):
-            found[name] = encode_header(stored)
+            found[name] = encode_header_value(stored)
     if missing:
         found["x-amz-missing-meta"] = str(missing)
     if count := len(stored_tags(entry)):
@@ -279,7 +279,7 @@ def drop_checksum_headers(headers: CIMultiDict[str]) -> None:
         del headers[name]
 
 
-def encode_header(text: str) -> str:
+def encode_header_value(text: str) -> str:
     """Return ``text`` as a header value, encoded according to RFC 2047 unless it is printable ASCII."""
     if text.isascii() and text.isprintable():
         return text

@@ -12,7 +12,7 @@ from typing import Final, Protocol
 import google_crc32c
 
 from raftfs.s3.protocol import crc
-from raftfs.s3.protocol.errors import S3Error, not_implemented
+from raftfs.s3.protocol.errors import S3Error, not_implemented_error
 
 HEADER_PREFIX: Final = "x-amz-checksum-"
 _NON_CHECKSUM_SUFFIXES: Final = ("type", "mode", "algorithm")
@@ -55,7 +55,7 @@ ALGORITHMS: Final = tuple(_HASHERS)
 _POLYNOMIALS: Final = {"crc32": crc.CRC32, "crc32c": crc.CRC32C, "crc64nvme": crc.CRC64NVME}
 
 
-def element_name(algorithm: str) -> str:
+def xml_element_name(algorithm: str) -> str:
     return "Checksum" + algorithm.upper()
 
 
@@ -75,13 +75,13 @@ def is_checksum_header(header: str) -> bool:
     return header.startswith(HEADER_PREFIX) and header[len(HEADER_PREFIX) :] not in _NON_CHECKSUM_SUFFIXES
 
 
-def algorithm_of(header: str) -> str | None:
+def algorithm_of_header(header: str) -> str | None:
     """Return the algorithm of a checksum header, or None for other headers. Raise S3Error if it is not supported."""
     name = header.lower()
     if not is_checksum_header(name):
         return None
     if name[len(HEADER_PREFIX) :] not in _HASHERS:
-        raise not_implemented(f"the header {name}")
+        raise not_implemented_error(f"the header {name}")
     return name[len(HEADER_PREFIX) :]
 
 
@@ -105,7 +105,7 @@ def decode(algorithm: str, text: str) -> bytes:
     return found
 
 
-def check_multipart_type(algorithm: str, kind: str) -> None:
+def check_multipart_checksum_type(algorithm: str, kind: str) -> None:
     """Raise S3Error if a multipart object cannot have this checksum type. FULL_OBJECT requires a CRC, which can be
     combined from those of the parts."""
     supported = {"FULL_OBJECT": algorithm in _POLYNOMIALS, "COMPOSITE": algorithm != "crc64nvme"}
@@ -113,18 +113,18 @@ def check_multipart_type(algorithm: str, kind: str) -> None:
         raise S3Error("InvalidRequest", f"The {kind} checksum type cannot be used with the {algorithm} algorithm.")
 
 
-def default_type(algorithm: str) -> str:
+def default_multipart_type(algorithm: str) -> str:
     """Return the checksum type of a multipart object for which the client chose none."""
     return "FULL_OBJECT" if algorithm == "crc64nvme" else "COMPOSITE"
 
 
-def combine_parts(algorithm: str, kind: str, parts: Sequence[tuple[bytes, int]]) -> str:
+def combine_part_checksums(algorithm: str, kind: str, parts: Sequence[tuple[bytes, int]]) -> str:
     """Return an object's checksum, computed from the (digest, length in bytes) of each part."""
-    check_multipart_type(algorithm, kind)
+    check_multipart_checksum_type(algorithm, kind)
     if kind == "FULL_OBJECT":
         polynomial, value = _POLYNOMIALS[algorithm], 0
         for digest, length in parts:
-            value = polynomial.combine(value, int.from_bytes(digest, "big"), length)
+            value = polynomial.combine_crcs(value, int.from_bytes(digest, "big"), length)
         return encode(value.to_bytes(polynomial.bits // 8, "big"))
     hasher = new_hasher(algorithm)
     for digest, _ in parts:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 
-class Polynomial(NamedTuple):
+class CrcPolynomial(NamedTuple):
     """A CRC's generator polynomial of degree ``bits``. ``value`` holds all coefficients except the highest."""
 
     value: int
@@ -33,14 +33,14 @@ class Polynomial(NamedTuple):
             exponent >>= 1
         return found
 
-    def combine(self, first: int, second: int, length: int) -> int:
+    def combine_crcs(self, first: int, second: int, length: int) -> int:
         """Return the CRC of two concatenated byte strings from their CRCs. ``length`` is the size of the second."""
         return self.multiply(self.power_of_x(8 * length), first) ^ second
 
 
-CRC32: Final = Polynomial(0xEDB88320, 32)
-CRC32C: Final = Polynomial(0x82F63B78, 32)
-CRC64NVME: Final = Polynomial(0x9A6C9329AC4BC9B5, 64)
+CRC32: Final = CrcPolynomial(0xEDB88320, 32)
+CRC32C: Final = CrcPolynomial(0x82F63B78, 32)
+CRC64NVME: Final = CrcPolynomial(0x9A6C9329AC4BC9B5, 64)
 
 _ALL_ONES: Final = 2**64 - 1
 

@@ -26,7 +26,7 @@ SCHEMAS: Final[Mapping[str, Schema]] = {
         "MaxAgeSeconds": TEXT,
     }},
     "CompleteMultipartUpload": {"Part*": {
-        "ETag": TEXT, "PartNumber": TEXT, **{checksums.element_name(name): TEXT for name in checksums.ALGORITHMS},
+        "ETag": TEXT, "PartNumber": TEXT, **{checksums.xml_element_name(name): TEXT for name in checksums.ALGORITHMS},
         "ChecksumXXHASH3": UNSUPPORTED, "ChecksumXXHASH64": UNSUPPORTED, "ChecksumXXHASH128": UNSUPPORTED,
     }},
     "CreateBucketConfiguration": {

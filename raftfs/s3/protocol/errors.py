@@ -133,12 +133,12 @@ def to_s3_error(error: RaftfsError) -> S3Error:
     return S3Error(code, error.detail)
 
 
-def range_error(size: int, requested: str = "") -> S3Error:
+def invalid_range_error(size: int, requested: str = "") -> S3Error:
     """Return the error for a range that starts beyond the end of an object of ``size`` bytes."""
     error = S3Error("InvalidRange", ActualObjectSize=str(size), RangeRequested=requested)
     error.headers["Content-Range"] = f"bytes */{size}"
     return error
 
 
-def not_implemented(what: str) -> S3Error:
+def not_implemented_error(what: str) -> S3Error:
     return S3Error("NotImplemented", f"{what} is not supported")

@@ -13,7 +13,7 @@ from typing import Final, Literal
 from multidict import CIMultiDict
 
 from raftfs.s3.protocol import checksums
-from raftfs.s3.protocol.errors import S3Error, not_implemented
+from raftfs.s3.protocol.errors import S3Error, not_implemented_error
 from raftfs.s3.protocol.ignored_names import log_ignored
 from raftfs.s3.protocol.request import SIGV4_PARAMETERS, S3Request
 
@@ -175,14 +175,14 @@ def _classify_parameter(operation: str, name: str, subresource: str, is_read: bo
     return "reject" if not subresource and (lower in _TARGET_PARAMETERS or may_be_subresource) else "ignore"
 
 
-def check_request(request: S3Request, operation: str, subresource: str = "") -> None:
+def check_and_filter_request(request: S3Request, operation: str, subresource: str = "") -> None:
     """Raise S3Error if the request needs something that the operation does not provide. Log ignored names and remove
     ignored headers from the request. ``subresource`` is the query parameter that selected the operation."""
     is_read = request.method in ("GET", "HEAD")
     for name, value in request.query.pairs:
         verdict = _classify_parameter(operation, name, subresource, is_read, bool(value))
         if verdict == "reject":
-            raise not_implemented(f"{operation} with the subresource or parameter ?{name}")
+            raise not_implemented_error(f"{operation} with the subresource or parameter ?{name}")
         if verdict == "ignore":
             log_ignored("query parameter", name, operation)
         elif value != request.query.get(name):
@@ -190,8 +190,8 @@ def check_request(request: S3Request, operation: str, subresource: str = "") -> 
     ignored = set[str]()
     for name, value in request.headers.items():
         verdict = classify_header(operation, name, is_read)
-        if verdict == "reject" and not _is_default_value(name.lower(), value.strip().lower()):
-            raise not_implemented(f"the header {name} with {operation}")
+        if verdict == "reject" and not _is_default_header_value(name.lower(), value.strip().lower()):
+            raise not_implemented_error(f"the header {name} with {operation}")
         if verdict != "accept":
             ignored.add(name)
             log_ignored("header", name.lower(), operation)
@@ -199,5 +199,5 @@ def check_request(request: S3Request, operation: str, subresource: str = "") -> 
         request.headers = CIMultiDict((name, value) for name, value in request.headers.items() if name not in ignored)
 
 
-def _is_default_value(name: str, value: str) -> bool:
+def _is_default_header_value(name: str, value: str) -> bool:
     return value in _DEFAULT_VALUES or (name, value) == ("x-amz-bucket-namespace", "global")

@@ -101,7 +101,7 @@ class S3Request:
         empty body, which SDKs add when they sign a URL before the body is known."""
         found = [
             (name, value) for name, value in self.query.pairs
-            if _is_header_in_query(name) and not checksums.is_empty_body_checksum(name, value)
+            if _is_header_parameter(name) and not checksums.is_empty_body_checksum(name, value)
         ]  # fmt: skip
         if found:
             headers = CIMultiDict(self.headers)
@@ -126,7 +126,7 @@ class S3Request:
 
 
 @lru_cache(1024)
-def _is_header_in_query(parameter: str) -> bool:
+def _is_header_parameter(parameter: str) -> bool:
     """Return True if a presigned URL's query parameter carries a request header, as opposed to signature data."""
     lower = parameter.lower()
     if lower in SIGV4_PARAMETERS or lower.startswith("x-amz-sdk-"):

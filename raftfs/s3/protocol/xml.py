@@ -14,7 +14,7 @@ from typing import Final, TypeAlias
 from xml.etree import ElementTree
 from xml.parsers.expat import ExpatError
 
-from raftfs.s3.protocol.errors import S3Error, not_implemented
+from raftfs.s3.protocol.errors import S3Error, not_implemented_error
 from raftfs.s3.protocol.ignored_names import log_ignored
 
 NAMESPACE: Final = "http://s3.amazonaws.com/doc/2006-03-01/"
@@ -38,7 +38,7 @@ class ListedKey(str):
     replacement character would turn the key into that of another object."""
 
 
-class Markup(str):
+class RawXml(str):
     """Element content that is already serialized XML and must not be escaped."""
 
     __slots__ = ()
@@ -52,7 +52,7 @@ def render_children(content: Mapping[str, Value]) -> str:
     return "".join(pieces)
 
 
-def render(name: str, content: Value, *, namespace: bool = True) -> bytes:
+def render_document(name: str, content: Value, *, namespace: bool = True) -> bytes:
     """Return an XML document with the root element ``name``, in the S3 namespace if ``namespace`` is True."""
     pieces: list[str] = []
     _append_element(name, "" if content is None else content, pieces)
@@ -77,7 +77,7 @@ def _append_element(name: str, value: Value, pieces: list[str]) -> None:
 
 
 def _format_scalar(value: str | int | datetime) -> str:
-    if isinstance(value, Markup):
+    if isinstance(value, RawXml):
         return value
     if isinstance(value, bool):
         return "true" if value else "false"
@@ -161,11 +161,11 @@ def parse(body: bytes, root: str, schema: Schema) -> Element:
     found = Element(tree)
     if found.name != root:
         raise S3Error("MalformedXML", f"The root element must be {root}, not {found.name}")
-    _apply_schema(tree, schema)
+    _validate_and_prune_children(tree, schema)
     return found
 
 
-def _apply_schema(parent: ElementTree.Element, schema: Schema) -> None:
+def _validate_and_prune_children(parent: ElementTree.Element, schema: Schema) -> None:
     if not len(parent):
         return
     where = Element(parent).name
@@ -180,11 +180,11 @@ def _apply_schema(parent: ElementTree.Element, schema: Schema) -> None:
             log_ignored("XML element", name, where)
             continue
         if (content := schema[spelling]) is UNSUPPORTED:
-            raise not_implemented(f"the element {name} in {where}")
+            raise not_implemented_error(f"the element {name} in {where}")
         if spelling in seen and not spelling.endswith("*"):
             raise S3Error("MalformedXML", f"{where} contains more than one {name} element")
         seen.add(spelling)
         child.tag = spelling.removesuffix("*")
-        _apply_schema(child, content)
+        _validate_and_prune_children(child, content)
         retained.append(child)
     parent[:] = retained

@@ -83,32 +83,32 @@ class NodeFastPath:
         resume: Continuation = partial(self._app.resume_on_slow_path, request, caller)
         try:
             if auth is None or caller is None:
-                pending = self._propose(call, caller) if request.write else None
+                pending = self._propose_put_or_delete(call, caller) if request.write else None
             else:
-                auth.admit_known_caller(request, caller)
+                auth.rate_limit_and_record_caller(request, caller)
                 with self._service.access.acting_as(caller):
-                    pending = self._propose(call, caller) if request.write else None
+                    pending = self._propose_put_or_delete(call, caller) if request.write else None
         except RaftfsError as error:
             if isinstance(error, TooManyRequests | Overloaded):  # the slow path must not count or check it again
                 resume = partial(return_or_raise, error)
-            asyncio.get_running_loop().call_soon(call.fall_back)  # nothing was proposed
+            asyncio.get_running_loop().call_soon(call.fall_back_to_slow_path)  # nothing was proposed
             return resume
         if pending is not None:
             return partial(self._app.resume_on_slow_path, request, caller, pending)
         self._queued_gets.append((call, caller))
         if not self._is_serving_gets:
             self._is_serving_gets = True
-            self._service.context.background.spawn(self._serve_queued_gets(), "fast-path reads")
+            self._service.context.background.spawn(self._serve_queued_reads(), "fast-path reads")
         return resume
 
-    def _propose(self, call: FastPathCall, caller: Caller | None) -> PreparedWrite:
+    def _propose_put_or_delete(self, call: FastPathCall, caller: Caller | None) -> PreparedWrite:
         """Propose the write to Raft. Return a function that awaits its response, in case the slow path takes over."""
         return self._propose_put(call) if call.request.method == "PUT" else self._propose_delete(call, caller)
 
     def _propose_delete(self, call: FastPathCall, caller: Caller | None) -> PreparedWrite:
         request = call.request
         write = WriteOptions(parse_idempotency_key(request.headers) or request.spare_key, request.timeout_s)
-        proposal = self._service.proposer.submit_nowait(Remove(request.path, "file", False, None), write)
+        proposal = self._service.proposer.propose_idempotent_nowait(Remove(request.path, "file", False, None), write)
 
         def respond(result: Result) -> Response:
             return file_deleted_response(self._service.reader, request.path, raise_if_rejected(result), caller)
@@ -118,7 +118,7 @@ class NodeFastPath:
                 response = respond(proposal.result())
                 call.respond(response, encode_response(response))
             except (Exception, asyncio.CancelledError):  # the slow path sees the same error and handles it
-                call.fall_back()
+                call.fall_back_to_slow_path()
 
         async def wait() -> Response:
             return respond(await proposal)
@@ -134,7 +134,7 @@ class NodeFastPath:
         command, key = _parse_put_headers(request.headers, request.query_contains("parents=true"))
         command = replace(command, path=request.path, size=len(data), data=data)
         write = WriteOptions(key or request.spare_key, request.timeout_s)
-        proposal = self._service.proposer.submit_nowait(command, write)
+        proposal = self._service.proposer.propose_idempotent_nowait(command, write)
         proposal.add_done_callback(partial(self._on_put_done, call))
         return partial(put_response, command, proposal)
 
@@ -145,26 +145,26 @@ class NodeFastPath:
             if self._app.has_audit_log:  # the audit log needs only the status and revision
                 call.respond(Response(status=status, headers=revision_headers(result)), data)
             else:
-                call.relay(status, data)
+                call.relay_raw_response(status, data)
         except (Exception, asyncio.CancelledError):  # the slow path sees the same error and handles it
-            call.fall_back()
+            call.fall_back_to_slow_path()
 
-    async def _serve_queued_gets(self) -> None:
+    async def _serve_queued_reads(self) -> None:
         try:
             while self._queued_gets:
                 gets, self._queued_gets = self._queued_gets, []
                 try:
                     await self._service.read_gate.authorize_and_wait(None, _READ_OPTIONS)
                     for start in range(0, len(gets), _GETS_PER_BATCH_MAX):
-                        self._respond_to_gets(gets[start : start + _GETS_PER_BATCH_MAX])
+                        self._respond_to_reads(gets[start : start + _GETS_PER_BATCH_MAX])
                         await asyncio.sleep(0)
                 except Exception:  # the slow path will hit the same error
                     for call, _ in gets:
-                        call.fall_back()  # does nothing if the call already has its response
+                        call.fall_back_to_slow_path()  # does nothing if the call already has its response
         finally:
             self._is_serving_gets = False
 
-    def _respond_to_gets(self, gets: list[tuple[FastPathCall, Caller | None]]) -> None:
+    def _respond_to_reads(self, gets: list[tuple[FastPathCall, Caller | None]]) -> None:
         """Serve GETs and HEADs from the current state. A read barrier must have completed."""
         infos: dict[int, ReadInfo] = {}  # by the caller's token
         with self._service.reader.transaction():
@@ -172,31 +172,31 @@ class NodeFastPath:
                 token = 0 if caller is None else caller.token
                 try:
                     if (info := infos.get(token)) is None:
-                        info = infos[token] = self._read_revision_and_freshness(caller)
+                        info = infos[token] = self._read_info_for_caller(caller)
                     if call.request.is_head:
                         self._respond_to_head(call, info)
                     else:
                         self._respond_to_get(call, info)
                 except Exception as error:
-                    call.fall_back(partial(return_or_raise, error))
+                    call.fall_back_to_slow_path(partial(return_or_raise, error))
 
     def _respond_to_get(self, call: FastPathCall, info: ReadInfo) -> None:
         response = file_response(self._service.files.open_unchecked(call.request.path, info), call.request)
         if isinstance(response.body, bytes):
             call.respond(response, encode_response(response))
         else:
-            call.fall_back(partial(return_or_raise, response))
+            call.fall_back_to_slow_path(partial(return_or_raise, response))
 
     def _respond_to_head(self, call: FastPathCall, info: ReadInfo) -> None:
         if (stat := self._service.reader.stat(call.request.path)) is None:
             raise NotFound(f"{call.request.path} does not exist")
         response = head_response(stat, info, call.request)
         if stat.is_directory:  # without a Content-Length, the framing depends on the kind of connection
-            call.fall_back(partial(return_or_raise, response))
+            call.fall_back_to_slow_path(partial(return_or_raise, response))
         else:
             call.respond(response, encode_response(response))
 
-    def _read_revision_and_freshness(self, caller: Caller | None) -> ReadInfo:
+    def _read_info_for_caller(self, caller: Caller | None) -> ReadInfo:
         """Return the revision and freshness of a caller's read. Raises Unauthorized if its token is no longer valid."""
         with nullcontext() if caller is None else self._service.access.acting_as(caller, counted=False):
             return self._service.read_gate.build_read_info(self._service.reader, _READ_OPTIONS, None)

@@ -134,7 +134,7 @@ def _response_json(spec: ResponseSpec, schemas: _ComponentSchemas) -> dict[str, 
     return fields
 
 
-class _UntitledFieldsSchema(GenerateJsonSchema):
+class _SchemaWithoutFieldTitles(GenerateJsonSchema):
     """A JSON schema generator that omits field titles, which would only repeat the field names."""
 
     def field_title_should_be_set(self, schema: Any) -> bool:
@@ -152,7 +152,7 @@ class _ComponentSchemas:
             contents = (spec.content for spec in one.responses.values())
             used |= {(content, "serialization"): None for content in contents if isinstance(content, type)}
         self._references, schema = models_json_schema(
-            list(used), ref_template="#/components/schemas/{model}", schema_generator=_UntitledFieldsSchema
+            list(used), ref_template="#/components/schemas/{model}", schema_generator=_SchemaWithoutFieldTitles
         )
         self.components: dict[str, Any] = schema["$defs"]
 

@@ -11,7 +11,7 @@ from raftfs.server.chunks.store import (
     ChunkCorrupt,
     ChunkMissing,
     ChunkStore,
-    CollectReport,
+    GarbageCollectionReport,
     hash_chunk,
     is_whole,
 )
@@ -22,7 +22,7 @@ __all__ = [
     "ChunkCorrupt",
     "ChunkMissing",
     "ChunkStore",
-    "CollectReport",
+    "GarbageCollectionReport",
     "hash_chunk",
     "is_whole",
 ]

@@ -24,29 +24,29 @@ ATTRIBUTE: Final = "user.raftfs.crc32c"
 _CHECKSUM: Final = struct.Struct("<I")
 
 
-def read_verified(path: str, digest: bytes, start: int, stop: int) -> bytes | None:
+def read_verified_range(path: str, digest: bytes, start: int, stop: int) -> bytes | None:
     """Return the non-empty range [start, stop) of a chunk's file, or None unless its blocks match their checksums."""
     first, end = start // BLOCK_BYTES, -(-stop // BLOCK_BYTES)
     offset = first * BLOCK_BYTES
     try:
         file = Descriptor(os.open(path, os.O_RDONLY))
-        stored = _get_attribute(file.fd)[first * _CHECKSUM.size : end * _CHECKSUM.size]
+        stored = _read_checksum_xattr(file.fd)[first * _CHECKSUM.size : end * _CHECKSUM.size]
         data = os.pread(file.fd, (end - first) * BLOCK_BYTES, offset)
     except OSError:
         return None
-    if offset + len(data) < stop or _compute(digest, offset, data) != stored:
+    if offset + len(data) < stop or _compute_block_checksums(digest, offset, data) != stored:
         return None
     return data[start - offset : stop - offset]
 
 
 def store(path: str, digest: bytes, data: bytes) -> None:
     """Try to store the checksums of a whole chunk. The caller must have verified ``data`` against ``digest``."""
-    if sys.platform == "linux" and len(data) > BLOCK_BYTES and _supports_attributes(path):
+    if sys.platform == "linux" and len(data) > BLOCK_BYTES and _supports_xattrs(path):
         with suppress(OSError):
-            os.setxattr(path, ATTRIBUTE, _compute(digest, 0, data))
+            os.setxattr(path, ATTRIBUTE, _compute_block_checksums(digest, 0, data))
 
 
-def _compute(digest: bytes, offset: int, data: bytes) -> bytes:
+def _compute_block_checksums(digest: bytes, offset: int, data: bytes) -> bytes:
     """Return the checksums of the blocks in ``data``, which starts at ``offset`` in its chunk. Each one also covers the
     digest and the block's offset, so that another chunk's file does not pass with its own checksums."""
     checksums = []
@@ -56,15 +56,15 @@ def _compute(digest: bytes, offset: int, data: bytes) -> bytes:
     return b"".join(checksums)
 
 
-def _get_attribute(file: str | int) -> bytes:
+def _read_checksum_xattr(file: str | int) -> bytes:
     if sys.platform == "linux":
         return os.getxattr(file, ATTRIBUTE)
     raise OSError(errno.ENOTSUP, "Python supports extended attributes only on Linux")
 
 
-def _supports_attributes(path: str) -> bool:
+def _supports_xattrs(path: str) -> bool:
     try:
-        _get_attribute(path)
+        _read_checksum_xattr(path)
     except OSError as error:
         return error.errno != errno.ENOTSUP
     return True

@@ -47,9 +47,11 @@ class EvictedReplicas:
     @property
     def is_low_on_space(self) -> bool:
         """True if the disk is full, or has less free space than must be left for new chunks."""
-        return self._space is not None and (self._space.full or self._shortfall_bytes(limits.TRIMMED_FREE_PERCENTS) > 0)
+        return self._space is not None and (
+            self._space.full or self._free_space_shortfall_bytes(limits.TRIMMED_FREE_PERCENTS) > 0
+        )
 
-    def _shortfall_bytes(self, free_percents: int) -> int:
+    def _free_space_shortfall_bytes(self, free_percents: int) -> int:
         """Return how many bytes must be freed so that ``free_percents`` % of the disk is free, besides its reserve."""
         if self._space is None:
             return 0
@@ -58,10 +60,10 @@ class EvictedReplicas:
         # Even with that much free, a disk can be full: if it is small, has a quota, or is out of inodes.
         return max(shortfall_bytes, limits.TRIM_PAGE_BYTES) if self._space.full else shortfall_bytes
 
-    def delete_expired(self) -> int:
+    def delete_expired_or_excess(self) -> int:
         """Delete replicas older than a day and, while disk space is low, the oldest others. Return the count."""
         now_s, deleted = time.time(), 0
-        shortfall_bytes = self._shortfall_bytes(limits.TRIMMED_FREED_PERCENTS) if self.is_low_on_space else 0
+        shortfall_bytes = self._free_space_shortfall_bytes(limits.TRIMMED_FREED_PERCENTS) if self.is_low_on_space else 0
         files = []
         for file in self.directory.iterdir():
             with suppress(FileNotFoundError):  # another thread has deleted or restored it

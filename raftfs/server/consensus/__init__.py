@@ -7,7 +7,7 @@ from the network or the disk. Start reading at ``member``.
 """
 
 from raftfs.server.consensus.cluster_time import ClusterClock, wall_ms
-from raftfs.server.consensus.interfaces import ConsensusStatus, LogSizes, PeerStatus
+from raftfs.server.consensus.interfaces import ConsensusStatus, LogSizeLimits, PeerStatus
 from raftfs.server.consensus.log.entries import NO_OP, CommittedEntry, decode_entry
 from raftfs.server.consensus.log.journal import BEGUN_FILE_NAME, Journal
 from raftfs.server.consensus.log.membership import (
@@ -19,7 +19,7 @@ from raftfs.server.consensus.log.membership import (
 from raftfs.server.consensus.log.segments import verify_segment
 from raftfs.server.consensus.log.term_file import TermFile
 from raftfs.server.consensus.member import Consensus
-from raftfs.server.consensus.recovery.position_file import PositionFile
+from raftfs.server.consensus.recovery.position_file import LogPositionFile
 from raftfs.server.consensus.recovery.rejoin import RejoinStage
 from raftfs.server.consensus.recovery.rejoin_file import RejoinFile
 from raftfs.server.consensus.transport.compatibility import local_versions
@@ -35,11 +35,11 @@ __all__ = [
     "Consensus",
     "ConsensusStatus",
     "Journal",
-    "LogSizes",
+    "LogPositionFile",
+    "LogSizeLimits",
     "MemberRecord",
     "PeerStatus",
     "PeerTransport",
-    "PositionFile",
     "RejoinFile",
     "RejoinStage",
     "Roster",

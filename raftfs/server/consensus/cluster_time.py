@@ -2,8 +2,8 @@
 
 Each member sends its wall clock with acknowledgements and votes, so a new leader knows a majority of the clocks before
 its first entry. Between messages, the receiver extrapolates each clock with its own monotonic clock, so a silent member
-blocks nothing. The leader timestamps commands within ``TimeBounds``; if the number of clocks is odd and all are known,
-both bounds equal the median. Followers adopt the cluster time from the leader's appends.
+blocks nothing. The leader timestamps commands within ``ClusterTimeBounds``; if the number of clocks is odd and all are
+known, both bounds equal the median. Followers adopt the cluster time from the leader's appends.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ def wall_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
-class TimeBounds(NamedTuple):
+class ClusterTimeBounds(NamedTuple):
     """Bounds on the current time in Unix milliseconds: a majority of clocks shows at least ``earliest``, and a majority
     at most ``latest``. Infinite while fewer than a majority of the clocks are known."""
 
@@ -87,16 +87,16 @@ class ClusterClock:
     def time_ms(self) -> int:
         """Return the cluster time in Unix milliseconds."""
         if self._state.peers and not self._state.is_leader:
-            passed_ms = self._extrapolated_ms()
+            passed_ms = self._extrapolated_time_ms()
             return int(passed_ms if self._has_leader_time else max(passed_ms, self._wall_ms()))
         own_ms, bounds = self._wall_ms(), self.bounds()
         if math.isinf(bounds.earliest):
-            return int(self._extrapolated_ms())
+            return int(self._extrapolated_time_ms())
         # Prefer the leader's own clock if it is close to the others: it advances more evenly than a median.
         candidate_ms = (
             max(own_ms, bounds.earliest) if own_ms <= bounds.earliest + CLOCKS_APART_MS_MAX else bounds.earliest
         )
-        self._set_time(max(candidate_ms, min(self._extrapolated_ms(), bounds.latest)))
+        self._set_time(max(candidate_ms, min(self._extrapolated_time_ms(), bounds.latest)))
         self._compared_s = self._time_set_at_s
         return int(self._time_ms)
 
@@ -107,26 +107,28 @@ class ClusterClock:
             return int(self._time_ms + (now_s - self._time_set_at_s) * 1000)
         return self.time_ms()
 
-    def bounds(self) -> TimeBounds:
+    def bounds(self) -> ClusterTimeBounds:
         """Return the bounds that a majority of the voters' clocks agrees on, ignoring members that send no clock."""
         now_ms, reporting = self._clock() * 1000, self._state.peers - self._peers_without_clock
         clocks = [self._peer_offsets_ms[peer] + now_ms for peer in reporting if peer in self._peer_offsets_ms]
         clocks = sorted([*clocks, self._wall_ms()])
         majority = (len(reporting) + 1) // 2 + 1
         if len(clocks) < majority:
-            return TimeBounds(-math.inf, math.inf)
-        return TimeBounds(clocks[-majority], clocks[majority - 1])
+            return ClusterTimeBounds(-math.inf, math.inf)
+        return ClusterTimeBounds(clocks[-majority], clocks[majority - 1])
 
     def local_clock_ahead_ms(self) -> int:
         """Return how far this node's wall clock is ahead of the cluster time; negative if it is behind."""
         return self._wall_ms() - self.time_ms()
 
-    def peers_with_good_clock(self) -> set[str]:
+    def peers_with_accurate_clock(self) -> set[str]:
         """Return the other voters whose wall clock is known and within ``CLOCK_WRONG_MS`` of the cluster time."""
         time_ms = self.time_ms() - self._clock() * 1000
-        return {peer for peer in self._state.peers - self._peers_without_clock if self._has_good_clock(peer, time_ms)}
+        return {
+            peer for peer in self._state.peers - self._peers_without_clock if self._has_accurate_clock(peer, time_ms)
+        }
 
-    def _has_good_clock(self, peer: str, time_ms: float) -> bool:
+    def _has_accurate_clock(self, peer: str, time_ms: float) -> bool:
         return abs(self._peer_offsets_ms.get(peer, math.inf) - time_ms) <= CLOCK_WRONG_MS
 
     @property
@@ -136,26 +138,26 @@ class ClusterClock:
         return self._clock() >= self._trusted_from_s
 
     @property
-    def since_last_step_s(self) -> float:
+    def since_last_clock_step_s(self) -> float:
         """Seconds since the cluster time last jumped, or since this node started."""
         return self._clock() - self._stepped_at_s
 
-    def _extrapolated_ms(self) -> float:
+    def _extrapolated_time_ms(self) -> float:
         """Return the last known cluster time, advanced by the monotonic clock."""
         return self._time_ms + (self._clock() - self._time_set_at_s) * 1000
 
     def _set_time(self, time_ms: float) -> None:
         now_s = self._clock()
-        jump_ms = time_ms - self._extrapolated_ms()
+        jump_ms = time_ms - self._extrapolated_time_ms()
         if abs(jump_ms) > CLOCK_WRONG_MS and self._time_ms > 0:
             self._stepped_at_s = now_s
             self._trusted_from_s = max(self._trusted_from_s, now_s + min(abs(jump_ms) / 1000, CLOCK_PROVED_S))
             if self._state.is_leader or not self._state.peers:
-                self._record_step(jump_ms)
+                self._record_clock_step(jump_ms)
         self._time_ms, self._time_set_at_s = time_ms, now_s
 
-    def _record_step(self, jump_ms: float) -> None:
+    def _record_clock_step(self, jump_ms: float) -> None:
         """Add a clock jump to ``pending_step`` for the state machine to record. A jump back cancels a pending one."""
-        from_ms, before_ms = self.pending_step or (math.ceil(self._extrapolated_ms()), 0)
+        from_ms, before_ms = self.pending_step or (math.ceil(self._extrapolated_time_ms()), 0)
         length_ms = before_ms + int(jump_ms)
         self.pending_step = (from_ms, length_ms) if length_ms > CLOCK_WRONG_MS else None

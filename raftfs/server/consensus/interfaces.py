@@ -20,7 +20,7 @@ from raftfs.server.consensus.log.worker_thread import WorkerThread
 T = TypeVar("T")
 
 
-class Applier(Protocol):
+class StateMachineApplier(Protocol):
     """The state machine. It is called in a dedicated thread, once for each entry, in index order."""
 
     @property
@@ -43,7 +43,7 @@ class Applier(Protocol):
     def run_maintenance(self) -> None:
         """Do the maintenance that ``apply`` deferred until its results were delivered. Called in the apply thread."""
 
-    def run_local(self, work: Callable[[Any], T]) -> T:
+    def run_on_state_machine(self, work: Callable[[Any], T]) -> T:
         """Call ``work`` with the state machine and return its result. Called in the apply thread."""
 
     def checkpoint(self) -> None:
@@ -59,7 +59,7 @@ class MemberEnvironment(msgspec.Struct, frozen=True):
     worker: Callable[[str], WorkerThread] = WorkerThread
 
 
-class LogSizes(msgspec.Struct, frozen=True):
+class LogSizeLimits(msgspec.Struct, frozen=True):
     """Size limits of the Raft log. Above 1.5 times ``segments_kept`` segments, it is compacted to ``segments_kept``."""
 
     segment_bytes: int = JOURNAL_SEGMENT_BYTES

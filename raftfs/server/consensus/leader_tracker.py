@@ -46,7 +46,7 @@ class LeaderTracker:
                 await self._leader_changed.wait()
         return None
 
-    async def wait_for_successor(self, leader: str, grace_s: float) -> None:
+    async def wait_for_leader_change(self, leader: str, grace_s: float) -> None:
         """Wait until ``leader`` has been replaced, or has been gone for ``grace_s`` without a successor."""
         while True:
             await self._leader_changed.wait()

@@ -43,7 +43,7 @@ class RaftState(msgspec.Struct):
         return self.last_term, self.last_index
 
     @property
-    def majority(self) -> int:
+    def quorum_size(self) -> int:
         """Number of voters that form a majority, including this member."""
         return (len(self.peers) + 1) // 2 + 1
 

@@ -29,9 +29,9 @@ class TickScheduler:
 
     def request_tick(self) -> None:
         self._needs_tick = True
-        self.request_work()
+        self.request_partial_tick()
 
-    def request_work(self) -> None:
+    def request_partial_tick(self) -> None:
         """Schedule ``work``, the cheap subset of a tick, for the end of this loop iteration, unless a tick will run."""
         if not self.is_scheduled:
             self.is_scheduled = True

@@ -53,7 +53,7 @@ class FrontendApp:
     async def respond(self, request: Request) -> Response:
         if request.required_access is not RequiredAccess.NOTHING:
             self._rate_limiter.count(request.client.address)
-        if self._hosts is not None and not await self._hosts.accepts(request):
+        if self._hosts is not None and not await self._hosts.is_request_allowed(request):
             request.client.unknown_host = request.headers["Host"].encode("ascii", "backslashreplace").decode()
         if request.write:
             return await self._forwarder.write(request)
@@ -76,7 +76,7 @@ class FrontendApp:
                 detail = "no node reports a leader" if leader is None else f"{leader} is the leader"
                 return health_response(
                     [("leader", leader is not None, detail)], verbose=request.query.get("verbose"),
-                    transferring=self._forwarder.upstream.liveness.is_transferring,
+                    transferring=self._forwarder.upstream.liveness.is_any_server_transferring,
                 )  # fmt: skip
             case "metrics":
                 return self.metrics.scrape_response(request.headers.get("Accept", ""))

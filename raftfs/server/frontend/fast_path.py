@@ -25,7 +25,7 @@ from raftfs.net.tokens import make_key
 from raftfs.outgoing.multiplexing import resolve_future
 from raftfs.server.frontend.forward import Forwarder
 from raftfs.server.frontend.upstream import next_hop_headers
-from raftfs.server.frontend.write_forwarding import PendingAttempt
+from raftfs.server.frontend.write_forwarding import PendingFastPathAttempt
 
 if TYPE_CHECKING:
     from raftfs.http import Response
@@ -39,7 +39,7 @@ _HEADER_CACHE_SIZE: Final = 1024
 
 
 @lru_cache(_HEADER_CACHE_SIZE)
-def _encode_node_headers(sent: InternedHeaders, address: str, timeout_s: float, requires_auth: bool) -> msgspec.Raw:
+def _encode_headers_for_node(sent: InternedHeaders, address: str, timeout_s: float, requires_auth: bool) -> msgspec.Raw:
     """Return the headers to send to a node for a request that came directly from the client at ``address``. No client
     header outside ``_FORWARDED_PREFIXES`` affects a node's response to a fast-path request."""
     hop = next_hop_headers(ClientInfo(address), 0, timeout_s=timeout_s, requires_auth=requires_auth)
@@ -75,7 +75,7 @@ class FrontendFastPath:
         try:
             self._rate_limiter.count(request.client.address)
         except TooManyRequests as error:
-            asyncio.get_running_loop().call_soon(call.fall_back)
+            asyncio.get_running_loop().call_soon(call.fall_back_to_slow_path)
             return partial(return_or_raise, error)
         return _FastPathAttempt(self, call, connection).resume_on_slow_path
 
@@ -102,10 +102,10 @@ class _FastPathAttempt:
         if request.write and header_names.IDEMPOTENCY_KEY not in request.headers:
             request.spare_key = make_key()
         assert isinstance(request.headers, InternedHeaders), "fast-path requests have interned headers"
-        headers = _encode_node_headers(
+        headers = _encode_headers_for_node(
             request.headers, request.client.address, request.timeout_s, forwarder.requires_auth
         )
-        self._request_id = forwarder.upstream.start_fast_request(
+        self._request_id = forwarder.upstream.start_fast_path_request(
             connection, request.method, request.target, headers, data, self._on_response, request.spare_key or ""
         )
         if not request.write:
@@ -119,12 +119,12 @@ class _FastPathAttempt:
         self._result = result
         self._fast_path.on_attempt_done(self)
         if isinstance(result, Exception) or not result.is_raw:
-            self.call.fall_back()
+            self.call.fall_back_to_slow_path()
         else:
             self._fast_path.forwarder.directory.note_success(self.connection.node, self.sent_s)
-            self.call.relay(result.status, result.body)
+            self.call.relay_raw_response(result.status, result.body)
 
-    def _on_late_response(self, future: asyncio.Future[FramedResponse]) -> None:
+    def _on_response_after_fallback(self, future: asyncio.Future[FramedResponse]) -> None:
         self._fast_path.on_attempt_done(self)
         if not future.cancelled() and future.exception() is None:
             self._fast_path.forwarder.directory.note_success(self.connection.node, self.sent_s)
@@ -133,9 +133,9 @@ class _FastPathAttempt:
         request, forwarder = self.call.request, self._fast_path.forwarder
         if self._result is None:
             future = self.connection.response_future(self._request_id, self.sent_s)
-            future.add_done_callback(self._on_late_response)
+            future.add_done_callback(self._on_response_after_fallback)
         else:
             future = asyncio.get_running_loop().create_future()
             resolve_future(future, self._result)
-        pending = PendingAttempt(self.connection.node, future, self.sent_s)
+        pending = PendingFastPathAttempt(self.connection.node, future, self.sent_s)
         return (forwarder.write if request.write else forwarder.read)(request, pending=pending)

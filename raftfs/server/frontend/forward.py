@@ -15,11 +15,11 @@ from raftfs.http import Request, Response, header_names, json_response
 from raftfs.http.routes import ROUTES
 from raftfs.net.file_parts import SocketPart
 from raftfs.outgoing.liveness import LivenessWatch, ProbeResult, extend_timeout
-from raftfs.outgoing.sessions import ATTEMPT_ERRORS, NodeResponse, detach_socket, read_next_piece
+from raftfs.outgoing.sessions import ATTEMPT_ERRORS, NodeResponse, detach_socket, read_next_body_bytes
 from raftfs.server.frontend.error_details import more_specific_error
 from raftfs.server.frontend.node_directory import NodeDirectory
 from raftfs.server.frontend.upstream import Upstream, buffer_response, end_to_end_headers, forward_headers
-from raftfs.server.frontend.write_forwarding import ForwardedWrite, LocalWriter, PendingAttempt
+from raftfs.server.frontend.write_forwarding import ForwardedWrite, LocalWriter, PendingFastPathAttempt
 
 _FRAMED_ROUTES: Final = ("files", "dirs")  # their short read responses may arrive in a frame
 
@@ -31,7 +31,7 @@ class Forwarder:
         self.directory, self.upstream, self.requires_auth = directory, upstream, requires_auth
 
     async def write(
-        self, request: Request, local: LocalWriter | None = None, pending: PendingAttempt | None = None
+        self, request: Request, local: LocalWriter | None = None, pending: PendingFastPathAttempt | None = None
     ) -> Response:
         """Send a write to the leader. ``pending``: the fast path's attempt, if any. Raises Unavailable (not applied),
         UnknownOutcome, IncompleteBody."""
@@ -47,7 +47,7 @@ class Forwarder:
         ).run()
 
     async def read(
-        self, request: Request, *, leader_first: bool = False, pending: PendingAttempt | None = None
+        self, request: Request, *, leader_first: bool = False, pending: PendingFastPathAttempt | None = None
     ) -> Response:
         """Send a read to a node, failing over to other nodes until the deadline. ``leader_first``: find the leader
         first, because it knows the most about the cluster. ``pending``: the fast path's attempt, if any."""
@@ -84,9 +84,9 @@ class Forwarder:
             if (left_s := request.remaining_s()) <= 0:
                 break
             try:
-                with self.directory.tracking_read(node):
+                with self.directory.count_read_in_flight(node):
                     first, pending = pending, None
-                    response = await self._try_read(request, node, silence_s, left_s, first)
+                    response = await self._try_read_from_node(request, node, silence_s, left_s, first)
             except errors.Overloaded:
                 raise
             except ATTEMPT_ERRORS as error:
@@ -106,8 +106,8 @@ class Forwarder:
             return best
         raise errors.Unavailable(f"no node responded in time; the last attempt failed with {reason}")
 
-    async def _try_read(
-        self, request: Request, node: str, silence_s: float, left_s: float, pending: PendingAttempt | None
+    async def _try_read_from_node(
+        self, request: Request, node: str, silence_s: float, left_s: float, pending: PendingFastPathAttempt | None
     ) -> NodeResponse:
         """Send a read to one node and return its response, giving up if the node is silent for ``silence_s``. Raises
         ATTEMPT_ERRORS, and Overloaded if too many requests are in flight."""
@@ -159,7 +159,7 @@ async def _stream_body(
     try:
         while True:
             async with asyncio.timeout(silence_s):
-                piece = await read_next_piece(response)
+                piece = await read_next_body_bytes(response)
             if not piece:
                 return
             yield piece

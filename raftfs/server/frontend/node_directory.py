@@ -32,7 +32,7 @@ _LEADER_QUERY_S_MAX: Final = 5.0  # lets a distant node respond on a new connect
 _LATENCY_S_MAX: Final = 1.0  # a longer response time is not latency: the node was frozen
 
 
-class _MemberRef(msgspec.Struct):
+class _MemberAddress(msgspec.Struct):
     id: str
     url: str
 
@@ -40,10 +40,10 @@ class _MemberRef(msgspec.Struct):
 class LeaderQueryResponse(msgspec.Struct):
     """The body of ``/v1/cluster/leader``: the leader, term and members as ``node`` knows them."""
 
-    leader: _MemberRef | None
+    leader: _MemberAddress | None
     term: int
     node: str
-    members: list[_MemberRef] = []
+    members: list[_MemberAddress] = []
 
 
 _decode_leader_response = msgspec.json.Decoder(LeaderQueryResponse).decode
@@ -156,7 +156,7 @@ class NodeDirectory:
         )
 
     @contextmanager
-    def tracking_read(self, url: str) -> Iterator[None]:
+    def count_read_in_flight(self, url: str) -> Iterator[None]:
         self.add_reads_in_flight(url, 1)
         try:
             yield
@@ -171,7 +171,7 @@ class NodeDirectory:
         are at least ROUNDS_S_MIN apart. ``suspect`` has just failed as leader, and is chosen only if no other node
         claims to lead."""
         if self._search is None or self._search.done():
-            self._search = asyncio.create_task(self._query_all_nodes(suspect))
+            self._search = asyncio.create_task(self._query_all_nodes_for_leader(suspect))
         # Other callers share the search, so it must survive the cancellation of this caller.
         return await asyncio.shield(self._search)
 
@@ -184,11 +184,11 @@ class NodeDirectory:
             task.cancel()
         await asyncio.gather(*late, return_exceptions=True)
 
-    async def _query_all_nodes(self, suspect: str | None) -> str | None:
+    async def _query_all_nodes_for_leader(self, suspect: str | None) -> str | None:
         loop = asyncio.get_running_loop()
         await asyncio.sleep(self._next_search_s - loop.time())
         self._next_search_s = loop.time() + limits.ROUNDS_S_MIN
-        tasks = {asyncio.create_task(self._query_leader(url)): url for url in self._nodes}
+        tasks = {asyncio.create_task(self._query_leader_with_timeout(url)): url for url in self._nodes}
         pending = set(tasks)
         hearsay: dict[str, int] = {}  # URL that other nodes name as the leader → its term
         claims: dict[str, int] = {}  # URL of a node that says it leads → its term
@@ -231,7 +231,7 @@ class NodeDirectory:
         self._leader, self._leader_term = self._add_node(url), term
         return self._leader
 
-    async def _query_leader(self, url: str) -> LeaderQueryResponse | None:
+    async def _query_leader_with_timeout(self, url: str) -> LeaderQueryResponse | None:
         """Query one node for the leader. A slow query continues in the background: it establishes the connection to a
         distant node, and measures how long to wait for that node next time."""
         node, query = self._nodes[url], asyncio.create_task(self._fetch_leader_response(url))

@@ -18,7 +18,7 @@ from raftfs import limits
 from raftfs.errors import IncompleteBody
 from raftfs.http import Request, Response
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS, ConnectFailed
-from raftfs.outgoing.uploads import NamedUpload, durable_bytes
+from raftfs.outgoing.uploads import NamedUpload, parse_upload_offset
 from raftfs.server.frontend.error_details import error_detail
 from raftfs.server.frontend.upstream import Upstream, forward_headers
 
@@ -33,9 +33,9 @@ class ResumablePut(NamedUpload):
     def __init__(self, upstream: Upstream, request: Request, *, requires_auth: bool) -> None:
         super().__init__(_staged_upload_name(request))
         self._upstream, self._request, self._requires_auth = upstream, request, requires_auth
-        self._buffer = bytearray().join(request.body.take_buffered())  # the client's bytes from ``offset`` on
+        self._buffer = bytearray().join(request.body.take_buffered_pieces())  # the client's bytes from ``offset`` on
         self._read_lock = asyncio.Lock()
-        self._last_progress = 0  # at the last call of ``has_progressed``
+        self._last_progress = 0  # at the last call of ``has_progressed_since_last_call``
         self._is_legacy_leader = False  # the leader runs an older release, so parts go to /v1/uploads
         self._part_bytes = 0  # size of the current part, included in ``total_part_bytes``
 
@@ -55,7 +55,7 @@ class ResumablePut(NamedUpload):
             request
         ) is not None
 
-    def has_progressed(self) -> bool:
+    def has_progressed_since_last_call(self) -> bool:
         """Return True if bytes were received or became durable since the last call, which extends the deadline."""
         before = self._last_progress
         self._last_progress = 2 * self.offset + len(self._buffer)  # a byte counts again once durable
@@ -126,11 +126,11 @@ class ResumablePut(NamedUpload):
 
     def _discard_durable_bytes(self, response: aiohttp.ClientResponse) -> None:
         """Advance ``offset`` to the durable offset in a response, and free the bytes before it."""
-        offset = max(self.offset, durable_bytes(response.headers))
+        offset = max(self.offset, parse_upload_offset(response.headers))
         del self._buffer[: offset - self.offset]
         self.offset = offset
 
-    def detect_legacy_leader(self, response: Response) -> bool:
+    def try_switch_to_legacy_upload(self, response: Response) -> bool:
         """If a leader on an older release rejected this part, switch to ``PUT /v1/uploads`` and return True."""
         body = response.body if response.status == 400 and isinstance(response.body, bytes) else b""
         rejected = not self._is_legacy_leader and b"unknown query parameter 'size'" in body

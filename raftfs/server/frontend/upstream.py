@@ -82,13 +82,13 @@ class Upstream:
         """Hold one of the permits that limit concurrent requests, until the node's response starts. Raises Overloaded
         if none would be free in time. The wait for a permit must not count as silence of the node."""
         if not self._permits.try_acquire(1):
-            await self._acquire_or_shed(timeout_s)
+            await self._acquire_permit_or_shed_load(timeout_s)
         try:
             yield
         finally:
             self._permits.release(1)
 
-    async def _acquire_or_shed(self, timeout_s: float) -> None:
+    async def _acquire_permit_or_shed_load(self, timeout_s: float) -> None:
         loop = asyncio.get_running_loop()
         since_s = loop.time()
         if not self._load_shedder.should_shed(timeout_s, since_s):
@@ -98,7 +98,7 @@ class Upstream:
                         await self._permits.acquire(1)
                         return
                 finally:
-                    self._load_shedder.record_wait(since_s, loop.time())
+                    self._load_shedder.record_queue_wait(since_s, loop.time())
         raise Overloaded(
             f"this server is already waiting for {self._in_flight_max} responses from nodes, which is the limit; try "
             "again later",
@@ -111,7 +111,7 @@ class Upstream:
         connection = self._pool.get(node, self._tls_context(node))
         return connection if connection is not None and connection.supports_raw and not self._permits.is_full else None
 
-    def start_fast_request(
+    def start_fast_path_request(
         self,
         connection: MultiplexedConnection,
         method: str,
@@ -136,7 +136,7 @@ class Upstream:
         on_connected: Callable[[], None] | None = None, pending: asyncio.Future[FramedResponse] | None = None,
     ) -> NodeResponse:  # fmt: skip
         """Like ``send``, but use the multiplexed connection if possible. The caller should hold ``request_permit``.
-        ``pending`` is the future response if ``start_fast_request`` has already sent the request."""
+        ``pending`` is the future response if ``start_fast_path_request`` has already sent the request."""
         by_http = partial(self.send, node, method, target, headers, body, on_connected=on_connected)
         return await self._pool.send(
             node, self._tls_context(node), method, target, headers, body, by_http, on_connected, pending

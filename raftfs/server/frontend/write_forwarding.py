@@ -19,7 +19,7 @@ from raftfs.outgoing.liveness import LivenessWatch, ProbeResult
 from raftfs.outgoing.retry_rule import (
     RETRIED_BY_FRONTENDS,
     RETRIED_WITH_ACK_ALL,
-    AttemptResult,
+    AttemptClassification,
     RetryDecision,
     classify_no_response,
     classify_response,
@@ -45,7 +45,7 @@ class LocalWriter(NamedTuple):
     run: Callable[[], Awaitable[Response]]
 
 
-class PendingAttempt(NamedTuple):
+class PendingFastPathAttempt(NamedTuple):
     """A first attempt that the fast path sent and the slow path resumes. ``sent_s`` is in event loop time."""
 
     node: str
@@ -53,7 +53,7 @@ class PendingAttempt(NamedTuple):
     sent_s: float
 
 
-class _NoResponse(Exception):
+class _NoResponseError(Exception):
     """Raised when a write stops waiting for the leader's response. ``expired`` means that its deadline has passed."""
 
     def __init__(self, reason: str, *, expired: bool = False) -> None:
@@ -67,7 +67,7 @@ class ForwardedWrite:
 
     def __init__(
         self, directory: NodeDirectory, upstream: Upstream, request: Request, data: bytes | None,
-        local: LocalWriter | None, pending: PendingAttempt | None = None, *, requires_auth: bool,
+        local: LocalWriter | None, pending: PendingFastPathAttempt | None = None, *, requires_auth: bool,
     ) -> None:  # fmt: skip
         self._directory, self._upstream, self._requires_auth = directory, upstream, requires_auth
         self._pending = pending
@@ -102,14 +102,14 @@ class ForwardedWrite:
             if self._local is not None and self._local.is_leader():
                 # An upload that started at another leader continues over HTTP, even if this node is now the leader.
                 if self._resumable is None:
-                    response = await self._try_locally(self._local)
+                    response = await self._try_write_locally(self._local)
                 else:
-                    response = await self._try_node(self._local.url())
+                    response = await self._try_write_on_leader(self._local.url())
             else:
                 leader = self._directory.known_leader() if self._pending is None else self._pending.node
                 if leader is None or leader in self._tried:
                     leader = await self._directory.find_leader(self._last_leader)
-                response = None if leader is None or leader in self._tried else await self._try_node(leader)
+                response = None if leader is None or leader in self._tried else await self._try_write_on_leader(leader)
             if response is not None:
                 return response
             if leader is not None and leader not in self._tried:
@@ -126,11 +126,11 @@ class ForwardedWrite:
         """True if the body can be resent from its start or from the last durable byte."""
         return self._resumable is not None or self._request.body.replayable
 
-    def _should_retry(self, attempt: AttemptResult, reason: str, *, expired: bool = False) -> bool:
+    def _decide_retry_or_raise(self, attempt: AttemptClassification, reason: str, *, expired: bool = False) -> bool:
         """Return True to retry, or False to relay this attempt's response. Raises the final error if no response
         establishes the outcome. ``expired``: there is no time for another attempt."""
         request, maybe_applied = self._request, self._maybe_applied
-        if self._resumable is not None and self._resumable.has_progressed():
+        if self._resumable is not None and self._resumable.has_progressed_since_last_call():
             request.deadline = asyncio.get_running_loop().time() + request.timeout_s
         decision = decide_retry(
             attempt,
@@ -169,29 +169,29 @@ class ForwardedWrite:
         request = self._request
         return self._resumable is None and request.remaining_s() < min(wait_s, request.timeout_s / 2)
 
-    async def _try_locally(self, local: LocalWriter) -> Response | None:
+    async def _try_write_locally(self, local: LocalWriter) -> Response | None:
         try:
             return self._strip_replayed_header(await local.run())
         except errors.RaftfsError as error:
-            self._handle_local_error(error)
+            self._raise_unless_retryable(error)
             return None
 
-    def _handle_local_error(self, error: errors.RaftfsError) -> None:
+    def _raise_unless_retryable(self, error: errors.RaftfsError) -> None:
         """Raise the final error, unless the write should be retried after ``error``, which arose on this server."""
         attempt = self._classify_response(error.status, error.code, error.outcome or "not_applied")
         expired = False
         if error.code == errors.Unavailable.code:
             self._leader_detail, expired = error.detail, self._is_too_late_to_retry(error.retry_after_s or 0.0)
-        if not self._should_retry(attempt, error.detail, expired=expired):
+        if not self._decide_retry_or_raise(attempt, error.detail, expired=expired):
             raise error
 
-    def _classify_response(self, status: int, code: str | None, outcome: str | None) -> AttemptResult:
+    def _classify_response(self, status: int, code: str | None, outcome: str | None) -> AttemptClassification:
         # With ack=all, the client must learn that a member is missing, so that error is not retried.
         ack_all = outcome == "applied" or self._request.query_contains("ack=all")
         repeated = RETRIED_WITH_ACK_ALL if ack_all else RETRIED_BY_FRONTENDS
         return classify_response(status, code, outcome, retried=repeated, has_key=self._request.route != "upload")
 
-    async def _try_node(self, leader: str) -> Response | None:
+    async def _try_write_on_leader(self, leader: str) -> Response | None:
         """Send the write to ``leader`` once. Return the response for the client, or None to retry."""
         self._last_leader = leader
         if self._data is None and self._resumable is None and ResumablePut.supports(self._request):
@@ -202,13 +202,13 @@ class ForwardedWrite:
             async with (
                 contextlib.nullcontext() if skip_permit else self._upstream.request_permit(self._wait_timeout_s())
             ):
-                with self._replication_deadline_extender(leader):
+                with self._extend_deadline_while_replicating(leader):
                     raw_response = await self._wait_for_response(leader, self._send(leader))
             response = await buffer_response(self._request, raw_response)
         except errors.Overloaded as error:
-            self._handle_local_error(error)
+            self._raise_unless_retryable(error)
             return None
-        except _NoResponse as error:
+        except _NoResponseError as error:
             attempt, reason, expired = self._classify_missing_response(), str(error), error.expired
         except CONNECT_ERRORS as error:
             self._directory.note_failure(leader)
@@ -220,13 +220,13 @@ class ForwardedWrite:
             reason = f"the connection to {leader} was lost: {str(error) or type(error).__name__}"
         else:
             self._directory.note_success(leader)
-            if self._resumable is not None and self._resumable.detect_legacy_leader(response):
+            if self._resumable is not None and self._resumable.try_switch_to_legacy_upload(response):
                 return None
-            return self._handle_response(leader, response)
-        self._should_retry(attempt, reason, expired=expired)
+            return self._final_response_or_none(leader, response)
+        self._decide_retry_or_raise(attempt, reason, expired=expired)
         return None
 
-    def _replication_deadline_extender(self, leader: str) -> contextlib.AbstractContextManager[None]:
+    def _extend_deadline_while_replicating(self, leader: str) -> contextlib.AbstractContextManager[None]:
         """Return a context that extends the write's deadline while the leader is replicating chunks."""
         request = self._request
         if self._data is not None and len(self._data) <= limits.INLINE_BYTES_MAX and request.route != "compose":
@@ -242,7 +242,7 @@ class ForwardedWrite:
             lambda _: None, on_transfer=on_transfer, moved_s=lambda: self._last_sent_s + limits.SLOW_S,
         )  # fmt: skip
 
-    def _classify_missing_response(self) -> AttemptResult:
+    def _classify_missing_response(self) -> AttemptClassification:
         # A leader detects an incomplete body and commits none of it.
         sent = self._data is not None or self._request.body.is_complete
         return classify_no_response(connected=self._data is None or self._was_connected, sent=sent)
@@ -250,7 +250,7 @@ class ForwardedWrite:
     def _on_connected(self) -> None:
         self._was_connected = True
 
-    def _handle_response(self, leader: str, response: Response) -> Response | None:
+    def _final_response_or_none(self, leader: str, response: Response) -> Response | None:
         code, outcome = response.headers.get(header_names.ERROR), response.headers.get(header_names.OUTCOME)
         attempt = self._classify_response(response.status, code, outcome)
         if attempt.retryable and code != errors.UnknownOutcome.code:
@@ -263,7 +263,9 @@ class ForwardedWrite:
             expired = self._is_too_late_to_retry(retry_after_s(response))
         elif code is not None:
             reason = f"{leader} responded: {error_detail(response.headers, response.body)}"
-        if self._should_retry(attempt, reason or f"{leader} responded with {response.status}", expired=expired):
+        if self._decide_retry_or_raise(
+            attempt, reason or f"{leader} responded with {response.status}", expired=expired
+        ):
             return None
         self._request.relayed = True
         return self._strip_replayed_header(response)
@@ -297,10 +299,10 @@ class ForwardedWrite:
                 if self._data is None and body.is_complete and complete_s is None:
                     complete_s = now_s  # the deadline of a streamed write starts when its body is complete
                 if self._has_timed_out(now_s, moved_s, complete_s):
-                    raise _NoResponse(f"{leader} did not respond in time", expired=complete_s is not None)
+                    raise _NoResponseError(f"{leader} did not respond in time", expired=complete_s is not None)
                 delay_s = adapt(limits.FAILOVER_S)
                 if await self._has_leader_changed(leader, task):
-                    raise _NoResponse(f"{leader} is no longer the leader")
+                    raise _NoResponseError(f"{leader} is no longer the leader")
         finally:
             if not task.done():
                 task.cancel()

@@ -35,15 +35,17 @@ def _check_certificates(config: NodeConfig) -> list[str]:
     notes = []
     if config.peer_tls is not None:
         peer_credentials(config.peer_tls)
-        if missing := _name_mismatches("peer_tls", config.peer_tls.cert, config.id, exact=True):
+        if missing := _certificate_name_warnings("peer_tls", config.peer_tls.cert, config.id, exact=True):
             raise ConfigError(missing[0])
     if config.client_tls is not None:
         node_credentials(config.client_tls)
-        notes += _name_mismatches("client_tls", config.client_tls.cert, urlsplit(config.me.url).hostname or "")
+        notes += _certificate_name_warnings(
+            "client_tls", config.client_tls.cert, urlsplit(config.me.url).hostname or ""
+        )
     return notes
 
 
-def _name_mismatches(section: str, cert: Path, name: str, *, exact: bool = False) -> list[str]:
+def _certificate_name_warnings(section: str, cert: Path, name: str, *, exact: bool = False) -> list[str]:
     names = read(cert)[0].names
     matches_wildcard = not exact and any(each.startswith("*.") and each[1:] == name[name.find(".") :] for each in names)
     if name in names or matches_wildcard:
@@ -71,19 +73,19 @@ def _check_data_dir(config: NodeConfig) -> list[str]:
 
 def _check_existing_data(config: NodeConfig, directory: Path) -> list[str]:
     if (identity := read_identity(directory)) is not None:
-        identity.check_matches(config)
+        identity.require_matches_config(config)
     notes = [] if identity is not None else [f"{directory} contains no data yet"]
     mark = RejoinFile(directory)
     if mark.content is not None:
         notes.append(f"this member lost data and is rejoining the cluster: {'; '.join(mark.content.damaged)}")
-    _check_format(directory / "state.db")
+    _require_supported_format(directory / "state.db")
     space = Space(directory, config.reserve_bytes)
     if space.full:
         notes.append(space.describe())
     return notes
 
 
-def _check_format(path: Path) -> None:
+def _require_supported_format(path: Path) -> None:
     """Raise DataTooNew if this release does not support the database's format. The first page has the format as of the
     last checkpoint, so a database that passes may still be too new."""
     try:

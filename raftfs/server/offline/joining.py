@@ -28,7 +28,7 @@ class JoiningNode:
     def __init__(self, data_dir: Path, identity: Identity) -> None:
         self._data_dir, self.identity = data_dir, identity
 
-    def move_state_aside(self) -> Path:
+    def move_aside_all_but_chunks(self) -> Path:
         """Durably move everything but the chunks to a new subdirectory, and return its path."""
         aside = self._data_dir / time.strftime(f"{_ASIDE_PREFIX}%Y%m%dT%H%M%SZ", time.gmtime())
         fsync.make_directory(aside)

@@ -55,7 +55,7 @@ class Recovery(msgspec.Struct, frozen=True):
     former: list[SurveyMember]  # the members before the recovery
 
     @property
-    def log_entry(self) -> bytes:
+    def encode_configuration_entry(self) -> bytes:
         return encode_configuration(Configuration((MemberRecord(self.id, self.peer, self.url, self.uuid),)))
 
 
@@ -66,12 +66,12 @@ class _StoredRecovery(msgspec.Struct, frozen=True):
     crc: int
 
     @classmethod
-    def of(cls, recovery: Recovery) -> _StoredRecovery:
+    def from_recovery(cls, recovery: Recovery) -> _StoredRecovery:
         return cls(recovery, google_crc32c.value(msgspec.json.encode(recovery)))
 
 
 def encode_recovery(recovery: Recovery) -> bytes:
-    return msgspec.json.format(msgspec.json.encode(_StoredRecovery.of(recovery)))
+    return msgspec.json.format(msgspec.json.encode(_StoredRecovery.from_recovery(recovery)))
 
 
 class Survivor:
@@ -193,7 +193,7 @@ def recovered(data_dir: Path) -> Recovery | None:
 
 
 def _append_recovery_entry(journal: Journal, recovery: Recovery, pending_file: Path) -> None:
-    if journal.last_index >= recovery.index and journal.data(recovery.index) == recovery.log_entry:
+    if journal.last_index >= recovery.index and journal.data(recovery.index) == recovery.encode_configuration_entry:
         return
     if (journal.last_index, journal.last_term) != (recovery.index - 1, recovery.last_term):
         raise CorruptData(
@@ -202,7 +202,7 @@ def _append_recovery_entry(journal: Journal, recovery: Recovery, pending_file: P
         )
     # The entry counts as written by this term's leader, which can only be this node, as it has voted for itself.
     journal.setCurrentTerm(recovery.term, recovery.id)
-    journal.add(recovery.log_entry, recovery.index, recovery.term)
+    journal.add(recovery.encode_configuration_entry, recovery.index, recovery.term)
     journal.flush()
 
 
@@ -213,6 +213,6 @@ def _read_recovery(path: Path) -> Recovery | None:
         return None
     except UNDECODABLE as error:
         raise CorruptData(f"{path} is corrupt at offset 0: {error}") from error
-    if stored != _StoredRecovery.of(stored.recovery):
+    if stored != _StoredRecovery.from_recovery(stored.recovery):
         raise CorruptData(f"{path} is corrupt at offset 0: checksum mismatch")
     return stored.recovery

@@ -130,10 +130,10 @@ def take_survey(
         with _preview_state_after_entries(data_dir, journal, open_entries) as (reader, changes):
             missing = missing_chunks(reader, data_dir / "chunks", read_chunks)
             for other in others:
-                held = _split_prefixes(other.held_chunks)
+                held = _unpack_digest_prefixes(other.held_chunks)
                 missing = {digest: size for digest, size in missing.items() if digest[:_PREFIX_BYTES] not in held}
             is_placed = bool(reader.placement().slots)
-            uses = (reader.chunk_uses(missing.keys()) if missing else []) + _uses_of_corrupt_contents(reader)
+            uses = (reader.find_chunk_uses(missing.keys()) if missing else []) + _uses_of_corrupt_contents(reader)
             revision_after, clock_ms = reader.newest_revision(), reader.clock_ms()
         return Survey(
             id=identity.id,
@@ -161,7 +161,7 @@ def take_survey(
             lost_files=_lost_files_of_kind(uses, "file"),
             lost_versions=_lost_files_of_kind(uses, "version"),
             lost_uploads=_lost_files_of_kind(uses, "upload"),
-            held_chunks=_digest_prefixes(data_dir / "chunks") if is_placed else b"",
+            held_chunks=_packed_chunk_digest_prefixes(data_dir / "chunks") if is_placed else b"",
         )
 
 
@@ -193,7 +193,7 @@ def _preview_state_after_entries(
         copy_database(data_dir / "state.db", directory / "state.db")
         with closing(StateMachine(directory / "state.db")) as state:
             changes = [
-                change for index in indices for change in _apply_and_describe(state, decode_entry(journal, index))
+                change for index in indices for change in _apply_and_describe_entry(state, decode_entry(journal, index))
             ]
             with closing(Reader(directory / "state.db")) as reader:
                 yield reader, changes
@@ -201,10 +201,10 @@ def _preview_state_after_entries(
         shutil.rmtree(directory, ignore_errors=True)
 
 
-def _apply_and_describe(state: StateMachine, entry: CommittedEntry) -> list[UnappliedChange]:
+def _apply_and_describe_entry(state: StateMachine, entry: CommittedEntry) -> list[UnappliedChange]:
     results = state.apply(entry.index, entry.term, entry.commands, entry.configuration)
     if state.needs_maintenance:
-        state.run_maintenance()
+        state.empty_wal_if_too_large()
     if entry.configuration is not None:
         names = ", ".join(member.id for member in decode_configuration(entry.configuration).members)
         return [
@@ -266,14 +266,14 @@ def missing_chunks(reader: Reader, store: Path, read: bool, member: str | None =
     return missing
 
 
-def _digest_prefixes(store: Path) -> bytes:
+def _packed_chunk_digest_prefixes(store: Path) -> bytes:
     directories = sorted(store.glob("[0-9a-f][0-9a-f]"))
     return b"".join(
         bytes.fromhex(name[: 2 * _PREFIX_BYTES]) for folder in directories for name in sorted(os.listdir(folder))
     )
 
 
-def _split_prefixes(prefixes: bytes) -> set[bytes]:
+def _unpack_digest_prefixes(prefixes: bytes) -> set[bytes]:
     return {prefixes[at : at + _PREFIX_BYTES] for at in range(0, len(prefixes), _PREFIX_BYTES)}
 
 
@@ -282,9 +282,9 @@ def _uses_of_corrupt_contents(reader: Reader) -> list[ChunkUse]:
     lengths = dict[int, int]()
     after: int | None = 0
     while after is not None:
-        after, _, corruptions = reader.verify_contents(after)
+        after, _, corruptions = reader.verify_packed_contents(after)
         lengths.update((corruption.content, corruption.length) for corruption in corruptions)
-    uses = reader.content_uses(lengths) if lengths else {}
+    uses = reader.find_content_uses(lengths) if lengths else {}
     return sorted(use._replace(chunks=0, chunk_bytes=lengths[content]) for content in uses for use in uses[content])
 
 

@@ -47,7 +47,7 @@ class Caller(msgspec.Struct):
     # the paths that the request has accessed so far, in order; at most AUDIT_PATHS_MAX
     touched: dict[str, None] = msgspec.field(default_factory=dict)
 
-    def record_path(self, path: str) -> None:
+    def record_path_for_audit(self, path: str) -> None:
         if len(self.touched) < limits.AUDIT_PATHS_MAX:
             self.touched[path] = None
 
@@ -61,7 +61,7 @@ class Caller(msgspec.Struct):
     def require_role(self, role: str, path: str, path_label: str = "") -> None:
         """Raise Forbidden unless the caller has ``role`` for the path. ``path_label`` replaces the path in the message
         when the caller did not supply the path and must not learn it."""
-        self.record_path(path)
+        self.record_path_for_audit(path)
         if not self.has_role(role, path):
             granted = ", ".join(f"{one.role}:{one.prefix}" for one in self.grants) or "no permissions"
             needed = f"the role {role} {path_label}" if path_label else f"{role}:{path}"
@@ -132,12 +132,12 @@ def readable_subtrees(path: str) -> list[str]:
     if caller is None:
         return []
     if caller.has_role("reader", path):
-        caller.record_path(path)
+        caller.record_path_for_audit(path)
         return []
     tops = [top for top in readable_roots() if paths.is_inside(top, path)]
     if not tops:
         caller.require_role("reader", path)
-    caller.record_path(path)
+    caller.record_path_for_audit(path)
     return tops
 
 
@@ -152,11 +152,11 @@ def visible_snapshots(reader: Reader) -> list[Snapshot]:
         one
         for one in found
         if not (one.name.startswith(HOLD_PREFIX) and one.expires_at_ms is not None)
-        and any(_may_have_existed(reader, top, one.revision) for top in tops)
+        and any(_path_may_have_existed(reader, top, one.revision) for top in tops)
     ]
 
 
-def _may_have_existed(reader: Reader, path: str, revision: int) -> bool:
+def _path_may_have_existed(reader: Reader, path: str, revision: int) -> bool:
     try:
         return reader.stat(path, revision) is not None
     except Pruned:
@@ -205,7 +205,7 @@ class AccessControl:
             lambda: self._share_if_valid(self._reader.share(digest=digest)), timeout_s, "this share link"
         )
 
-    async def grant_public_read(self, path: str, caller: Caller | None, timeout_s: float) -> Caller | None:
+    async def caller_with_public_access(self, path: str, caller: Caller | None, timeout_s: float) -> Caller | None:
         """Return the caller (None: anonymous), with read access to the path added if a public share covers the path."""
         try:
             path = paths.normalize(path)
@@ -228,7 +228,7 @@ class AccessControl:
 
     async def acting_as_anonymous(self, path: str, timeout_s: float) -> AbstractContextManager[None]:
         """Return a context manager that allows only public reads. Raise Forbidden if the path is not public."""
-        found, requester = await self.grant_public_read(path, None, timeout_s), _caller.get()
+        found, requester = await self.caller_with_public_access(path, None, timeout_s), _caller.get()
         if found is None:
             raise Forbidden(f"{path} is not publicly readable")
         if requester is not None:
@@ -247,7 +247,7 @@ class AccessControl:
         """Raise Unauthorized unless the current caller's token or membership is valid after a read barrier. For
         requests that neither pass ``ReadGate`` nor propose a command. Also raises Unavailable and DeadlineExceeded."""
         await self._consensus.barrier(timeout_s=timeout_s)
-        self.check_credentials(self._reader)
+        self.require_valid_credentials(self._reader)
 
     async def _find_or_retry_after_barrier(self, find: Callable[[], T | None], timeout_s: float, what: str) -> T | None:
         """Return the result of ``find``. If it is None, apply all committed entries and try once more. Raise
@@ -283,7 +283,7 @@ class AccessControl:
             self._tokens[digest] = found
         return found
 
-    def check_credentials(self, reader: Reader, caller: Caller | None = None) -> None:
+    def require_valid_credentials(self, reader: Reader, caller: Caller | None = None) -> None:
         """Raise Unauthorized if the caller's token, share or membership is no longer valid in the state of ``reader``.
         ``caller`` defaults to the current caller; a watch passes the caller that opened it."""
         caller = caller or _caller.get()
@@ -314,7 +314,7 @@ class AccessControl:
                 self._reject_if_standby(command.path, FORGET_ADVICE)
             case commands.UploadBegin():
                 yield "writer", command.path
-                self._check_standby_upload(command.path)
+                self._reject_standby_upload(command.path)
             case commands.Remove():
                 yield from self._permissions_to_remove(command.path)
             case commands.LeaseAcquire() | commands.LeaseRenew() | commands.LeaseRelease():
@@ -360,7 +360,7 @@ class AccessControl:
                     yield from self._required_permissions(operation)
             case commands.SnapshotCreate() | commands.SnapshotDelete() if self._targets_backup_snapshot(command):
                 yield "reader", paths.ROOT
-            case commands.ReportLag():
+            case commands.ReportReplicationLag():
                 yield "reader", paths.ROOT
             case commands.UploadChunk() | commands.UploadCopy() | commands.UploadAbort():
                 yield from self._permissions_to_upload(command.upload)
@@ -386,7 +386,7 @@ class AccessControl:
         enough, because the state machine revokes only the shares that the caller may revoke."""
         found = self._reader.token(name=command.name)
         if found is None and command.shares:
-            for share in self._reader.shares_of_token(command.name):
+            for share in self._reader.shares_created_by_token(command.name):
                 if has_role("writer", share.path):
                     yield "writer", share.path
                     return
@@ -421,9 +421,9 @@ class AccessControl:
         found = self._reader.upload(upload)
         if found is not None:
             yield "writer", found.path, _UPLOAD_PATH_LABEL
-            self._check_standby_upload(found.path)
+            self._reject_standby_upload(found.path)
 
-    def _check_standby_upload(self, path: str) -> None:
+    def _reject_standby_upload(self, path: str) -> None:
         """Raise Forbidden for an upload to a path that this cluster is a standby for, unless the caller could be the
         replicator. Otherwise another client could inject bytes into a file through the replicator's upload."""
         if not has_role("admin", paths.ROOT):
@@ -448,7 +448,7 @@ class AccessControl:
         with self._reader.transaction():
             found = self._reader.shares(self._consensus.clocks.time_ms())
             if token is not None:
-                created = {share.id for share in self._reader.shares_of_token(token)}
+                created = {share.id for share in self._reader.shares_created_by_token(token)}
                 found = [share for share in found if share.id in created]
         return [share for share in found if has_role("writer", share.path)]
 

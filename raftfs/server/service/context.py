@@ -15,9 +15,9 @@ import msgspec
 
 from raftfs.disk.space import Space
 from raftfs.server.consensus import ClusterClock, Configuration, ConsensusStatus, wall_ms
-from raftfs.server.consensus.transport.link_state import LinkState
+from raftfs.server.consensus.transport.link_state import BulkTransferState
 from raftfs.server.service.revision_holds import RevisionHolds
-from raftfs.server.service.workers import BackgroundTasks, ReaderThread, WorkerPool
+from raftfs.server.service.workers import BackgroundTasks, DatabaseReaderThread, WorkerPool
 from raftfs.server.state import Reader, StateMachine
 
 if TYPE_CHECKING:
@@ -66,20 +66,20 @@ class ConsensusPort(Protocol):
     @property
     def rejoin_reason(self) -> str | None: ...
     @property
-    def log_files(self) -> list[tuple[Path, int | None]]:
-        """The segment files of the durable log; see ``Journal.durable_files``."""
+    def durable_log_segments(self) -> list[tuple[Path, int | None]]:
+        """The segment files of the durable log; see ``Journal.durable_segment_files``."""
 
-    def discard_log_file(self, path: Path) -> None:
+    def schedule_segment_deletion(self, path: Path) -> None:
         """Delete a corrupt log segment as soon as all its entries are in the durable state."""
 
     @property
-    def log_start(self) -> int:
+    def log_retained_from_index(self) -> int:
         """The lowest log index that may still be on disk."""
 
-    def end_log_segment(self, index: int) -> int | None:
+    def seal_log_segment_containing(self, index: int) -> int | None:
         """Close the segment that has entry ``index``. Return the first index of the next segment, if there is one."""
 
-    def expire_log(self, below: int) -> None:
+    def schedule_log_expiry(self, below: int) -> None:
         """Delete the segments before the one that has entry ``below``, regardless of the configured retention."""
 
     def invalidate_state(self, reason: str) -> None: ...
@@ -87,18 +87,18 @@ class ConsensusPort(Protocol):
         """Stop this node because of an error."""
 
     @property
-    def awaited_members(self) -> list[str]: ...
-    def last_contact_s(self) -> float | None: ...
+    def members_awaited_before_voting(self) -> list[str]: ...
+    def since_leader_contact_s(self) -> float | None: ...
     def staleness_s(self) -> float | None: ...
     def status(self) -> ConsensusStatus: ...
     @property
     def configuration(self) -> Configuration: ...
     async def change_members(self, change: Callable[[Configuration], Configuration], *, timeout_s: float) -> None: ...
     async def transfer_leadership(self, *, timeout_s: float, to: str | None = None) -> bool: ...
-    def retain_log(self, index: int | None) -> None: ...
+    def retain_log_from(self, index: int | None) -> None: ...
     @property
     def retained_index(self) -> int | None: ...
-    def shorten_log(self, segment_bytes: int) -> None: ...
+    def request_log_compaction(self, segment_bytes: int) -> None: ...
 
 
 class TransportPort(Protocol):
@@ -107,7 +107,7 @@ class TransportPort(Protocol):
     def set_handler(self, kind: str, handler: PeerRequestHandler) -> None: ...
     async def request(self, peer: str, kind: str, payload: bytes | Sequence[Buffer], *, timeout_s: float) -> bytes: ...
     def connected(self, peer: str) -> bool: ...
-    def link_state(self, peer: str) -> LinkState: ...
+    def link_state(self, peer: str) -> BulkTransferState: ...
 
 
 class Clock(Protocol):
@@ -138,7 +138,7 @@ class ServiceContext(msgspec.Struct, frozen=True, eq=False):
     clock: Clock
     space: Space
     reader: Reader  # reads the node's database on the event loop
-    housekeeping: ReaderThread  # reads the database in a thread, for background work
+    housekeeping: DatabaseReaderThread  # reads the database in a thread, for background work
     workers: WorkerPool
     background: BackgroundTasks
     verify_pages: Callable[[int, int], int]  # see StateMachine.verify_pages

@@ -39,19 +39,19 @@ class RevisionHolds:
             if not counts[revision]:
                 del counts[revision]
 
-    def on_listing_page(self, revision: int, *, is_last: bool) -> None:
-        self._expire_listings()
+    def renew_or_release_listing_hold(self, revision: int, *, is_last: bool) -> None:
+        self._expire_listing_holds()
         if is_last:
             self._listings.pop(revision, None)
         elif revision in self._listings or len(self._listings) < HELD_REVISIONS_MAX:
             self._listings[revision] = asyncio.get_running_loop().time() + LIST_HOLD_S
 
     def revisions(self) -> tuple[int, ...]:
-        self._expire_listings()
+        self._expire_listing_holds()
         held = dict.fromkeys([*self._downloads["archive"], *self._downloads["file"], *self._listings])
         return tuple(held)[:HELD_REVISIONS_MAX]
 
-    def _expire_listings(self) -> None:
+    def _expire_listing_holds(self) -> None:
         if self._listings:
             now_s = asyncio.get_running_loop().time()
             self._listings = {revision: ends_s for revision, ends_s in self._listings.items() if ends_s > now_s}

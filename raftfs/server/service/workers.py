@@ -35,7 +35,7 @@ class WorkerPool:
         await asyncio.to_thread(self._pool.shutdown, wait=True, cancel_futures=True)
 
 
-class ReaderThread:
+class DatabaseReaderThread:
     """A database reader in a dedicated thread, for reads that would block the event loop for too long."""
 
     def __init__(self, open_reader: Callable[[], Reader], name: str) -> None:
@@ -45,7 +45,7 @@ class ReaderThread:
 
     async def call(self, function: Callable[[Reader], T]) -> T:
         """Call ``function`` with the reader, in the caller's context. If the caller is cancelled, a queued call is
-        dropped, and a running call stops at its next ``check_cancelled``."""
+        dropped, and a running call stops at its next ``raise_if_read_cancelled``."""
         context, cancelled = contextvars.copy_context(), threading.Event()
         context.run(CANCEL_EVENT.set, cancelled)
         try:

@@ -42,7 +42,7 @@ from raftfs.server.state.commands import (
     Quota,
     Remove,
     Rename,
-    ReportLag,
+    ReportReplicationLag,
     Result,
     ReturnDelegation,
     SetClock,
@@ -75,23 +75,28 @@ from raftfs.server.state.commands import (
     decode_result,
     encode,
 )
-from raftfs.server.state.database_copies import check_copy, check_state, copy_database, max_copy_bytes
-from raftfs.server.state.formats import required_format
+from raftfs.server.state.database_copies import (
+    copy_database,
+    copy_size_upper_bound,
+    verify_database_copy,
+    verify_offline_database,
+)
+from raftfs.server.state.formats import min_format_for_command
 from raftfs.server.state.lease_claims import Claim, Lease
-from raftfs.server.state.machine import ReclaimResult, StateMachine
+from raftfs.server.state.machine import ReclaimProgress, StateMachine
 from raftfs.server.state.queries.chunk_usage import ChunkUse
-from raftfs.server.state.queries.events import Change, Event, changes_for_prefix
+from raftfs.server.state.queries.events import Change, Event, changes_seen_under_prefix
 from raftfs.server.state.queries.export import ExportedEntry, ExportPage
 from raftfs.server.state.queries.listing import cursor_revision
 from raftfs.server.state.queries.path_history import PastVersion, Removal
 from raftfs.server.state.reader import Reader
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES
-from raftfs.server.state.storage.schema import AppliedPosition, reject_newer_format
+from raftfs.server.state.storage.schema import AppliedLogPosition, reject_newer_format
 
 __all__ = [
     "PAGE_BYTES",
     "Append",
-    "AppliedPosition",
+    "AppliedLogPosition",
     "Change",
     "ChunkRef",
     "ChunkUse",
@@ -130,11 +135,11 @@ __all__ = [
     "Prune",
     "Quota",
     "Reader",
-    "ReclaimResult",
+    "ReclaimProgress",
     "Removal",
     "Remove",
     "Rename",
-    "ReportLag",
+    "ReportReplicationLag",
     "Result",
     "ReturnDelegation",
     "SetClock",
@@ -164,15 +169,15 @@ __all__ = [
     "UploadExpire",
     "UploadPlan",
     "UploadState",
-    "changes_for_prefix",
-    "check_copy",
-    "check_state",
+    "changes_seen_under_prefix",
     "copy_database",
+    "copy_size_upper_bound",
     "cursor_revision",
     "decode_envelope",
     "decode_result",
     "encode",
-    "max_copy_bytes",
+    "min_format_for_command",
     "reject_newer_format",
-    "required_format",
+    "verify_database_copy",
+    "verify_offline_database",
 ]

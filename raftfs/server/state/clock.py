@@ -47,7 +47,7 @@ def find_nearest_change_times(db: sqlite3.Connection, time_ms: int) -> NearestCh
     return NearestChangeTimes(found[0] or 0, found[1] or 0)
 
 
-class ClockCorrection:
+class SetClockHandler:
     """Handles the ``SetClock`` command, which does not change the tree's revision."""
 
     def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
@@ -69,11 +69,11 @@ class ClockCorrection:
                 )
             self._db.execute("DELETE FROM minute WHERE start_ms > :now", times)
             self._db.execute("UPDATE upload SET expires_at_ms = min(expires_at_ms, :now + expires_ms)", times)
-            self._adjust_leases(times)
+            self._adjust_leases_for_rewind(times)
             self._meta.clock_ms = command.time_ms
         return Result(Code.OK, self._meta.revision)
 
-    def _adjust_leases(self, times: dict[str, int]) -> None:
+    def _adjust_leases_for_rewind(self, times: dict[str, int]) -> None:
         """Before the clock is rewound, delete expired leases and shift the others so that they keep their remaining
         time. A lease that may predate the clock error keeps its expiry, which is correct or late, but never early."""
         self._db.execute("DELETE FROM lease WHERE expires_at_ms <= :was", times)

@@ -13,10 +13,10 @@ from raftfs.server.state.storage.packs import PACKS_SINCE, CorruptContent, PackR
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES, PageChecksums, read_wal_state
 from raftfs.server.state.storage.schema import (
     SQLITE_ERRORS,
-    AppliedPosition,
+    AppliedLogPosition,
     find_corruption,
     open_reader,
-    translate_error,
+    translate_error_or_abort,
     wal_references_lost_bytes,
 )
 
@@ -35,14 +35,14 @@ def copy_database(source: Path, target: Path) -> bool:
             db.execute("VACUUM INTO ?", (str(target),))
             return _inline_packed_contents(target, before.packs)
         except SQLITE_ERRORS as error:
-            raise translate_error(source, error) from error
+            raise translate_error_or_abort(source, error) from error
 
 
-def max_copy_bytes(source: Path) -> int:
+def copy_size_upper_bound(source: Path) -> int:
     return source.stat().st_size + sum(path.stat().st_size for path in PackReader(source).directory.glob("*.pack"))
 
 
-def estimate_copy_bytes(source: Path) -> int:
+def estimate_copy_size(source: Path) -> int:
     """Estimate the size of a copy of the database, which has no free pages or dead pack bytes."""
     with closing(open_reader(source)) as db:
         try:
@@ -51,7 +51,7 @@ def estimate_copy_bytes(source: Path) -> int:
             if db.execute("PRAGMA user_version").fetchone()[0] >= PACKS_SINCE:
                 size += db.execute("SELECT COALESCE(sum(live), 0) FROM pack").fetchone()[0]
         except SQLITE_ERRORS as error:
-            raise translate_error(source, error) from error
+            raise translate_error_or_abort(source, error) from error
     return size
 
 
@@ -84,14 +84,14 @@ def _inline_packed_contents(copy: Path, packs: PackReader) -> bool:
     return is_complete
 
 
-def check_copy(path: Path, check: str = "quick_check") -> AppliedPosition:
+def verify_database_copy(path: Path, check: str = "quick_check") -> AppliedLogPosition:
     """Verify a copy with the SQLite pragma named by ``check`` (blocking), and return its applied position. Raises
     CorruptData, DataTooNew or DataTooOld if the copy is unusable."""
     db = open_reader(path)
     try:
         found = find_corruption(db, check)
     except SQLITE_ERRORS as error:
-        raise translate_error(path, error) from error
+        raise translate_error_or_abort(path, error) from error
     finally:
         db.close()
     if found is not None:
@@ -103,24 +103,24 @@ def check_copy(path: Path, check: str = "quick_check") -> AppliedPosition:
         reader.close()
 
 
-def check_state(path: Path) -> AppliedPosition | None:
+def verify_offline_database(path: Path) -> AppliedLogPosition | None:
     """Verify a database that is not in use (blocking, read-only), except its packs, and return its applied position.
 
     Return None if the database file is intact but its WAL is truncated or references lost pack bytes: only the next
     start can repair that and find the position. Raises CorruptData (with file and offset), DataTooNew or DataTooOld.
     """
     sums = PageChecksums(path)
-    if sums.path.exists() and not sums.is_empty():
+    if sums.path.exists() and not sums.has_no_checkpointed_pages():
         db = open_reader(path)
         try:
             db.execute("BEGIN")
             wal = read_wal_state(path)
         except SQLITE_ERRORS as error:
-            raise translate_error(path, error) from error
+            raise translate_error_or_abort(path, error) from error
         finally:
             db.close()
         if not sums.verify_offline(wal):
             return None
     if wal_references_lost_bytes(path):
         return None
-    return check_copy(path, "integrity_check")
+    return verify_database_copy(path, "integrity_check")

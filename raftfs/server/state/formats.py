@@ -24,7 +24,7 @@ from raftfs.server.state.commands import (
     LockSet,
     PatchFile,
     ReplaceChunk,
-    ReportLag,
+    ReportReplicationLag,
     ReturnDelegation,
     SetClock,
     SetPlacement,
@@ -53,7 +53,7 @@ COMMANDS_SINCE: Final[Mapping[type[Command], int]] = {
     CompactPatches: 4,
     Delegate: 4,
     ReturnDelegation: 4,
-    ReportLag: 4,
+    ReportReplicationLag: 4,
     TruncateContent: 5,
     ReplaceChunk: 5,
     Erase: 5,
@@ -171,7 +171,7 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
 """Maps each format to the SQL that migrates the previous format to it, run in one transaction at the switch."""
 
 
-def required_format(command: Command) -> int:
+def min_format_for_command(command: Command) -> int:
     """Return the oldest format that supports ``command`` and each of its fields that has a non-default value. An older
     release would ignore such a field and act as if it had the default."""
     needed = COMMANDS_SINCE.get(type(command), 1)
@@ -179,7 +179,7 @@ def required_format(command: Command) -> int:
         if getattr(command, name) != default:
             needed = max(needed, version)
     if isinstance(command, Transaction):
-        needed = max([needed, *map(required_format, command.operations)])
+        needed = max([needed, *map(min_format_for_command, command.operations)])
         if command.marker is not None and command.marker.failures is not None:
             needed = max(needed, FAILED_PATHS_SINCE)
         if any(type(operation) is Undelete for operation in command.operations):

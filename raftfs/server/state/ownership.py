@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from raftfs import paths
 from raftfs.server.state.access.shares import find_share
-from raftfs.server.state.access.tokens import find_token, grants_allow, grants_of, is_permitted
+from raftfs.server.state.access.tokens import find_token, grants_allow, load_token_grants, token_has_role
 from raftfs.server.state.commands import (
     Code,
     Delegate,
@@ -79,10 +79,10 @@ class OwnershipGuard:
         }  # fmt: skip
         return {
             **handlers,
-            **{kind: partial(self._run_guarded, guard, handlers[kind]) for kind, guard in guards.items()},
+            **{kind: partial(self._apply_with_guard, guard, handlers[kind]) for kind, guard in guards.items()},
         }
 
-    def _run_guarded(
+    def _apply_with_guard(
         self, guard: Callable[[Any, CommandHandler], Result], handler: CommandHandler, command: object
     ) -> Result:
         return guard(command, handler) if self._meta.format >= OWNERS_SINCE else handler(command)
@@ -91,7 +91,7 @@ class OwnershipGuard:
 
     def _guard_lease_acquire(self, command: LeaseAcquire, handler: CommandHandler) -> Result:
         if self._is_fair_share_enforced() and find_lease(self._db, command.name, self._meta.clock_ms) is None:
-            self._check_fair_share("lease", self._meta.rules.leases_max)
+            self._enforce_fair_share("lease", self._meta.rules.leases_max)
         result = handler(command)
         assert result.lease is not None, "the handler returns the new lease"
         self._record_owner("lease", result.lease.token)
@@ -109,14 +109,14 @@ class OwnershipGuard:
         self._check_file_lock_access(command)
         for number in (command.owner, command.start, command.stop):
             check_range("owner, start or stop of a lock", number, 0, INTEGER_MAX)
-        if self._is_fair_share_enforced() and (command.kind != "none" or self._splits_a_lock(command)):
-            self._check_fair_share("lock", self._meta.rules.leases_max, command.lease.token)
+        if self._is_fair_share_enforced() and (command.kind != "none" or self._unlock_splits_a_lock(command)):
+            self._enforce_fair_share("lock", self._meta.rules.leases_max, command.lease.token)
         return handler(command)
 
     def _guard_delegate(self, command: Delegate, handler: CommandHandler) -> Result:
         self._check_file_lock_access(command)
         if self._is_fair_share_enforced():
-            self._check_fair_share("lock", self._meta.rules.leases_max, command.lease.token)
+            self._enforce_fair_share("lock", self._meta.rules.leases_max, command.lease.token)
         return handler(command)
 
     def _guard_delegation_return(self, command: ReturnDelegation, handler: CommandHandler) -> Result:
@@ -125,7 +125,7 @@ class OwnershipGuard:
         self._check_file_lock_access(command)
         if command.locks and self._is_fair_share_enforced():
             limit = self._meta.rules.leases_max
-            self._check_fair_share("lock", limit + limit // 2 - len(command.locks), command.lease.token)
+            self._enforce_fair_share("lock", limit + limit // 2 - len(command.locks), command.lease.token)
         return handler(command)
 
     def _check_file_lock_access(self, command: LockSet | Delegate | ReturnDelegation) -> None:
@@ -135,7 +135,7 @@ class OwnershipGuard:
     def _check_lock_access(self, lease: int, key: str | None = None) -> None:
         """Reject the command unless the caller owns the lease or may write to all files that the lease has locked. With
         ``key`` (see ``lock_keys``), check only that file."""
-        owner = self._find_owner("lease", lease)
+        owner = self._find_owner_token("lease", lease)
         if not self._meta.token or owner == self._meta.token:
             return
         # A lease without an owner may be the caller's, so only its write locks are protected.
@@ -149,8 +149,8 @@ class OwnershipGuard:
         if "" in needed:  # the path of an inode is not stored: it may be anywhere in the owner's scope
             needed.remove("")
             if owner is not None:
-                needed |= {grant.prefix for grant in grants_of(self._db, owner)} if owner else {paths.ROOT}
-        grants = grants_of(self._db, self._meta.token)
+                needed |= {grant.prefix for grant in load_token_grants(self._db, owner)} if owner else {paths.ROOT}
+        grants = load_token_grants(self._db, self._meta.token)
         if not all(grants_allow(grants, "writer", path) for path in needed):
             raise Rejected(
                 Code.FORBIDDEN,
@@ -158,7 +158,7 @@ class OwnershipGuard:
                 "it may have locked",
             )
 
-    def _splits_a_lock(self, command: LockSet) -> bool:
+    def _unlock_splits_a_lock(self, command: LockSet) -> bool:
         """Return True if unlocking the range turns one lock into two."""
         found = self._db.execute(
             "SELECT 1 FROM lock WHERE path = ? AND token = ? AND owner = ? AND start < ? AND stop > ?",
@@ -172,7 +172,7 @@ class OwnershipGuard:
         """Create a share within the caller's fair share of the limit, and record its owner. The fair share also applies
         to administrators, but not if access control is off, in which case the command names no creator."""
         if (self._meta.token or command.creator) and find_share(self._db, name=command.name) is None:
-            self._check_fair_share("share", self._meta.rules.shares_max)
+            self._enforce_fair_share("share", self._meta.rules.shares_max)
         result = handler(command)
         if result.code is Code.CREATED and (share := find_share(self._db, name=command.name)) is not None:
             self._record_owner("share", share.id)
@@ -181,7 +181,7 @@ class OwnershipGuard:
     def _guard_token_create(self, command: TokenCreate, handler: CommandHandler) -> Result:
         is_limited = self._is_fair_share_enforced()
         if is_limited and find_token(self._db, name=command.name) is None:
-            self._check_fair_share("token", self._meta.rules.tokens_max)
+            self._enforce_fair_share("token", self._meta.rules.tokens_max)
         result = handler(command)
         if is_limited and result.code is Code.CREATED and (token := find_token(self._db, name=command.name)):
             self._record_owner("token", token.id)
@@ -192,7 +192,7 @@ class OwnershipGuard:
         check."""
         if (found := find_token(self._db, name=command.name)) is not None:
             prefixes = [grant.prefix for grant in found.grants] or [paths.ROOT]
-            if not all(is_permitted(self._db, self._meta.token, "admin", prefix) for prefix in prefixes):
+            if not all(token_has_role(self._db, self._meta.token, "admin", prefix) for prefix in prefixes):
                 raise Rejected(Code.FORBIDDEN, "revoking a token requires the admin role for all of its paths")
         return handler(command)
 
@@ -202,7 +202,7 @@ class OwnershipGuard:
             return handler(command)
         is_new = self._db.execute("SELECT 1 FROM quota WHERE inode = ?", (found.inode,)).fetchone() is None
         if is_new and self._is_fair_share_enforced():
-            self._check_fair_share("quota", self._meta.rules.quotas_max)
+            self._enforce_fair_share("quota", self._meta.rules.quotas_max)
         result = handler(command)
         if is_new:
             self._record_owner("quota", found.inode)
@@ -214,8 +214,8 @@ class OwnershipGuard:
         if self._is_fair_share_enforced():
             if self._db.execute("SELECT 1 FROM snapshot WHERE name = ?", (command.name,)).fetchone() is None:
                 if isinstance(command, SnapshotCreate):
-                    self._check_fair_share("snapshot", self._meta.rules.snapshots_max)
-            elif self._find_owner("snapshot", command.name) not in (None, self._meta.token):
+                    self._enforce_fair_share("snapshot", self._meta.rules.snapshots_max)
+            elif self._find_owner_token("snapshot", command.name) not in (None, self._meta.token):
                 raise Rejected(
                     Code.FORBIDDEN, f"another client created snapshot {command.name!r}: changing it requires admin:/"
                 )
@@ -227,9 +227,9 @@ class OwnershipGuard:
     # The owner table
 
     def _is_fair_share_enforced(self) -> bool:
-        return not is_permitted(self._db, self._meta.token, "admin", paths.ROOT)
+        return not token_has_role(self._db, self._meta.token, "admin", paths.ROOT)
 
-    def _find_owner(self, kind: str, key: int | str) -> int | None:
+    def _find_owner_token(self, kind: str, key: int | str) -> int | None:
         row = self._db.execute("SELECT token FROM owner WHERE kind = ? AND key = ?", (kind, key)).fetchone()
         return None if row is None else int(row[0])
 
@@ -249,10 +249,10 @@ class OwnershipGuard:
             f"DELETE FROM owner WHERE kind = ? AND key NOT IN (SELECT {_KEY_COLUMNS[kind]} FROM {kind})", (kind,)
         )
 
-    def _check_fair_share(self, kind: str, limit: int, lease: int | None = None) -> None:
+    def _enforce_fair_share(self, kind: str, limit: int, lease: int | None = None) -> None:
         """Reject the command unless the caller's account has fewer objects of this kind than remain free under
         ``limit``. Locks and delegations count against the account of their ``lease``."""
-        if 2 * self._count_rows(kind) < limit:
+        if 2 * self._count_object_rows(kind) < limit:
             return
         keys, owned, account = (
             (_LIVE_KEYS_SQL[kind], kind, self._caller_account())
@@ -270,7 +270,7 @@ class OwnershipGuard:
                 f"other tokens: remove {kind}s that are no longer needed",
             )  # fmt: skip
 
-    def _count_rows(self, kind: str) -> int:
+    def _count_object_rows(self, kind: str) -> int:
         """Return an upper bound on the number of live objects, which is much cheaper than an exact count."""
         tables = ("lock", "delegation") if kind == "lock" else (kind,)
         return sum(self._db.execute(f"SELECT count(*) FROM {table}").fetchone()[0] for table in tables)

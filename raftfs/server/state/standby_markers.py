@@ -5,11 +5,11 @@ from __future__ import annotations
 import msgspec
 
 
-class _Record(msgspec.Struct, frozen=True, array_like=True):
+class _ReplicationRecord(msgspec.Struct, frozen=True, array_like=True):
     """Base class of all encoded records other than commands."""
 
 
-class StandbyMarker(_Record, frozen=True):
+class StandbyMarker(_ReplicationRecord, frozen=True):
     """A standby's record of what it has replicated. The fields match the API model in ``raftfs.models.replication``."""
 
     source: str
@@ -24,7 +24,7 @@ class StandbyMarker(_Record, frozen=True):
     timeline: str | None = None
 
 
-class ReplicatedObjects(_Record, frozen=True):
+class ReplicatedObjects(_ReplicationRecord, frozen=True):
     """The snapshots and tokens that replicators have created on a standby. The fields match the API model."""
 
     extras: list[str] = []
@@ -32,7 +32,7 @@ class ReplicatedObjects(_Record, frozen=True):
     tokens: list[str] = []
 
 
-class EntryTimestamps(_Record, frozen=True):
+class EntryTimestamps(_ReplicationRecord, frozen=True):
     """The timestamps to set on the entry written by the transaction's operation with the index ``operation``."""
 
     operation: int
@@ -40,7 +40,7 @@ class EntryTimestamps(_Record, frozen=True):
     modified_ms: int
 
 
-class FailedPath(_Record, frozen=True):
+class FailedReplicationPath(_ReplicationRecord, frozen=True):
     """A path that replicators have skipped. The fields are those of ``raftfs.models.replication.FailedPath``."""
 
     path: str
@@ -48,7 +48,7 @@ class FailedPath(_Record, frozen=True):
     files: int
 
 
-class MarkerChange(_Record, frozen=True):
+class StandbyMarkerChange(_ReplicationRecord, frozen=True):
     """An update of the standby marker, applied as part of a transaction. ``expected_version``: the marker's version
     before the update, or 0 if there is no marker. ``is_hidden``: readers keep seeing the previous tree until a
     transaction without this flag. ``copied`` and ``failures`` stay unchanged if None."""
@@ -58,10 +58,10 @@ class MarkerChange(_Record, frozen=True):
     is_hidden: bool = False
     copied: ReplicatedObjects | None = None
     timestamps: list[EntryTimestamps] = []
-    failures: list[FailedPath] | None = None
+    failures: list[FailedReplicationPath] | None = None
 
 
-class StoredMarker(_Record, frozen=True):
+class StoredMarker(_ReplicationRecord, frozen=True):
     """A standby marker as stored, with its update counter and this cluster's corresponding ``local_revision``."""
 
     version: int
@@ -69,7 +69,7 @@ class StoredMarker(_Record, frozen=True):
     local_revision: int
 
 
-class Lag(_Record, frozen=True):
+class Lag(_ReplicationRecord, frozen=True):
     """The replication lag of a standby cluster behind its source."""
 
     ms: int
@@ -79,7 +79,7 @@ class Lag(_Record, frozen=True):
     failed_files: int = 0
 
 
-class LagReport(_Record, frozen=True):
+class LagReport(_ReplicationRecord, frozen=True):
     """A replicator's latest lag report, with the state's time at which it arrived."""
 
     source: str

@@ -10,7 +10,7 @@ from raftfs.server.state.machine import StateMachine
 _SWEEPS_MAX: Final = 3
 
 
-def wipe_state(machine: StateMachine) -> Iterator[bool]:
+def wipe_deleted_data(machine: StateMachine) -> Iterator[bool]:
     """Overwrite all data that was deleted before the first iteration. Each iteration is one bounded step, to be run
     between two log entries. It yields False if a reader or a full disk prevents emptying the WAL.
 
@@ -21,20 +21,20 @@ def wipe_state(machine: StateMachine) -> Iterator[bool]:
         # SQLite may swap an unwiped page with a wiped one, so sweep repeatedly. A sweep skips unchanged pages.
         last, steps = None, 0
         while last != 0:
-            yield from _retry_empty_wal(machine)
-            last, steps = machine.wipe_pages(last), steps + 1
+            yield from _retry_until_wal_is_empty(machine)
+            last, steps = machine.wipe_unused_page_space(last), steps + 1
             yield True
         if steps == 1:
             break
-    yield from _retry_empty_wal(machine)
-    with machine.local_transaction():  # records that the packs are synced to their ends
+    yield from _retry_until_wal_is_empty(machine)
+    with machine.node_local_transaction():  # records that the packs are synced to their ends
         pass
     yield from (True for _ in machine.pack_wiper.scan())
-    yield from _retry_empty_wal(machine)
+    yield from _retry_until_wal_is_empty(machine)
     yield from (True for _ in machine.pack_wiper.wipe())
     machine.checkpoint()
 
 
-def _retry_empty_wal(machine: StateMachine) -> Iterator[bool]:
-    while not machine.empty_wal():
+def _retry_until_wal_is_empty(machine: StateMachine) -> Iterator[bool]:
+    while not machine.try_empty_wal():
         yield False

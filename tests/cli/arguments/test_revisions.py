@@ -73,7 +73,7 @@ def test_snapshot_names_select_a_revision(raftfs: Raftfs, home: Path, then: str,
     assert raftfs("snapshot", "create", f"{name}-2", option, name).out.splitlines()[1].split()[1] == str(revision)
     assert raftfs("undelete", f"{top}/changed", f"{top}/again", option, name).code == 0
     assert raftfs("cat", f"{top}/again").out == "old"
-    assert mount._revision_arguments(*((name, None) if option == "--revision" else (None, name)), {}) == {
+    assert mount._resolve_mount_revision_kwargs(*((name, None) if option == "--revision" else (None, name)), {}) == {
         "revision": revision
     }
 

@@ -37,7 +37,7 @@ def _plan_targets(
 def test_last_of_several_arguments_is_the_target(
     words: list[str], default: str, expected: tuple[list[str], str]
 ) -> None:
-    assert targets.split_off_target(words, default) == expected
+    assert targets.split_sources_and_target(words, default) == expected
 
 
 @pytest.mark.parametrize(
@@ -94,16 +94,16 @@ def test_invalid_target_path_is_rejected_during_planning(here: Path) -> None:
 
 
 def test_remote_target_follows_cp_rules_and_rejects_the_root() -> None:
-    assert targets.remote_target("/a/b", "/x", into=False) == "/x"
-    assert targets.remote_target("a/b/", "/x/", into=True) == "/x/b"
+    assert targets.resolve_store_target("/a/b", "/x", into=False) == "/x"
+    assert targets.resolve_store_target("a/b/", "/x/", into=True) == "/x/b"
     with pytest.raises(InvalidRequest, match="root"):
-        targets.remote_target("/", "/x", into=True)
+        targets.resolve_store_target("/", "/x", into=True)
 
 
 def test_local_target_of_a_download_follows_cp_rules() -> None:
-    assert targets.local_target("/a/b", "out", into=False) == Path("out")
-    assert targets.local_target("/a/b", "out/", into=True) == Path("out/b")
-    assert targets.local_target("/", "out", into=True) == Path("out")
+    assert targets.resolve_local_target("/a/b", "out", into=False) == Path("out")
+    assert targets.resolve_local_target("/a/b", "out/", into=True) == Path("out/b")
+    assert targets.resolve_local_target("/", "out", into=True) == Path("out")
 
 
 @pytest.mark.parametrize("word", ["a.txt", "dir", "dir/", "./a.txt", "."])

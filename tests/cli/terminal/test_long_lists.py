@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 from aiohttp import web
 
-from raftfs.client.blocking.loop_thread import LoopThread
+from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs_cli.main import run
 from raftfs_cli.terminal import exit_codes
 from tests.support.scripted_server import ENTRY, ScriptedServer, Step, problem
@@ -16,7 +16,7 @@ from tests.support.scripted_server import ENTRY, ScriptedServer, Step, problem
 
 @pytest.fixture
 def server() -> Iterator[ScriptedServer]:
-    thread = LoopThread()
+    thread = EventLoopThread()
     server = thread.run(ScriptedServer().start())
     yield server
     thread.run(server.stop())

@@ -13,7 +13,7 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
-from raftfs.fault_injection.nemesis.machine import CannotRun, run_cmd
+from raftfs.fault_injection.nemesis.machine import CannotRun, run_program
 
 CACHE: Final = Path("/var/cache/raftfs-deploy-test")
 SUITE: Final = os.environ.get("RAFTFS_TEST_DEBIAN", "bookworm")
@@ -90,7 +90,7 @@ def _build_rootfs(rootfs: Path) -> None:
 def _mirror() -> list[str]:
     """Return the mirror that this host uses for the suite, if any; otherwise debootstrap chooses one."""
     try:
-        lines = run_cmd("apt-get", "indextargets", "--format", "$(CODENAME) $(SITE)").splitlines()
+        lines = run_program("apt-get", "indextargets", "--format", "$(CODENAME) $(SITE)").splitlines()
     except CannotRun:
         return []
     return [line.split()[1] for line in lines if line.split()[0] == SUITE][:1]

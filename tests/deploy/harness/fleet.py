@@ -19,7 +19,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from raftfs.fault_injection.nemesis.machine import CannotRun, ResourceNaming, RunIdReservation, clean_up, run_cmd
+from raftfs.fault_injection.nemesis.machine import CannotRun, ResourceNaming, RunIdReservation, clean_up, run_program
 from raftfs.fault_injection.nemesis.network import HUB, NamespaceNetwork
 from tests.deploy.harness import interpreter
 from tests.deploy.harness.base_system import ADMINISTRATOR, CACHE, ensure_rootfs
@@ -112,18 +112,18 @@ class FleetMachine:
         for part in parts.values():
             part.mkdir(parents=True, exist_ok=True)
         layers = f"lowerdir={self._fleet.rootfs},upperdir={parts['upper']},workdir={parts['work']}"
-        run_cmd("mount", "-t", "overlay", "-o", layers, f"{TOOL.prefix}-disk", str(self.root))
+        run_program("mount", "-t", "overlay", "-o", layers, f"{TOOL.prefix}-disk", str(self.root))
         if is_new:
             self._provision()
         # The namespace outlives the machine, but the machine's firewall rules must not.
-        run_cmd(*self._fleet.network.netns_exec_prefix(self.name), "nft", "flush", "ruleset")
-        self._fleet.network.set_link_up(self.name, on=True)
+        run_program(*self._fleet.network.netns_exec_prefix(self.name), "nft", "flush", "ruleset")
+        self._fleet.network.set_interface_state(self.name, on=True)
         self._nspawn = self._start()
 
     def cut_power(self) -> None:
         """Simulate a power failure, which also disconnects the network."""
         assert self._nspawn is not None
-        self._fleet.network.set_link_up(self.name, on=False)
+        self._fleet.network.set_interface_state(self.name, on=False)
         for pid in (*_child_pids(self._nspawn.pid), self._nspawn.pid):
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
@@ -165,7 +165,7 @@ class FleetMachine:
         """Return the last lines of the machine's journal, even if the machine is off."""
         folder = self.folder / "upper/var/log/journal"
         where = ("--directory", str(folder), "--no-pager", f"--lines={_LOG_LINES}")
-        return run_cmd("journalctl", *where, check=False) if folder.exists() else ""
+        return run_program("journalctl", *where, check=False) if folder.exists() else ""
 
     def _start(self) -> subprocess.Popen[bytes]:
         fleet = self._fleet
@@ -190,7 +190,7 @@ class FleetMachine:
         assert self._nspawn is not None
         self._nspawn.wait(_SHUTDOWN_S_MAX)
         self._nspawn = None
-        run_cmd("umount", "--lazy", str(self.root))
+        run_program("umount", "--lazy", str(self.root))
 
     def _provision(self) -> None:
         """Write what an installer would: host names, host keys and the administrator's key. Add Ansible's Python."""
@@ -277,7 +277,7 @@ class Fleet:
         interfaces = [(HUB, "bridge0", f"{_SUBNET}.1")]
         interfaces += [(name, "eth0", machine.address) for name, machine in self.machines.items()]
         for host, device, address in interfaces:
-            run_cmd(*self.network.netns_exec_prefix(host), "ip", "address", "add", f"{address}/24", "dev", device)
+            run_program(*self.network.netns_exec_prefix(host), "ip", "address", "add", f"{address}/24", "dev", device)
 
     def _write_ssh_config(self) -> None:
         known = self.folder / "known_hosts"
@@ -297,7 +297,7 @@ def _quote(text: str) -> str:
 
 
 def _generate_key(path: Path) -> None:
-    run_cmd("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", path.name, "-f", str(path))
+    run_program("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", path.name, "-f", str(path))
 
 
 def _child_pids(pid: int) -> list[int]:

@@ -158,7 +158,7 @@ class Scenario:
 
     async def leader(self) -> str:
         """Return the leader's ID. Raise ``CheckFailed`` if no leader is elected in time."""
-        return str(await self.wait_until("somebody leads", self.workload.watch.find_leader))
+        return str(await self.wait_until("somebody leads", self.workload.watch.find_newest_leader))
 
     async def wait_until(self, what: str, condition: Callable[[], Awaitable[Any]]) -> Any:
         """Poll ``condition`` until its result is truthy, and return the result. Raise ``CheckFailed`` on timeout."""
@@ -232,7 +232,7 @@ class Scenario:
             await traffic.read_all()
             if late := traffic.notes.outcomes["fail"] - failed:
                 found.append(f"{late} reads failed in the end")
-            found += await traffic.watch.check_term_is_stable()
+            found += await traffic.watch.find_term_stability_problems()
         found += traffic.watch.violations
         found += history_checker.find_violations(traffic.notes, least if all_passed else 0)
         self.report.outcomes = dict(traffic.notes.outcomes)

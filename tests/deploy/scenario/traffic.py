@@ -155,7 +155,7 @@ class Traffic:
     async def _write_once(self, client: AsyncClient, value: str) -> None:
         call, begin = h.Write(REGISTER, value), time.monotonic()
         try:
-            await client.write(REGISTER, bodies.generate("", value, _BODY_BYTES), timeout=_CALL_S_MAX)
+            await client.write(REGISTER, bodies.generate_file_body("", value, _BODY_BYTES), timeout=_CALL_S_MAX)
         except RaftfsError as error:
             if not self._write_times:
                 raise  # it would be unknown whether the next write creates the register
@@ -188,7 +188,7 @@ class Traffic:
         except RaftfsError:
             self.notes.outcomes["fail"] += 1
         else:
-            value = bodies.parse_value("", body)
+            value = bodies.verify_and_parse_value("", body)
             if isinstance(value, bodies.CorruptBody):
                 self.notes.anomalies.append(f"{begin:.6f} the register: {value.reason}")
             else:

@@ -27,10 +27,10 @@ def generate_linearizable(
         begin, end = moment - rng.expovariate(0.7), moment + rng.expovariate(0.7)
         if isinstance(call, _MAY_HAVE_UNKNOWN_OUTCOME) and rng.random() < 0.03:
             if rng.random() < 0.5:
-                state = file_model.apply_call(state, call)[0]
+                state = file_model.apply_call_to_model(state, call)[0]
             history.append(h.Operation(call, None, begin, h.NEVER, "lost"))
             continue
-        state, result = file_model.apply_call(state, call)
+        state, result = file_model.apply_call_to_model(state, call)
         history.append(h.Operation(call, result, begin, end, f"c{number % 7}"))
     return history
 
@@ -102,7 +102,7 @@ def is_linearizable_brute_force(history: Sequence[h.Operation]) -> bool:
         for number, one in enumerate(remaining):
             if one.begin > first_end:
                 continue
-            after, result = file_model.apply_call(state, one.call)
+            after, result = file_model.apply_call_to_model(state, one.call)
             if one.result in (None, result) and can_linearize(after, remaining[:number] + remaining[number + 1 :]):
                 return True
         # An operation with an unknown outcome may also never take effect.

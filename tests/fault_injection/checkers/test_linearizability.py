@@ -257,7 +257,7 @@ def test_search_that_exceeds_its_limit_is_undecided_and_not_linearizable() -> No
     concurrent = [write(f"v{number}", 0, 1, h.CREATED, path) for number, path in enumerate(names)]
     history = [*concurrent, op(h.Names("/d"), "/d/0=nobody", 0, 1)]
     with pytest.raises(Undecided):
-        search(history, file_model.apply_call, file_model.EMPTY_STATE, configurations_max=100)
+        search(history, file_model.apply_call_to_model, file_model.EMPTY_STATE, configurations_max=100)
     verdict = check(history, configurations_max=100)
     assert verdict.undecided == 1
     assert not verdict.linearizable

@@ -32,8 +32,8 @@ def test_open_duplicate_keeps_its_path_when_its_merge_target_is_forgotten() -> N
     """The file was looked up at its new name before its move was reported, while it was open at the old name."""
     tree = InodeTable("/", observed_entry("/", 1, 0))
     old, new = (
-        tree.get_or_add(tree.root, "old", observed_entry("/old", 2, 7)),
-        tree.get_or_add(tree.root, "new", observed_entry("/new", 3, 7)),
+        tree.get_add_or_replace(tree.root, "old", observed_entry("/old", 2, 7)),
+        tree.get_add_or_replace(tree.root, "new", observed_entry("/new", 3, 7)),
     )
     for node in (old, new):
         node.lookup_count = node.ref_count = 1
@@ -53,7 +53,7 @@ def test_open_duplicate_keeps_its_path_when_its_merge_target_is_forgotten() -> N
 def test_least_recently_used_inodes_are_spilled_and_restored() -> None:
     tree, numbers = InodeTable("/", observed_entry("/", 1, 0)), []
     for inode in range(1, 12_001):
-        node = tree.get_or_add(tree.root, f"{inode}", observed_entry(f"/{inode}", 1, inode))
+        node = tree.get_add_or_replace(tree.root, f"{inode}", observed_entry(f"/{inode}", 1, inode))
         tree.increment_lookup_count(node)
         node.ref_count = inode == 1
         numbers.append(node.node_id)
@@ -61,7 +61,7 @@ def test_least_recently_used_inodes_are_spilled_and_restored() -> None:
             tree.spill_idle(busy={numbers[1]})
     assert len(tree.root.children) <= limits.MOUNT_NODES_MAX
     assert {"1", "2", "12000"} <= tree.root.children.keys(), "one is open, and a request is about the other"
-    assert tree.get_or_add(tree.root, "10", observed_entry("/10", 1, 10)).node_id == numbers[9]
+    assert tree.get_add_or_replace(tree.root, "10", observed_entry("/10", 1, 10)).node_id == numbers[9]
     assert (tree[numbers[19]].st_ino, tree.path(tree[numbers[19]])) == (20, "/20")
     tree.root.note_child_changed(2)
     assert not tree[numbers[29]].is_current, "the change may have been one of this file"
@@ -87,7 +87,7 @@ async def test_no_invalidation_is_in_flight_after_revalidation() -> None:
         return len(in_flight)
 
     tree = InodeTable("/", observed_entry("/", 1, 0))
-    node = tree.get_or_add(tree.root, "f", observed_entry("/f", 2, 7))
+    node = tree.get_add_or_replace(tree.root, "f", observed_entry("/f", 2, 7))
     node.ref_count = 1
     async with MountClient(endpoints="http://127.0.0.1:1") as store:  # no request is sent
         view = CachedView(store, tree, Owner(0, 0, 0o22), CacheValidator(store, tree), invalidate_pages, print, print)

@@ -129,8 +129,8 @@ def test_uploaded_extent_frees_its_memory_and_is_dropped_once_stored() -> None:
     assert isinstance(extent, BufferedExtent)
     dirty.mark_uploaded(extent, Held("upload"))
     assert dirty.buffered_bytes == 0
-    assert dirty.has_remote_data(7, 8)
-    assert not dirty.has_remote_data(8, 9)
+    assert dirty.has_remote_extent_in_range(7, 8)
+    assert not dirty.has_remote_extent_in_range(8, 9)
     dirty.write(8, b"9")
     dirty.drop_remote_extents()  # the stored version now has their data
     assert [(type(extent), extent.start, extent.stop) for extent in dirty.extents_in_range(8)] == [

@@ -11,12 +11,12 @@ import pytest
 import urllib3
 
 from raftfs import Client, Node, NodeConfig
-from raftfs.client.blocking.loop_thread import LoopThread
+from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.options import Options
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.config import AuthConfig, MemberConfig, RaftTimes
 from raftfs.net.tokens import digest_of, make_token
-from raftfs.s3.auth.access_keys import AccessKeys
+from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.server import S3Config
 from raftfs.testing.ports import free_ports
 from tests.s3.auth.test_scope import call_all_operations
@@ -41,10 +41,10 @@ def ways(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
     )  # fmt: skip
     token = None if request.param == "no access control" else root
     with ExitStack() as stack:
-        thread, node = LoopThread(), Node(config)
+        thread, node = EventLoopThread(), Node(config)
         stack.callback(thread.stop)
         server = CountingServer(
-            S3Config("127.0.0.1:0"), AccessKeys(Options((f"http://127.0.0.1:{http}",), token=token))
+            S3Config("127.0.0.1:0"), AccessKeyCache(Options((f"http://127.0.0.1:{http}",), token=token))
         )
         for one in (node, server):
             thread.run(one.__aenter__())

@@ -10,9 +10,9 @@ import urllib3
 from botocore import UNSIGNED
 from botocore.config import Config
 
-from raftfs.client.blocking.loop_thread import LoopThread
+from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.options import Options
-from raftfs.s3.auth.access_keys import AccessKeys
+from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.server import S3Config, S3Server
 from raftfs.testing import LocalCluster
 from tests.s3.conftest import Endpoint
@@ -152,8 +152,8 @@ def test_without_access_control_unsigned_requests_read_only_public_paths() -> No
         for path in ("/open/k", "/closed/k"):
             fs.write(path, b"x", parents=True)
         fs.share("/open", public=True)
-        thread = LoopThread()
-        server = S3Server(S3Config("127.0.0.1:0"), AccessKeys(Options((cluster.url,))))
+        thread = EventLoopThread()
+        server = S3Server(S3Config("127.0.0.1:0"), AccessKeyCache(Options((cluster.url,))))
         thread.run(server.__aenter__())
         try:
             everybody = anonymous_client(server.url)

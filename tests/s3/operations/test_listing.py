@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from raftfs.client.checksums import CHECKSUMS_KEY
-from raftfs.client.gateway_client import ListedEntry
-from raftfs.s3.operations.listing import object_xml
+from raftfs.client.gateway_client import KeyListingEntry
+from raftfs.s3.operations.listing import object_listing_xml
 from raftfs.s3.protocol.xml import ListedKey
 from tests.s3.conftest import Endpoint
 from tests.s3.operations.test_objects import error_code
@@ -79,8 +79,8 @@ def test_listing_errors_and_page_size_limits(s3: Any, full: str, endpoint: Endpo
 
 
 def test_object_xml_escapes_the_key_and_checksums_that_any_client_can_store() -> None:
-    entry = ListedEntry("/b/k", "file", 3, 7, 1_700_000_000_007, {CHECKSUMS_KEY: "3 <\x01 c&c AAAA >"})
-    assert object_xml(ListedKey("a&\x01\r"), entry, True) == (
+    entry = KeyListingEntry("/b/k", "file", 3, 7, 1_700_000_000_007, {CHECKSUMS_KEY: "3 <\x01 c&c AAAA >"})
+    assert object_listing_xml(ListedKey("a&\x01\r"), entry, True) == (
         "<Key>a&amp;&#x1;&#13;</Key><LastModified>2023-11-14T22:13:20.007Z</LastModified>"
         '<ETag>"&lt;\ufffd"</ETag><ChecksumAlgorithm>C&amp;C</ChecksumAlgorithm><ChecksumType>&gt;</ChecksumType>'
         "<Size>3</Size><StorageClass>STANDARD</StorageClass>"

@@ -30,7 +30,7 @@ def test_incremental_and_combined_crcs_equal_the_crc_of_the_whole(seed: int, fir
     for algorithm in ("crc32", "crc32c", "crc64nvme"):
         whole, parts = digest(algorithm, data), [data[:first], data[first:]]
         assert digest(algorithm, *parts) == whole
-        joined = checksums.combine_parts(
+        joined = checksums.combine_part_checksums(
             algorithm, "FULL_OBJECT", [(digest(algorithm, part), len(part)) for part in parts]
         )
         assert joined == checksums.encode(whole)
@@ -43,9 +43,9 @@ def test_folded_crc64nvme_equals_the_bytewise_result() -> None:
 
 
 def test_unknown_checksum_algorithm_is_rejected() -> None:
-    assert checksums.algorithm_of("x-amz-checksum-type") is None
+    assert checksums.algorithm_of_header("x-amz-checksum-type") is None
     with pytest.raises(S3Error, match="NotImplemented"):
-        checksums.algorithm_of("x-amz-checksum-xxhash3")
+        checksums.algorithm_of_header("x-amz-checksum-xxhash3")
 
 
 def test_part_checksums_are_dropped_when_metadata_would_be_too_large() -> None:

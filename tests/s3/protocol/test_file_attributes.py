@@ -16,8 +16,8 @@ import fsspec
 import pytest
 
 from raftfs import Client, limits
-from raftfs.client.blocking.loop_thread import LoopThread
-from raftfs.webdav.callers import CallerAuth
+from raftfs.client.blocking.loop_thread import EventLoopThread
+from raftfs.webdav.callers import CallerAuthenticator
 from raftfs.webdav.server import WebdavConfig, WebdavServer
 from raftfs_cli.main import run
 from tests.s3.conftest import Endpoint
@@ -37,7 +37,10 @@ def send(url: str, method: str, target: str, body: bytes = b"", **headers: str |
 
 @pytest.fixture(scope="module")
 def webdav(endpoint: Endpoint) -> Iterator[str]:
-    thread, server = LoopThread(), WebdavServer(WebdavConfig("127.0.0.1:0"), CallerAuth(endpoint.fs.options))
+    thread, server = (
+        EventLoopThread(),
+        WebdavServer(WebdavConfig("127.0.0.1:0"), CallerAuthenticator(endpoint.fs.options)),
+    )
     thread.run(server.__aenter__())
     yield server.url
     thread.run(server.__aexit__(None, None, None))

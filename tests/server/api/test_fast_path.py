@@ -18,7 +18,7 @@ from raftfs import AsyncClient
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.http import HttpServer
-from raftfs.http.fast_path import FAST_PATH_VARIABLE, Continuation, FastPath, FastPathCall
+from raftfs.http.fast_path import FAST_PATH_VARIABLE, Continuation, FastPathCall, FastPathHandler
 from tests.support.raw_http import request
 
 pytestmark = requires_fast_path = pytest.mark.skipif(
@@ -31,7 +31,7 @@ _TIME_DEPENDENT_PARTS = re.compile(rb"(Date: |Last-Modified: )[^\r]*|(_ms\":|-Ms
 class CountingFastPath:
     """Wraps a fast path and counts the requests that it accepts."""
 
-    def __init__(self, fast_path: FastPath) -> None:
+    def __init__(self, fast_path: FastPathHandler) -> None:
         self._fast_path, self.accepted = fast_path, 0
 
     def take(self, call: FastPathCall) -> Continuation | None:

@@ -35,7 +35,7 @@ def evicted_path(directory: Path) -> Path:
 
 
 def test_marked_replica_is_evicted_durably(store: ChunkStore, tmp_path: Path) -> None:
-    store.mark_for_eviction([DIGEST])
+    store.set_eviction_candidates([DIGEST])
     assert system_calls(lambda: store.evict([DIGEST], always)) == ["rename", "fsync"]
     assert not store.has(DIGEST)
     assert evicted_path(tmp_path).read_bytes() == DATA
@@ -45,13 +45,13 @@ def test_marked_replica_is_evicted_durably(store: ChunkStore, tmp_path: Path) ->
 def test_eviction_directory_is_created_in_a_store_of_an_older_release(store: ChunkStore, tmp_path: Path) -> None:
     store.evicted.directory.rmdir()
     store = ChunkStore(tmp_path / "chunks")
-    store.mark_for_eviction([DIGEST])
+    store.set_eviction_candidates([DIGEST])
     assert store.evict([DIGEST], always) == [DIGEST]
 
 
 def test_replica_is_evicted_even_if_a_crash_left_it_under_both_names(store: ChunkStore, tmp_path: Path) -> None:
     os.link(chunk_file(tmp_path, DIGEST), evicted_path(tmp_path))
-    store.mark_for_eviction([DIGEST])
+    store.set_eviction_candidates([DIGEST])
     assert store.evict([DIGEST], always) == [DIGEST]
     assert not store.has(DIGEST)
     assert evicted_path(tmp_path).read_bytes() == DATA
@@ -68,14 +68,14 @@ def test_corrupt_replica_is_quarantined_even_if_a_crash_left_it_under_both_names
 
 def test_unmarked_vetoed_or_pinned_replica_is_not_evicted(store: ChunkStore) -> None:
     assert store.evict([DIGEST], always) == []
-    store.mark_for_eviction([DIGEST])
+    store.set_eviction_candidates([DIGEST])
     assert store.evict([DIGEST], lambda _: False) == []
     assert store.evict([DIGEST], always) == [], "it has to be asked for again"
     store.pin(DIGEST)
-    store.mark_for_eviction([DIGEST])
+    store.set_eviction_candidates([DIGEST])
     assert store.evict([DIGEST], always) == []
     store.unpin(DIGEST)
-    store.mark_for_eviction([DIGEST])
+    store.set_eviction_candidates([DIGEST])
     assert store.evict([DIGEST], always) == [DIGEST]
 
 
@@ -83,14 +83,14 @@ def test_unmarked_vetoed_or_pinned_replica_is_not_evicted(store: ChunkStore) -> 
 def test_put_confirm_new_marking_or_restart_cancels_a_pending_eviction(
     store: ChunkStore, tmp_path: Path, again: str
 ) -> None:
-    store.mark_for_eviction([DIGEST])
+    store.set_eviction_candidates([DIGEST])
     match again:
         case "put":
             store.put(DIGEST, DATA)
         case "confirm":
             assert store.confirm(DIGEST)
         case "ask for others":
-            store.mark_for_eviction([])
+            store.set_eviction_candidates([])
         case "restart":
             store = ChunkStore(tmp_path / "chunks")
     assert store.evict([DIGEST], always) == []
@@ -110,22 +110,22 @@ def test_confirm_gives_the_same_guarantees_as_put(store: ChunkStore, tmp_path: P
 
 
 def test_evicted_replica_is_restored_only_if_it_is_intact(store: ChunkStore, tmp_path: Path) -> None:
-    store.mark_for_eviction([DIGEST])
+    store.set_eviction_candidates([DIGEST])
     store.evict([DIGEST], always)
     copy = evicted_path(tmp_path)
     copy.write_bytes(b"damaged")
-    assert not store.restore_evicted_or_quarantined(DIGEST)
+    assert not store.try_restore_replica(DIGEST)
     copy.write_bytes(DATA)
-    assert system_calls(lambda: store.restore_evicted_or_quarantined(DIGEST)) == ["rename", "fsync"]
+    assert system_calls(lambda: store.try_restore_replica(DIGEST)) == ["rename", "fsync"]
     assert store.get(DIGEST) == DATA
-    assert not store.restore_evicted_or_quarantined(DIGEST)
+    assert not store.try_restore_replica(DIGEST)
 
 
 def put_and_evict(store: ChunkStore, *contents: bytes) -> list[Path]:
     digests = [hash_chunk(data) for data in contents]
     for digest, data in zip(digests, contents, strict=True):
         store.put(digest, data)
-    store.mark_for_eviction(digests)
+    store.set_eviction_candidates(digests)
     assert store.evict(digests, always) == digests
     return [store.evicted.directory / digest.hex() for digest in digests]
 
@@ -137,7 +137,7 @@ def test_evicted_replicas_expire_after_a_day_by_their_mtime(store: ChunkStore, t
     os.utime(young, (now_s, now_s - limits.TRIMMED_S + 60))
     os.utime(future, (now_s, now_s + 10 * limits.TRIMMED_S))
     again = ChunkStore(tmp_path / "chunks")
-    assert again.evicted.delete_expired() == 1
+    assert again.evicted.delete_expired_or_excess() == 1
     assert set(again.evicted.directory.iterdir()) == {young, future}
     assert future.stat().st_mtime < now_s + 60, "its day begins when the clock is right again"
 
@@ -164,11 +164,11 @@ def test_oldest_evicted_replicas_are_deleted_when_space_is_low(tmp_path: Path) -
         os.utime(copy, (0, time.time() - age_s))
     store = ChunkStore(tmp_path / "chunks", space=space)
     assert not store.evicted.is_low_on_space
-    assert store.evicted.delete_expired() == 0
+    assert store.evicted.delete_expired_or_excess() == 0
     volume.free = 50
     space.measure()
     assert store.evicted.is_low_on_space
-    assert store.evicted.delete_expired() == 2
+    assert store.evicted.delete_expired_or_excess() == 2
     assert [copy.exists() for copy in copies] == [False, False, True]
 
 
@@ -181,5 +181,5 @@ def test_full_disk_accepts_chunks_once_expiry_frees_space_for_one(tmp_path: Path
         volume.free = free
         space.measure()
         assert store.full
-    assert store.evicted.delete_expired() == 1
+    assert store.evicted.delete_expired_or_excess() == 1
     assert store.put(DIGEST, DATA)

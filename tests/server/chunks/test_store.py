@@ -18,7 +18,7 @@ import pytest
 from raftfs import limits
 from raftfs.disk import fsync
 from raftfs.errors import DigestMismatch, StorageFull
-from raftfs.server.chunks import ChunkCorrupt, ChunkMissing, ChunkStore, CollectReport, hash_chunk
+from raftfs.server.chunks import ChunkCorrupt, ChunkMissing, ChunkStore, GarbageCollectionReport, hash_chunk
 from tests.support.host_resources import skip_unsupported
 
 DATA = os.urandom(100_000)
@@ -63,7 +63,7 @@ def collect(
     *referenced: bytes,
     grace_s: float = GRACE_S,
     is_referenced: Callable[[bytes], bool] | None = None,
-) -> CollectReport:
+) -> GarbageCollectionReport:
     """Run a collection now, with a state that references only ``referenced``."""
     return store.collect(lambda _: set(referenced), is_referenced or referenced.__contains__, store.clock() - grace_s)
 
@@ -214,11 +214,11 @@ def test_quarantined_files_are_retained_while_they_may_be_the_only_replica(store
     collect(store, needed, repaired)
     left = {bytes.fromhex(file.name) for file in aside.iterdir()}
     assert left & set(digests) == {needed, last}
-    assert not store.restore_evicted_or_quarantined(needed)
+    assert not store.try_restore_replica(needed)
     (aside / needed.hex()).write_bytes(contents[0])  # as if the disk had recovered
-    assert system_calls(lambda: store.restore_evicted_or_quarantined(needed)) == ["rename", "fsync"]
+    assert system_calls(lambda: store.try_restore_replica(needed)) == ["rename", "fsync"]
     assert store.get(needed) == contents[0]
-    assert not store.restore_evicted_or_quarantined(forgotten)
+    assert not store.try_restore_replica(forgotten)
 
 
 @pytest.mark.parametrize("damage", ["flip", "truncate", "empty", "append"])
@@ -241,14 +241,14 @@ def test_corrupt_chunk_is_quarantined_and_repaired_by_put(store: ChunkStore, tmp
 def test_verify_once_trusts_a_file_until_it_is_modified(tmp_path: Path) -> None:
     store = ChunkStore(tmp_path / "chunks", verify_once=True)
     store.put(DIGEST, DATA)
-    assert store.open_verified(DIGEST) is None
+    assert store.open_if_known_intact(DIGEST) is None
     assert store.get(DIGEST) == store.get(DIGEST) == DATA
-    file = store.open_verified(DIGEST)
+    file = store.open_if_known_intact(DIGEST)
     assert file is not None
     assert os.pread(file.fd, len(DATA), 0) == DATA
     with chunk_file(tmp_path, DIGEST).open("r+b") as file:
         file.write(b"damage")
-    assert store.open_verified(DIGEST) is None
+    assert store.open_if_known_intact(DIGEST) is None
     with pytest.raises(ChunkCorrupt):
         store.get(DIGEST)
 
@@ -276,10 +276,10 @@ def test_collect_deletes_only_unpinned_chunks_past_their_grace_period(store: Chu
     for name in ("garbage", "referenced", "pinned"):
         store.put(digests[name], kinds[name])
     store.pin(digests["pinned"])
-    assert collect(store, digests["referenced"]) == CollectReport(0, 0, 2)
+    assert collect(store, digests["referenced"]) == GarbageCollectionReport(0, 0, 2)
     clock.now_s += GRACE_S
     store.put(digests["young"], kinds["young"])
-    assert collect(store, digests["referenced"]) == CollectReport(1, 10, 2)
+    assert collect(store, digests["referenced"]) == GarbageCollectionReport(1, 10, 2)
     assert not store.has(digests["garbage"])
     store.unpin(digests["pinned"])
     assert collect(store).deleted == 1
@@ -294,7 +294,7 @@ def test_grace_period_starts_when_a_chunk_is_first_found_unreferenced(store: Chu
     for _ in range(3):
         clock.now_s += GRACE_S
         assert collect(store, DIGEST).waiting == 0
-    assert collect(store) == CollectReport(0, 0, 1)
+    assert collect(store) == GarbageCollectionReport(0, 0, 1)
     clock.now_s += GRACE_S - 1
     assert collect(store).deleted == 0
     clock.now_s += 1

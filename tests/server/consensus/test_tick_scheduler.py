@@ -12,7 +12,7 @@ from raftfs.config import RaftTimes
 from raftfs.fault_injection.simulation.environment.event_loop import SimLoop, SimProcess, SimWorker
 from raftfs.net.overload import AdaptiveTimeout
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.core.elections import Elections
+from raftfs.server.consensus.core.elections import ElectionTimer
 from raftfs.server.consensus.core.engine import patch_engine_clock
 from raftfs.server.consensus.interfaces import MemberEnvironment
 from raftfs.server.consensus.raft_state import RaftContext, RaftState
@@ -29,12 +29,12 @@ def follower_state() -> RaftState:
 
 def make_elections(
     state: RaftState, now: list[float], sent: list[m.Message], start_election: Callable[[], None] = lambda: None
-) -> Elections:
+) -> ElectionTimer:
     clock = lambda: now[0]  # noqa: E731
     context = RaftContext(
         state, TIMES, lambda _peer, message: sent.append(message), clock, random.Random(1), AdaptiveTimeout(clock)
     )
-    return Elections(context, start_election)
+    return ElectionTimer(context, start_election)
 
 
 def test_pre_vote_starts_exactly_at_the_due_time() -> None:
@@ -142,12 +142,12 @@ def test_work_request_runs_a_full_tick_only_if_one_is_also_requested() -> None:
 
     async def main() -> None:
         scheduler = TickScheduler(lambda: done.append("turn"), loop.time, lambda: done.append("work"))
-        scheduler.request_work()
-        scheduler.request_work()
+        scheduler.request_partial_tick()
+        scheduler.request_partial_tick()
         await asyncio.sleep(1)
-        scheduler.request_work()
+        scheduler.request_partial_tick()
         scheduler.request_tick()
-        scheduler.request_work()
+        scheduler.request_partial_tick()
         await asyncio.sleep(1)
         scheduler.schedule(loop.time() + 0.5)
         await asyncio.sleep(1)

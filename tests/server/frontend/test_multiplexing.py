@@ -11,7 +11,7 @@ from multidict import CIMultiDict
 
 from raftfs import errors
 from raftfs.http import HttpMetrics, HttpServer, Request, Response
-from raftfs.http.connections.multiplexed_connection import PROTOCOLS, UPGRADE_TARGET, upgrade_response
+from raftfs.http.connections.multiplexed_connection import PROTOCOLS, UPGRADE_TARGET, encode_upgrade_response
 from raftfs.outgoing.sessions import read_body
 from raftfs.server.frontend.upstream import Upstream
 
@@ -103,7 +103,7 @@ async def test_invalid_frame_closes_the_connection(protocol: str) -> None:
         for wrong in (b"\xff\xff\xff\xff", b"\0\0\0\1\xc1"):  # too long; not MessagePack
             reader, writer = await asyncio.open_connection(*parts)
             writer.write(switch)
-            assert await reader.readexactly(len(upgrade_response(protocol))) == upgrade_response(protocol)
+            assert await reader.readexactly(len(encode_upgrade_response(protocol))) == encode_upgrade_response(protocol)
             writer.write(wrong)
             assert await reader.read() == b""
             writer.close()

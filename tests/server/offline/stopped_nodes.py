@@ -19,7 +19,7 @@ from raftfs.server.state import (
     UploadBegin,
     UploadChunk,
     encode,
-    required_format,
+    min_format_for_command,
 )
 from raftfs.server.state.commands import ChunkRef
 
@@ -61,7 +61,7 @@ class NodeBuilder:
         return index
 
     def _encode(self, command: Command) -> bytes:
-        return encode(Envelope(command, self.now_ms, format=required_format(command)))
+        return encode(Envelope(command, self.now_ms, format=min_format_for_command(command)))
 
     def close(self) -> None:
         self._journal.flush()

@@ -21,7 +21,7 @@ from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.cluster.disk_capacity import ALLOWED_WHEN_FULL, needs_free_space
 from raftfs.server.service.repair.state_transfer import StateSnapshotFetcher
 from raftfs.server.service.workers import BackgroundTasks
-from raftfs.server.state import check_copy
+from raftfs.server.state import verify_database_copy
 from raftfs.server.state.commands import (
     Append,
     Command,
@@ -246,12 +246,12 @@ async def test_lagging_member_uses_its_reserve_for_a_state_snapshot(
             fetcher = StateSnapshotFetcher(replace(context, config=config, space=space, background=background))
             fetcher.start_catch_up("n1")
             await asyncio.wait_for(fetcher.restart_needed.wait(), 60)
-            assert check_copy(disk / "snapshot" / "incoming.db").index == len(three.log.entries)
+            assert verify_database_copy(disk / "snapshot" / "incoming.db").index == len(three.log.entries)
             shutil.rmtree(disk / "snapshot")
 
             fetcher.restart_needed.clear()
             fill_disk(disk)
-            while space.release_reserve():
+            while space.try_release_reserve_piece():
                 fill_disk(disk)
             await background.close()
             fetcher.start_catch_up("n1")

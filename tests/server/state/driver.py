@@ -18,14 +18,14 @@ from raftfs.server.state import (
     Envelope,
     Page,
     Reader,
-    ReclaimResult,
+    ReclaimProgress,
     Result,
     Stat,
     StateMachine,
     encode,
 )
 from raftfs.server.state.rules import RULES, Rules
-from raftfs.server.state.storage.pack_writer import PackSizes
+from raftfs.server.state.storage.pack_writer import PackSizeLimits
 from raftfs.server.state.storage.repacking import DiskPressure
 
 FINGERPRINT = b"a request"
@@ -34,7 +34,9 @@ FINGERPRINT = b"a request"
 def open_test_machine(path: Path, **rules: Any) -> StateMachine:
     """Open a state machine that starts in the newest format without a switch entry, and packs even the smallest
     contents. ``rules`` override the rules of all formats."""
-    return StateMachine(path, version=FORMAT_VERSION, formats=formats_with_rules(**rules), packs=PackSizes(1, 100_000))
+    return StateMachine(
+        path, version=FORMAT_VERSION, formats=formats_with_rules(**rules), packs=PackSizeLimits(1, 100_000)
+    )
 
 
 def formats_with_rules(**rules: Any) -> dict[int, Rules]:
@@ -72,12 +74,12 @@ class Driver:
     def apply_entry(self, *envelopes: bytes) -> list[Result]:
         results = self.machine.apply(self.machine.applied_index + 1, 1, envelopes)
         if self.machine.needs_maintenance:
-            self.machine.run_maintenance()
+            self.machine.empty_wal_if_too_large()
         return results
 
-    def reclaim(self, pressure: DiskPressure = DiskPressure.NONE) -> ReclaimResult:
+    def reclaim(self, pressure: DiskPressure = DiskPressure.NONE) -> ReclaimProgress:
         """Reclaim space until nothing is left or a reader blocks progress."""
-        while (result := self.machine.reclaim_disk_space(2**40, pressure)) is ReclaimResult.PART:
+        while (result := self.machine.reclaim_disk_space(2**40, pressure)) is ReclaimProgress.PART:
             pass
         return result
 
@@ -110,7 +112,7 @@ class Driver:
         return (
             self.machine.revision,
             self.all_entries("/"),
-            self.reader.chunks_by_seq(0, 1_000),
+            self.reader.chunks_in_sequence_order(0, 1_000),
             [self.reader.upload(upload_id) for upload_id in range(1, 50)],
             self.reader.tokens(),
         )

@@ -25,7 +25,7 @@ from raftfs.server.state import (
     UploadChunk,
     UploadCopy,
     encode,
-    required_format,
+    min_format_for_command,
 )
 from tests.server.state.driver import Driver, chunk
 
@@ -98,7 +98,7 @@ def test_format_2_commands_are_accepted_only_after_the_switch(tmp_path: Path) ->
         return StateMachine(path, version=1)
 
     def result_code(command: Command) -> Code:
-        return driver.apply_entry(encode(Envelope(command, 1, format=required_format(command))))[0].code
+        return driver.apply_entry(encode(Envelope(command, 1, format=min_format_for_command(command))))[0].code
 
     key = TokenCreate("t", [], digest=bytes(32), s3_secret=SECRET)
     with Driver(tmp_path / "state.db", open_in_format_1) as driver:

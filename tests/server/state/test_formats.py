@@ -20,7 +20,7 @@ from raftfs.server.state import (
     SwitchFormat,
     copy_database,
     encode,
-    required_format,
+    min_format_for_command,
 )
 from tests.server.state.driver import Driver
 
@@ -32,7 +32,7 @@ def open_undecided(path: Path) -> StateMachine:
 
 
 def encode_envelopes(*commands: Command, at_ms: int = 1, key: str | None = None) -> list[bytes]:
-    return [encode(Envelope(command, at_ms, key, format=required_format(command))) for command in commands]
+    return [encode(Envelope(command, at_ms, key, format=min_format_for_command(command))) for command in commands]
 
 
 def result_codes(driver: Driver, envelopes: Sequence[bytes]) -> list[Code]:
@@ -46,7 +46,7 @@ def test_new_database_accepts_only_a_format_switch(tmp_path: Path) -> None:
         assert result_codes(driver, encode_envelopes(MakeDirectory("/early"), at_ms=9_000, key="k")) == [Code.INVALID]
         assert driver.list_paths("/") == []
         assert driver.reader.applied_position().revision == before.revision
-        assert driver.reader.stored_result("k") is None, "the key must be free for the retry"
+        assert driver.reader.find_idempotent_result("k") is None, "the key must be free for the retry"
         assert result_codes(driver, encode_envelopes(FIRST_SWITCH, MakeDirectory("/a"))) == [Code.OK, Code.CREATED]
         assert driver.machine.active_format == driver.reader.applied_position().format == FORMAT_VERSION
         assert driver.stat("/a").created_ms == 1, "a command of a format that is not active does not move the clock"
@@ -88,7 +88,7 @@ def test_envelope_that_requires_a_newer_format_is_invalid(driver: Driver) -> Non
     newer = encode(Envelope(MakeDirectory("/d"), 5_000, "k", b"f", format=FORMAT_VERSION + 1))
     unknown = msgspec.msgpack.encode([["Unheard", "/d"], 5_000, "k", b"f", FORMAT_VERSION + 1])
     assert result_codes(driver, [newer, unknown]) == [Code.INVALID, Code.INVALID]
-    assert driver.reader.stored_result("k") is None
+    assert driver.reader.find_idempotent_result("k") is None
     assert driver.list_paths("/") == []
 
 

@@ -20,7 +20,7 @@ import pytest
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import CorruptData, StorageFull
 from raftfs.server.state import (
-    AppliedPosition,
+    AppliedLogPosition,
     Code,
     Command,
     CommitFile,
@@ -119,7 +119,7 @@ def all_rows(path: Path) -> list[object]:
 def test_new_state_starts_at_index_and_revision_0(driver: Driver) -> None:
     machine = driver.machine
     assert (machine.applied_index, machine.applied_term, machine.revision) == (0, 0, 0)
-    assert driver.reader.applied_position() == AppliedPosition(0, 0, 0, bytes(32), FORMAT_VERSION)
+    assert driver.reader.applied_position() == AppliedLogPosition(0, 0, 0, bytes(32), FORMAT_VERSION)
 
 
 def test_empty_entry_advances_the_index_but_not_the_revision(driver: Driver) -> None:
@@ -128,7 +128,7 @@ def test_empty_entry_advances_the_index_but_not_the_revision(driver: Driver) -> 
     assert (driver.machine.applied_index, driver.machine.applied_term, driver.machine.revision) == (1, 3, 0)
     assert repr(driver.machine).endswith(": entry 1, revision 0>")
     assert driver.machine.state_hash != before
-    assert driver.reader.applied_position() == AppliedPosition(1, 3, 0, driver.machine.state_hash, FORMAT_VERSION)
+    assert driver.reader.applied_position() == AppliedLogPosition(1, 3, 0, driver.machine.state_hash, FORMAT_VERSION)
 
 
 def test_applied_entries_are_skipped_and_gaps_are_an_error(driver: Driver) -> None:
@@ -149,7 +149,7 @@ def test_restart_resumes_at_the_applied_position(driver: Driver) -> None:
     assert driver.reader.applied_position() == before
     machine = driver.machine
     assert (
-        AppliedPosition(
+        AppliedLogPosition(
             machine.applied_index, machine.applied_term, machine.revision, machine.state_hash, machine.active_format
         )
         == before
@@ -213,7 +213,7 @@ def test_exception_rolls_back_the_whole_entry(driver: Driver) -> None:
     with pytest.raises(ZeroDivisionError):
         driver.apply_entry(*entry)
     assert (driver.reader.applied_position(), driver.observable_state()) == (before, rows)
-    assert driver.reader.stored_result("k") is None
+    assert driver.reader.find_idempotent_result("k") is None
     driver.machine._handlers[Remove] = good
     results = driver.apply_entry(*entry)
     assert [(result.code, result.revision) for result in results] == [(Code.CREATED, 2), (Code.OK, 3)]
@@ -255,7 +255,7 @@ def test_batching_of_new_files_does_not_change_the_state(
     with closing(StateMachine(tmp_path / "each", version=FORMAT_VERSION)) as machine:
         rows = machine._rows
         rows.prefetcher.expect_paths = lambda files: None  # type: ignore[method-assign]
-        machine._tree._can_skip_checks = lambda command: False  # type: ignore[method-assign]
+        machine._tree._can_use_fast_create = lambda command: False  # type: ignore[method-assign]
 
         def add(table: str, row: Sequence[Any]) -> None:
             InsertBuffer.add(rows, table, row)

@@ -80,7 +80,7 @@ class SqlBug:
 
 
 def ignore_idempotency_keys(machine: StateMachine) -> None:
-    machine._idempotency.replay = lambda key, fingerprint: None  # type: ignore[method-assign]
+    machine._idempotency.find_result_to_replay = lambda key, fingerprint: None  # type: ignore[method-assign]
     machine._idempotency.store_result = lambda key, fingerprint, code, encoded: None  # type: ignore[method-assign]
 
 
@@ -91,11 +91,11 @@ def ignore_preconditions(machine: StateMachine) -> None:
 
 def never_fork_shared_content(machine: StateMachine) -> None:
     """Append after the bytes of another version of the same content, where no reader sees the new data."""
-    machine._handlers[Append].__self__._needs_fork = lambda old: False  # type: ignore[attr-defined]
+    machine._handlers[Append].__self__._needs_content_fork = lambda old: False  # type: ignore[attr-defined]
 
 
 def forget_versions_in_snapshots(machine: StateMachine) -> None:
-    machine._handlers[Forget].__self__._find_snapshot_in = lambda since, until: None  # type: ignore[attr-defined]
+    machine._handlers[Forget].__self__._find_snapshot_in_range = lambda since, until: None  # type: ignore[attr-defined]
 
 
 def drop_rename_events(machine: StateMachine) -> None:

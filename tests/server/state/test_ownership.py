@@ -39,7 +39,7 @@ from raftfs.server.state import (
     Undelete,
     encode,
 )
-from raftfs.server.state.standby_markers import MarkerChange, StandbyMarker
+from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
 from tests.server.state.driver import Driver, open_test_machine
 
 LIMIT = 8
@@ -244,7 +244,7 @@ def test_format_switch_assigns_existing_shares_to_their_tokens(old: Driver) -> N
     old.do(ShareCreate("public", "/team", creator="ci"), token=later)
     old.do(ShareCreate("lasting", "/", creator="lasting"), token=create_token(old, "lasting", "writer:/"))
     assert len(old.reader.shares(ends_ms)) == 4, "format 4 is frozen"
-    assert [one.name for one in old.reader.shares_of_token("ci")] == ["public", "of-later"]
+    assert [one.name for one in old.reader.shares_created_by_token("ci")] == ["public", "of-later"]
     assert old.do(TokenRevoke("ci", shares=True)).code is Code.INVALID
     old.do(SwitchFormat(4, 5))
     assert [one.name for one in old.reader.shares(ends_ms)] == ["lasting", "of-earlier"]
@@ -257,7 +257,7 @@ def _version_revisions(driver: Driver, path: str) -> list[int]:
 
 
 def _become_standby(driver: Driver) -> None:
-    assert driver.do(Transaction([], [], MarkerChange(0, StandbyMarker("source", ["/team"])))).code is Code.OK
+    assert driver.do(Transaction([], [], StandbyMarkerChange(0, StandbyMarker("source", ["/team"])))).code is Code.OK
 
 
 def test_only_a_replicator_can_forget_versions_on_a_standby(driver: Driver, old: Driver) -> None:

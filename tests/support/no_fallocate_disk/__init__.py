@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from raftfs.fault_injection.nemesis.machine import CannotRun, run_cmd
-from raftfs.fault_injection.powercut.disk import check_fuse
+from raftfs.fault_injection.nemesis.machine import CannotRun, run_program
+from raftfs.fault_injection.powercut.disk import require_root_and_fuse
 from tests.support.host_resources import skip_unsupported
 
 
@@ -18,12 +18,12 @@ from tests.support.host_resources import skip_unsupported
 def no_fallocate_disk(folder: Path, size: int, *modes: str) -> Iterator[None]:
     """Mount a disk of ``size`` bytes at ``folder`` during a ``with`` block. For ``modes``, see ``__main__.py``."""
     try:
-        check_fuse()
+        require_root_and_fuse()
     except CannotRun as error:
         skip_unsupported(f"a file system that reserves nothing: {error}")
     backing = folder.with_name(f"{folder.name}.below")
     backing.mkdir()
-    run_cmd("mount", "-t", "tmpfs", "-o", f"size={size},mode=0700", "tmpfs", str(backing))
+    run_program("mount", "-t", "tmpfs", "-o", f"size={size},mode=0700", "tmpfs", str(backing))
     with subprocess.Popen(
         [sys.executable, "-m", "tests.support.no_fallocate_disk", str(backing), str(folder), *modes]
     ) as process:
@@ -33,7 +33,7 @@ def no_fallocate_disk(folder: Path, size: int, *modes: str) -> Iterator[None]:
                 time.sleep(0.01)
             yield
         finally:
-            run_cmd("umount", "--lazy", str(folder), check=False)
+            run_program("umount", "--lazy", str(folder), check=False)
             process.kill()
             process.wait()
-            run_cmd("umount", "--lazy", str(backing))
+            run_program("umount", "--lazy", str(backing))

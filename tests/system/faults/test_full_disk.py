@@ -127,6 +127,7 @@ def test_cluster_degrades_and_recovers_as_one_two_and_all_disks_fill_up(disks: P
 
         for file in ballast.values():
             file.unlink()
+        wait_until("all members to notice the free space", lambda: not full_members(cluster))
         wait_until("room", lambda: put(cluster.url, "/refused", small).status == 201)
         write("/large-again", "/small-again")
         verify_converged(cluster)

@@ -19,7 +19,7 @@ from raftfs.client.api.cluster import reasons_not_to_stop
 from raftfs.client.doctor import diagnose
 from raftfs.client.options import Options
 from raftfs.config import FrontendConfig
-from raftfs.s3.auth.access_keys import AccessKeys
+from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.server import S3Config, S3Server
 from raftfs.server.frontend.app import Frontend
 from tests.server.consensus.transport.test_peer_port import until
@@ -158,7 +158,7 @@ async def test_s3_multipart_upload_over_slow_links_sends_each_chunk_once(tmp_pat
         secret = await cluster.client.token_create("key", ["admin:/"], s3=True)
         await cluster.client.mkdir("/bucket")
         cluster.network.limit(20 * MBIT)
-        async with S3Server(S3Config("127.0.0.1:0"), AccessKeys(Options((cluster.frontend,)))) as server:
+        async with S3Server(S3Config("127.0.0.1:0"), AccessKeyCache(Options((cluster.frontend,)))) as server:
             s3 = boto3.client(
                 "s3", endpoint_url=server.url, aws_access_key_id="key", aws_secret_access_key=secret,
                 region_name="us-east-1",

@@ -53,7 +53,7 @@ from raftfs.server.state.commands import (
     Remove,
     Rename,
     ReplaceChunk,
-    ReportLag,
+    ReportReplicationLag,
     ReturnDelegation,
     SetClock,
     SetMetadata,
@@ -79,8 +79,14 @@ from raftfs.server.state.commands import (
     UploadPlan,
     encode,
 )
-from raftfs.server.state.queries.listing import ListingQuery, encode_cursor
-from raftfs.server.state.standby_markers import EntryTimestamps, Lag, MarkerChange, ReplicatedObjects, StandbyMarker
+from raftfs.server.state.queries.listing import ListingQuery, encode_listing_cursor
+from raftfs.server.state.standby_markers import (
+    EntryTimestamps,
+    Lag,
+    ReplicatedObjects,
+    StandbyMarker,
+    StandbyMarkerChange,
+)
 from tests.system.security.route_table import examples
 
 CORPUS = Path(__file__).parent / "corpus"
@@ -133,11 +139,11 @@ COMMANDS: list[Command] = [
     Delegate("/d/f", Claim("jobs/nightly", 1), 1),
     ReturnDelegation("/d/f", Claim("jobs/nightly", 1), 1, [DelegatedLock(7, True, 0, 10)]),
     LeaseRelease("jobs/nightly", 1),
-    ReportLag("a", "b", Lag(1500, 2, 3)),
+    ReportReplicationLag("a", "b", Lag(1500, 2, 3)),
     Transaction(
         [],
         [CommitFile("/followed/f", 1, data=b"f", parents=True)],
-        MarkerChange(
+        StandbyMarkerChange(
             0,
             StandbyMarker("a", ["/followed"], 1, 5, is_promoted=True),
             False,
@@ -363,7 +369,7 @@ def valid_inputs() -> dict[str, list[bytes]]:
 def _cursor_bytes(query: ListingQuery, last: list[str]) -> bytes:
     import base64
 
-    text = encode_cursor(query, 4, last)
+    text = encode_listing_cursor(query, 4, last)
     return base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
 
 

@@ -171,7 +171,7 @@ def handshake_target(transport: type[PeerTransport] = PeerTransport) -> Iterator
 
 @contextmanager
 def bulk_target(
-    client: type[rpc.BulkClient] = rpc.BulkClient, server: type[rpc.BulkServer] = rpc.BulkServer
+    client: type[rpc.PeerRpcClient] = rpc.PeerRpcClient, server: type[rpc.PeerRpcServer] = rpc.PeerRpcServer
 ) -> Iterator[Check]:
     """A malformed bulk request or response closes its connection and has no other effect."""
 

@@ -64,7 +64,7 @@ class UnlimitedFrameConnection(frames.Connection):
         super().__init__(**{**options, "frame_bytes_max": 10**9})
 
 
-class UnvalidatingBulkClient(rpc.BulkClient):
+class UnvalidatingBulkClient(rpc.PeerRpcClient):
     """Decodes every frame as a response, without handling errors."""
 
     def _on_frame(self, connection: frames.Connection, raw: bytes) -> None:

@@ -65,7 +65,8 @@ def test_client_tests_pass_on_the_emulated_platform(system: str) -> None:
     files = [f"tests/{name}" for name in (*CLIENT_TEST_FILES, *more)]
     done = run_on(system, "-m", "pytest", "-q", "-p", "no:cacheprovider", *left_out, *files)
     assert done.returncode == 0, done.stdout[-10_000:]
-    assert f" {len(left_out)} deselected" in done.stdout
+    for file, _, test in (name.partition("::") for name in UNSUPPORTED_TESTS[system]):
+        assert f"def {test.partition('[')[0]}(" in (ROOT / "tests" / file).read_text(encoding="utf-8")
 
 
 @pytest.mark.parametrize(

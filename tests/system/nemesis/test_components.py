@@ -35,23 +35,23 @@ def test_schedule_contains_only_the_requested_kinds() -> None:
 
 
 def test_body_identifies_its_write() -> None:
-    assert bodies.parse_value("/cell", bodies.generate("/cell", "v1", 5000)) == "v1"
-    assert bodies.parse_value("/cell", bodies.generate("/cell", "v1", 0)) == "v1"
+    assert bodies.verify_and_parse_value("/cell", bodies.generate_file_body("/cell", "v1", 5000)) == "v1"
+    assert bodies.verify_and_parse_value("/cell", bodies.generate_file_body("/cell", "v1", 0)) == "v1"
 
 
 def test_corrupt_or_misplaced_body_is_detected() -> None:
-    body = bodies.generate("/cell", "v1", 5000)
+    body = bodies.generate_file_body("/cell", "v1", 5000)
     for wrong in (b"", body[:-1], body + b"x", body[:-1] + bytes([body[-1] ^ 1]), body[:40], b"x" * 400):
-        assert isinstance(bodies.parse_value("/cell", wrong), bodies.CorruptBody)
-    assert isinstance(bodies.parse_value("/other", body), bodies.CorruptBody)
+        assert isinstance(bodies.verify_and_parse_value("/cell", wrong), bodies.CorruptBody)
+    assert isinstance(bodies.verify_and_parse_value("/other", body), bodies.CorruptBody)
 
 
 @pytest.mark.parametrize("ahead_s", [86_400, -30, 0])
 def test_clock_offset_is_detected_from_the_date_header(ahead_s: int) -> None:
     headers = {"Date": email.utils.formatdate(time.time() + ahead_s, usegmt=True)}
-    assert clock.date_matches_offset(headers, ahead_s)
-    assert not clock.date_matches_offset(headers, ahead_s + 30)
-    assert not clock.date_matches_offset(headers, ahead_s - 30)
+    assert clock.date_header_matches_offset(headers, ahead_s)
+    assert not clock.date_header_matches_offset(headers, ahead_s + 30)
+    assert not clock.date_header_matches_offset(headers, ahead_s - 30)
 
 
 def _history(*results: str) -> list[h.Operation]:

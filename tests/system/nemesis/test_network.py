@@ -68,21 +68,21 @@ def fetch(network):
 
 @pytest.mark.parametrize("host", ["a", "b"])
 def test_delay_applies_in_both_directions(network, fetch, host):
-    network.set_latency(host, 0.2, on=True)
+    network.toggle_added_latency(host, 0.2, on=True)
     assert fetch(1) >= 0.4
     fetch(1_000_000)
-    network.set_latency(host, 0.2, on=False)
+    network.toggle_added_latency(host, 0.2, on=False)
     network.close()
     fetch(1)  # no longer needs the delay line
 
 
 @pytest.mark.parametrize("host", ["a", "b"])
 def test_lowest_bandwidth_limit_applies(network, fetch, host):
-    network.limit_rate(host, 8_000, on=True)
-    network.limit_rate(host, 100_000, on=True)
+    network.toggle_bandwidth_limit(host, 8_000, on=True)
+    network.toggle_bandwidth_limit(host, 100_000, on=True)
     assert fetch(1_100_000) >= 1
-    network.limit_rate(host, 8_000, on=False)
-    network.limit_rate(host, 100_000, on=False)
+    network.toggle_bandwidth_limit(host, 8_000, on=False)
+    network.toggle_bandwidth_limit(host, 100_000, on=False)
     command = [*network.netns_exec_prefix(host), "tc", "qdisc"]
     queues = subprocess.run(command, capture_output=True, text=True, check=True).stdout
     assert "tbf" not in queues

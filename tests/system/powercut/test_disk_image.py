@@ -148,12 +148,12 @@ def test_inode_is_collected_once_durably_removed_and_closed() -> None:
     image = DiskImage()
     inode = put_durably(image, "/a", b"1")
     image.remove("/a")
-    image.collect_garbage([])
+    image.delete_unreachable_inodes([])
     assert inode in image.inodes  # the removal may be lost
     image.sync_directory(ROOT_INODE)
-    image.collect_garbage([inode])
+    image.delete_unreachable_inodes([inode])
     assert inode in image.inodes  # it is open
-    image.collect_garbage([])
+    image.delete_unreachable_inodes([])
     assert inode not in image.inodes
 
 
@@ -164,7 +164,7 @@ def test_removed_directory_may_reappear_with_its_contents() -> None:
     put(image, "/d/a", b"1")
     image.remove("/d/a")
     image.remove("/d")
-    image.collect_garbage([])
+    image.delete_unreachable_inodes([])
     assert (
         0
         < count_outcomes(image, lambda left: "d/a" in left)
@@ -172,7 +172,7 @@ def test_removed_directory_may_reappear_with_its_contents() -> None:
         < len(SEEDS)
     )
     image.sync_directory(ROOT_INODE)
-    image.collect_garbage([])
+    image.delete_unreachable_inodes([])
     assert count_outcomes(image, lambda left: left == {}) == len(SEEDS)
 
 
@@ -182,7 +182,7 @@ def test_seed_determines_the_survivors(tmp_path: Path) -> None:
         put(image, f"/{number}", bytes([number]) * 3000)
     trees = [tmp_path / "1", tmp_path / "2", tmp_path / "3"]
     for tree, seed in zip(trees, (7, 7, 8), strict=True):
-        image.lose_power(random.Random(seed), tree)
+        image.export_files_after_power_cut(random.Random(seed), tree)
     contents = [{path.name: path.read_bytes() for path in tree.iterdir()} for tree in trees]
     assert contents[0] == contents[1] != contents[2]
     again = DiskImage.load(trees[0])

@@ -122,7 +122,7 @@ def test_no_request_completes_after_the_cut(disk: PowerCutDisk) -> None:
     path.write_bytes(b"1")
     sync(path)
     sync(disk.mountpoint)
-    disk.cut_power_after(3)
+    disk.cut_power_after_changes(3)
     completed: list[int] = []
 
     def write() -> None:
@@ -138,7 +138,7 @@ def test_no_request_completes_after_the_cut(disk: PowerCutDisk) -> None:
 
     thread = threading.Thread(target=write)
     thread.start()
-    assert disk.wait_for_cut(30)
+    assert disk.wait_for_power_cut(30)
     disk.power_off()
     thread.join(30)
     assert completed == [0, 1], "the third change was never done"
@@ -200,7 +200,7 @@ def test_seed_determines_what_survives_on_the_mounted_disk(tmp_path: Path) -> No
             for name in range(20):
                 (disk.mountpoint / f"{name:02}").write_bytes(bytes([name]) * 9000)
             disk.power_off()
-            left.append({path.name: path.read_bytes() for path in disk.cycle_start_files_dir.iterdir()})
+            left.append({path.name: path.read_bytes() for path in disk.files_dir_at_power_on.iterdir()})
         finally:
             disk.close()
     assert left[0] == left[1] != left[2]

@@ -16,7 +16,7 @@ from raftfs.config import AuthConfig, FrontendConfig, MemberConfig, RaftTimes
 from raftfs.http.host_names import AllowedHosts
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
-from raftfs.webdav.callers import CallerAuth
+from raftfs.webdav.callers import CallerAuthenticator
 from raftfs.webdav.server import WebdavConfig, WebdavServer
 from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.support.three_services import until
@@ -37,7 +37,7 @@ FOREIGN_HOST = "pages.example:7400"
 )  # fmt: skip
 async def test_own_host_name_is_accepted(host: str) -> None:
     given = ["https://files.example.org/store", "peer.example:7411", "listen.example", "b\u00fccher.example", None]
-    assert await AllowedHosts(given, "host_names").accepts_host(host)
+    assert await AllowedHosts(given, "host_names").is_host_allowed(host)
 
 
 @pytest.mark.parametrize(
@@ -52,7 +52,7 @@ async def test_own_host_name_is_accepted(host: str) -> None:
     ],
 )
 async def test_foreign_host_name_is_rejected(host: str) -> None:
-    assert not await AllowedHosts(["https://files.example.org"], "host_names").accepts_host(host)
+    assert not await AllowedHosts(["https://files.example.org"], "host_names").is_host_allowed(host)
 
 
 class ServerUrls(NamedTuple):
@@ -78,7 +78,9 @@ async def serve(stack: AsyncExitStack, folder: Path, auth: AuthConfig | None) ->
     node = await stack.enter_async_context(Node(config))
     await until(lambda: all(ok for _, ok, _ in node.service.cluster.readiness_checks()))
     frontend = FrontendConfig(listen=f"127.0.0.1:{front}", nodes=[node.url], host_names=["files.example"])
-    webdav = WebdavServer(WebdavConfig("127.0.0.1:0", host_names=("files.example",)), CallerAuth(Options((node.url,))))
+    webdav = WebdavServer(
+        WebdavConfig("127.0.0.1:0", host_names=("files.example",)), CallerAuthenticator(Options((node.url,)))
+    )
     url = (await stack.enter_async_context(Frontend(frontend))).url
     return ServerUrls(node.url, url, (await stack.enter_async_context(webdav)).url)
 

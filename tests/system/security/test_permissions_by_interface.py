@@ -23,18 +23,18 @@ from botocore.config import Config
 from botocore.exceptions import ClientError
 
 from raftfs import Client, Node, NodeConfig, paths
-from raftfs.client.blocking.loop_thread import LoopThread
+from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.options import Options
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.config import FrontendConfig, MemberConfig, RaftTimes
 from raftfs.http import header_names
 from raftfs.net.tokens import s3_token
-from raftfs.s3.auth.access_keys import AccessKeys
+from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.server import S3Config, S3Server
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
 from raftfs.testing.processes import raftfs_command
-from raftfs.webdav.callers import CallerAuth
+from raftfs.webdav.callers import CallerAuthenticator
 from raftfs.webdav.server import WebdavConfig, WebdavServer
 from raftfs_cli.main import run
 from raftfs_cli.terminal.exit_codes import DENIED
@@ -298,7 +298,7 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
         reserve_bytes=SMALL_RESERVE_BYTES,
     )  # fmt: skip
     with ExitStack() as stack:
-        thread = LoopThread()
+        thread = EventLoopThread()
         stack.callback(thread.stop)
 
         def serve(server: Any) -> str:
@@ -308,8 +308,8 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
 
         node = serve(Node(config))
         frontend = serve(Frontend(FrontendConfig(listen=f"127.0.0.1:{front}", nodes=[node])))
-        s3 = serve(S3Server(S3Config("127.0.0.1:0"), AccessKeys(Options((node,), token=ROOT))))
-        webdav = serve(WebdavServer(WebdavConfig("127.0.0.1:0"), CallerAuth(Options((node,)))))
+        s3 = serve(S3Server(S3Config("127.0.0.1:0"), AccessKeyCache(Options((node,), token=ROOT))))
+        webdav = serve(WebdavServer(WebdavConfig("127.0.0.1:0"), CallerAuthenticator(Options((node,)))))
         fs = stack.enter_context(Client(node, token=ROOT))
         while fs.cluster_status().format != FORMAT_VERSION:
             pass

@@ -12,7 +12,7 @@ import pytest
 from raftfs import AsyncClient
 from raftfs.client.options import Options
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
-from raftfs.server.state.queries.listing import ListingQuery, encode_cursor
+from raftfs.server.state.queries.listing import ListingQuery, encode_listing_cursor
 from tests.system.security.token_requests import AUTH, ROOT, new_token, send
 
 
@@ -40,7 +40,7 @@ async def test_public_requests_never_reveal_removed_or_replaced_files(fs: AsyncC
     await fs.share("/site", public=True)
     link = (await fs.share("/site")).removeprefix(url)
     cursors = [
-        f"/v1/dirs/site?{text}cursor={encode_cursor(query, old, ['a'])}"
+        f"/v1/dirs/site?{text}cursor={encode_listing_cursor(query, old, ['a'])}"
         for text, query in (
             ("", ListingQuery("/site", False, None)), ("recursive&", ListingQuery("/site", True, None)),
             ("glob=*&", ListingQuery("/site", False, "*")),

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from raftfs import AsyncClient
 from raftfs.client.gateway_client import GatewayClient
-from raftfs.s3.auth.access_keys import AccessKeys
+from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.server import S3Config, S3Server
 from tests.s3.conftest import Endpoint
 from tests.s3.test_fast_path import exchange, signed
@@ -30,7 +30,7 @@ async def test_access_keys_do_not_inherit_the_gateway_permissions(tmp_path: Path
         options = GatewayClient(
             cluster.nodes[cluster.leader()].url, ca=files.ca, cert=files.cert, key=files.key
         ).options
-        async with S3Server(S3Config("127.0.0.1:0"), AccessKeys(options)) as server:
+        async with S3Server(S3Config("127.0.0.1:0"), AccessKeyCache(options)) as server:
 
             async def status(target: str) -> bytes:
                 request = signed(Endpoint(server.url, None, "scoped", secret), target)

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from raftfs import AsyncClient, errors
-from raftfs.client.api.shares import revoke_with_shares
+from raftfs.client.api.shares import revoke_token_and_its_shares
 from raftfs.client.options import Options
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
@@ -186,5 +186,5 @@ async def test_token_is_revoked_with_its_shares_even_during_an_upgrade(tmp_path:
         if version == 4:
             with pytest.raises(errors.UpgradeUnfinished):
                 await fs.token_revoke("ci", shares=True)
-        await revoke_with_shares(fs, "ci")
+        await revoke_token_and_its_shares(fs, "ci")
         assert (await fs.token_list(), await fs.shares()) == ([], [earlier])

@@ -18,7 +18,7 @@ from raftfs import limits, paths
 from raftfs.client.api import transfer
 from raftfs.client.local import symlinks
 from raftfs.client.local.filters import ExcludeRules
-from raftfs.client.local.names import parents_of
+from raftfs.client.local.names import ancestor_paths
 from raftfs.client.synchronization.two_way.record import SyncedFile, VolumeIdentity
 
 _TIMESTAMP_RESOLUTION_NS: Final = 20_000_000  # two changes within this time may produce the same timestamps
@@ -31,7 +31,7 @@ class LocalSyncTree:
         self.path = path
         self.sizes: dict[str, int] = {}  # of all files
         self.fingerprints: dict[str, tuple[int, ...]] = {}  # of the files, at the time of the comparison
-        self.content_ids: dict[str, str] = {}  # see ``hash_content``
+        self.content_ids: dict[str, str] = {}  # see ``compute_content_id``
         self.directories: set[str] = set()
         self.unreadable: set[str] = set()  # paths for which only the name is known
         self.vanished: set[str] = set()  # files that were listed, but could not be opened
@@ -51,9 +51,9 @@ class LocalSyncTree:
             self.unreadable.add(path.relative_to(self.path).as_posix())
         self.sizes = {paths.relative_to(name, top): size for _, name, size in tree.files}
         empty = [paths.relative_to(name, top) for name in tree.empty_directories]
-        self.directories = {above for name in (*self.sizes, *self.unreadable, *empty) for above in parents_of(name)}
+        self.directories = {above for name in (*self.sizes, *self.unreadable, *empty) for above in ancestor_paths(name)}
         self.directories.update(empty)
-        await asyncio.to_thread(self._find_volumes)
+        await asyncio.to_thread(self._scan_symlinks_and_volumes)
 
         async def digest(name: str) -> None:
             fingerprint, before = file_fingerprint(self.path / name), known.get(name)
@@ -62,16 +62,16 @@ class LocalSyncTree:
                 self.content_ids[name] = before.content_id
                 return
             try:
-                self.content_ids[name] = await asyncio.to_thread(hash_content, self.path / name)
+                self.content_ids[name] = await asyncio.to_thread(compute_content_id, self.path / name)
             except OSError:
                 self.vanished.add(name)
 
         await transfer.for_each(self.sizes, digest, concurrency)
         self.unreadable |= self.vanished
 
-    def _find_volumes(self) -> None:
-        self.links = symlinks.find_links(self.path, self.directories)
-        bound = _mount_points()
+    def _scan_symlinks_and_volumes(self) -> None:
+        self.links = symlinks.map_paths_to_first_symlink(self.path, self.directories)
+        bound = _mount_points_and_basenames()
         for name in ("", *self.directories):
             with suppress(OSError):
                 volume = identify_volume(self.path / name, bound)
@@ -79,9 +79,9 @@ class LocalSyncTree:
                     self.volumes[name] = volume
 
     def is_readable(self, name: str) -> bool:
-        return not self.unreadable or self.unreadable.isdisjoint((name, *parents_of(name)))
+        return not self.unreadable or self.unreadable.isdisjoint((name, *ancestor_paths(name)))
 
-    def is_unchanged(self, name: str) -> bool:
+    def is_unchanged_since_scan(self, name: str) -> bool:
         """Return True if a file has not changed since the comparison, or is still missing."""
         if name not in self.sizes:
             return not os.path.lexists(self.path / name)
@@ -94,9 +94,9 @@ class LocalSyncTree:
         """Return the sync root and the mount points below it. A file can be renamed only within one of these."""
         return ["", *(name for name in self.volumes if name and name not in self.links)]
 
-    def file_system_of(self, name: str) -> str:
+    def file_system_root_of(self, name: str) -> str:
         """Return the innermost of ``file_system_roots`` that contains ``name``, which must not be below a link."""
-        return next((above for above in parents_of(name) if above in self.volumes), "")
+        return next((above for above in ancestor_paths(name) if above in self.volumes), "")
 
     def record_rename(self, name: str, new: str) -> None:
         self.sizes[new], self.content_ids[new] = self.sizes.pop(name), self.content_ids.pop(name)
@@ -113,7 +113,7 @@ def identify_volume(path: Path, mount_points: frozenset[str] = frozenset()) -> V
     return VolumeIdentity(found.st_ino, is_mount)
 
 
-def _mount_points() -> frozenset[str]:
+def _mount_points_and_basenames() -> frozenset[str]:
     """Return this machine's mount points, plus their base names for a quick preliminary check."""
     found: set[str] = set()
     if sys.platform == "linux":
@@ -138,7 +138,7 @@ def fingerprint_unless_recent(fingerprint: tuple[int, ...]) -> tuple[int, ...]:
     return fingerprint if fingerprint and time.time_ns() - max(fingerprint[-2:]) > _TIMESTAMP_RESOLUTION_NS else ()
 
 
-def hash_content(path: Path) -> str:
+def compute_content_id(path: Path) -> str:
     """Return a file's content ID: its digest, followed by ``x`` if it is executable. Raises OSError."""
     hashed = blake3()
     with path.open("rb", buffering=0) as file:

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from raftfs.client.local.names import parents_of
+from raftfs.client.local.names import ancestor_paths
 from raftfs.client.synchronization.deletion_limit import (
     OVERRIDE_HINT,
     are_all_dotfiles,
@@ -16,7 +16,7 @@ from raftfs.client.synchronization.deletion_limit import (
 )
 from raftfs.client.synchronization.local_sync import RemoteEntries
 from raftfs.client.synchronization.two_way.folder import LocalSyncTree
-from raftfs.client.synchronization.two_way.plan import TwoWayPlan
+from raftfs.client.synchronization.two_way.plan import TwoWaySyncPlan
 from raftfs.client.synchronization.two_way.record import SyncedFile, VolumeIdentity, whole_file_digest
 from raftfs.errors import InvalidRequest
 
@@ -26,13 +26,13 @@ _RECOVERY_HINT: Final = (
 )
 
 
-def check_mounted(
+def check_disks_are_mounted(
     tree: LocalSyncTree, stored: RemoteEntries, known: Mapping[str, SyncedFile], volumes: Mapping[str, VolumeIdentity]
 ) -> None:
     """Raise InvalidRequest if the sync root, or a disk mounted or linked below it, looks unmounted or replaced."""
     below: dict[str, list[str]] = {name: [] for name in ("", *volumes)}
     for name in filter(tree.is_readable, without_junk_files(known.keys() & stored.keys())):
-        for above in below.keys() & {"", *parents_of(name)}:
+        for above in below.keys() & {"", *ancestor_paths(name)}:
             below[above].append(name)
     if _looks_emptied(without_junk_files(tree.sizes), below[""]):
         raise _guard_error(f"{tree.path} is empty or has only stray files, as it is when a disk is not mounted")
@@ -50,7 +50,7 @@ def check_mounted(
             )
 
 
-def check_deletions(plan: TwoWayPlan, top: str, max_delete: float | None) -> None:
+def check_deletion_limit(plan: TwoWaySyncPlan, top: str, max_delete: float | None) -> None:
     """Raise InvalidRequest if a plan deletes too many files on one side. Renamed files do not count; they are
     recognized by a counterpart with the same digest, or with the same size if they consist of several chunks."""
     tree = plan.local

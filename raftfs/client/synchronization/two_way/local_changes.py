@@ -20,12 +20,12 @@ from raftfs.client.local import symlinks
 from raftfs.client.local.files import copy_permissions
 from raftfs.client.local.temporary_files import STAGED
 from raftfs.client.synchronization.two_way.folder import (
+    compute_content_id,
     file_fingerprint,
     fingerprint_unless_recent,
-    hash_content,
     identify_volume,
 )
-from raftfs.client.synchronization.two_way.plan import TwoWayPlan
+from raftfs.client.synchronization.two_way.plan import TwoWaySyncPlan
 from raftfs.client.synchronization.two_way.record import SyncedFile
 from raftfs.client.synchronization.two_way.trash import LocalTrash
 from raftfs.disk.file_attributes import is_executable
@@ -40,11 +40,11 @@ _FILE_CHANGED_ERRORS: Final = (FileNotFoundError, FileExistsError, NotADirectory
 _PAIR_ID_LENGTH: Final = 16
 
 
-class LocalApplier:
+class LocalChangeApplier:
     """Applies a sync plan to the local directory. ``pair`` identifies the two directories being synchronized."""
 
     def __init__(
-        self, plan: TwoWayPlan, trash: LocalTrash, pair: str, on_error: Callable[[Path, Exception], None]
+        self, plan: TwoWaySyncPlan, trash: LocalTrash, pair: str, on_error: Callable[[Path, Exception], None]
     ) -> None:
         self._plan, self._tree, self._trash, self._on_error = plan, plan.local, trash, on_error
         self._staging_name = STAGED + pair[:_PAIR_ID_LENGTH]
@@ -52,7 +52,7 @@ class LocalApplier:
     def _apply_if_unchanged(self, name: str, change: Callable[[], object]) -> bool:
         """Apply ``change`` to a file. Return False if it failed or must be deferred to the next run."""
         try:
-            if self._tree.is_unchanged(name) and not symlinks.has_link_ancestor(self._tree.path, name):
+            if self._tree.is_unchanged_since_scan(name) and not symlinks.has_link_ancestor(self._tree.path, name):
                 change()
                 return True
         except _FILE_CHANGED_ERRORS:
@@ -71,7 +71,7 @@ class LocalApplier:
         for name in sorted(plan.remove_local, reverse=True):  # entries before their directory
             if name in tree.sizes and self._apply_if_unchanged(name, partial(self._trash.remove, name)):
                 del tree.sizes[name]
-            elif name in tree.directories and self._remove_directory(name):
+            elif name in tree.directories and self._try_remove_directory(name):
                 tree.directories.remove(name)
                 unlinked |= tree.links.keys() & {name}
             else:
@@ -81,13 +81,13 @@ class LocalApplier:
             tree.directories -= {name for name, link in tree.links.items() if link in unlinked}
             tree.links = {name: link for name, link in tree.links.items() if link not in unlinked}
 
-    def _remove_directory(self, name: str) -> bool:
+    def _try_remove_directory(self, name: str) -> bool:
         """Remove an empty directory or a link to a directory. A directory that contains excluded files is preserved."""
         if symlinks.has_link_ancestor(self._tree.path, name):
             return False
         path = self._tree.path / name
         try:
-            if name in self._tree.links and symlinks.is_link(path):
+            if name in self._tree.links and symlinks.is_symlink_or_junction(path):
                 self._trash.remove(name)
             else:
                 path.rmdir()
@@ -95,7 +95,7 @@ class LocalApplier:
             return False
         return True
 
-    def rename_conflicts(self) -> None:
+    def rename_conflicting_files(self) -> None:
         plan, tree = self._plan, self._tree
         for name, new in [*plan.rename_local.items()]:
             plan.uploads.remove(name)
@@ -112,17 +112,17 @@ class LocalApplier:
             tree.path.mkdir(parents=True, exist_ok=True)
             tree.volumes[""] = identify_volume(tree.path)
         for name in sorted(names):
-            path = local_names.local_path(tree.path, name)
-            if not symlinks.has_link_ancestor(tree.path, name) and not symlinks.is_link(path):
+            path = local_names.safe_local_path(tree.path, name)
+            if not symlinks.has_link_ancestor(tree.path, name) and not symlinks.is_symlink_or_junction(path):
                 with suppress(*_FILE_CHANGED_ERRORS):
                     path.mkdir(exist_ok=True)
                     tree.directories.add(name)
 
     def staging_dir_for(self, name: str) -> Path:
         """Return the directory to download a file into, which is on the same file system as the file's final path."""
-        return self._tree.path / self._tree.file_system_of(name) / self._staging_name
+        return self._tree.path / self._tree.file_system_root_of(name) / self._staging_name
 
-    def remove_staging(self) -> None:
+    def remove_staging_directories(self) -> None:
         """Remove the staging directories of this run, of killed runs and of earlier releases. A staging directory that
         may belong to a concurrent sync with a different remote directory is preserved for a day."""
         for root in self._tree.file_system_roots():
@@ -137,7 +137,7 @@ class LocalApplier:
 
     def install_download(self, name: str, entry: TreeEntry, fetched: Path) -> None:
         """Move a downloaded file into place. A symbolic link at that path is replaced, not followed."""
-        tree, target = self._tree, local_names.local_path(self._tree.path, name)
+        tree, target = self._tree, local_names.safe_local_path(self._tree.path, name)
         content = ""
 
         def move() -> None:
@@ -146,8 +146,8 @@ class LocalApplier:
                 with fetched.open("rb") as new:
                     copy_permissions(new.fileno(), target, target.stat())
                 fetched.chmod(_with_executable_bits(fetched.stat().st_mode, is_executable(entry.metadata)))
-            content = hash_content(fetched)
-            if not tree.is_unchanged(name):  # hashing a large file takes time
+            content = compute_content_id(fetched)
+            if not tree.is_unchanged_since_scan(name):  # hashing a large file takes time
                 raise FileExistsError(name)
             if name in tree.sizes:
                 self._trash.replace(name, fetched)
@@ -156,7 +156,7 @@ class LocalApplier:
 
         if self._apply_if_unchanged(name, move):
             tree.sizes[name] = entry.size
-            self._plan.record.set_synced(
+            self._plan.record.record_synced_file(
                 name, SyncedFile(entry.revision, content, fingerprint_unless_recent(file_fingerprint(target)))
             )
         else:

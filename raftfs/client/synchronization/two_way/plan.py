@@ -12,7 +12,7 @@ from enum import Enum
 
 from raftfs import paths
 from raftfs.client.api import transfer
-from raftfs.client.local.names import parents_of
+from raftfs.client.local.names import ancestor_paths
 from raftfs.client.synchronization.local_sync import RemoteEntries, entry_mtime_ns, file_matches_chunks
 from raftfs.client.synchronization.two_way.folder import LocalSyncTree, fingerprint_unless_recent
 from raftfs.client.synchronization.two_way.record import SyncedFile, SyncRecord, whole_file_digest
@@ -42,7 +42,7 @@ def decide(*, local: bool, remote: bool, local_changed: bool, remote_changed: bo
     return SyncAction.NOTHING
 
 
-class TwoWayPlan:
+class TwoWaySyncPlan:
     """The actions of one two-way sync run. Names are relative to the sync roots. While applying the plan, the run
     updates ``local``, ``remote_files`` and ``remote_dirs``, and drops the actions that it cannot perform."""
 
@@ -65,13 +65,13 @@ class TwoWayPlan:
     async def compute(self, concurrency: int) -> None:
         local = self.local
         await transfer.for_each(
-            filter(local.is_readable, {*local.sizes, *self.remote_files}), self._compare_file, concurrency
+            filter(local.is_readable, {*local.sizes, *self.remote_files}), self._plan_action_for_file, concurrency
         )
         self._plan_directory_removals()
         self._drop_actions_below_symlinks()
-        self.resolve_conflicts(local.directories - self.remove_local, self.remote_dirs - self.remove_remote)
+        self.plan_conflict_renames(local.directories - self.remove_local, self.remote_dirs - self.remove_remote)
 
-    async def _compare_file(self, name: str) -> None:
+    async def _plan_action_for_file(self, name: str) -> None:
         local, entry, known = self.local, self.remote_files.get(name), self.record.files.get(name)
         content = local.content_ids.get(name)
         local_changed = known is None or content != known.content_id or name in self.record.pending
@@ -88,12 +88,12 @@ class TwoWayPlan:
                 except OSError:
                     self.deferred.add(name)
                     return
-                if is_same and not local.is_unchanged(name):  # ``content`` may be outdated
+                if is_same and not local.is_unchanged_since_scan(name):  # ``content`` may be outdated
                     self.deferred.add(name)
                     return
             if is_same:
                 self.unchanged += 1
-                self.record.set_synced(
+                self.record.record_synced_file(
                     name, SyncedFile(entry.revision, content, fingerprint_unless_recent(local.fingerprints[name]))
                 )
                 return
@@ -114,7 +114,7 @@ class TwoWayPlan:
         """Plan the removal of directories that one side has deleted, unless they contain something to preserve."""
         local, remote, known = self.local.directories, self.remote_dirs, self.record.folders
         files = {*self.local.sizes, *self.remote_files, *self.local.unreadable} - self.remove_local - self.remove_remote
-        staying = {above for name in files | ((local | remote) - known) for above in parents_of(name)}
+        staying = {above for name in files | ((local | remote) - known) for above in ancestor_paths(name)}
         self.deleted_dirs = {*filter(self.local.is_readable, (local ^ remote) & known - staying)}
         self.remove_local |= self.deleted_dirs & local
         self.remove_remote |= self.deleted_dirs & remote
@@ -124,7 +124,7 @@ class TwoWayPlan:
         deleted in the store, only the link is removed."""
         new_dirs = self.remote_dirs - self.local.directories - self.remove_remote
         for name in [*self.remove_local, *self.downloads, *new_dirs]:
-            links = (self.local.links[above] for above in parents_of(name) if above in self.local.links)
+            links = (self.local.links[above] for above in ancestor_paths(name) if above in self.local.links)
             if (link := next(links, None)) is None:
                 continue
             if link not in self.remove_local:
@@ -134,25 +134,27 @@ class TwoWayPlan:
             self.downloads.discard(name)
             self.remove_local.discard(name)
 
-    def resolve_conflicts(self, local_dirs: Container[str], remote_dirs: Container[str]) -> None:
+    def plan_conflict_renames(self, local_dirs: Container[str], remote_dirs: Container[str]) -> None:
         """Choose a new name for the losing side of each conflict. A file loses to a directory, and a local file to the
         store's. After a rollback of the store, whose version is then probably outdated, the older file loses
         instead."""
         for name in sorted({*self.uploads, *self.downloads} - self.rename_local.keys() - self.rename_remote.keys()):
             is_conflict = name in self.uploads and name in self.downloads
-            if name in self.downloads and (name in local_dirs or (is_conflict and self._is_local_newer_in_merge(name))):
-                self.rename_remote[name] = self._conflict_name(name, "store")
+            if name in self.downloads and (
+                name in local_dirs or (is_conflict and self._local_wins_after_rollback(name))
+            ):
+                self.rename_remote[name] = self._unused_conflict_name(name, "store")
             elif name in self.uploads and (is_conflict or name in remote_dirs):
                 if self.local.link_ancestor(name) is None:
-                    self.rename_local[name] = self._conflict_name(name, platform.node().replace("/", "-")[:60])
+                    self.rename_local[name] = self._unused_conflict_name(name, platform.node().replace("/", "-")[:60])
                 else:
                     self.uploads.remove(name)
                     self.blocked_by_links.add(name)
 
-    def _is_local_newer_in_merge(self, name: str) -> bool:
+    def _local_wins_after_rollback(self, name: str) -> bool:
         return self.record.is_merging and self.local.fingerprints[name][3] > entry_mtime_ns(self.remote_files[name])
 
-    def _conflict_name(self, name: str, origin: str) -> str:
+    def _unused_conflict_name(self, name: str, origin: str) -> str:
         """Return a name that is unused on both sides, such as ``report (anna-laptop 2026-12-22 14.30).txt``."""
         mark = f"{origin} {time.strftime('%Y-%m-%d %H.%M')}"
         for number in itertools.count(1):

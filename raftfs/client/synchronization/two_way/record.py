@@ -21,7 +21,7 @@ class SyncedFile(msgspec.Struct, array_like=True, frozen=True):
     """The state of a file when it was last identical on both sides."""
 
     revision: int
-    content_id: str  # see ``folder.hash_content``; empty if the file changed during its upload
+    content_id: str  # see ``folder.compute_content_id``; empty if the file changed during its upload
     fingerprint: tuple[int, ...]  # detects local changes without reading the file
 
     @property
@@ -73,7 +73,7 @@ class SyncRecord(msgspec.Struct):
     def set_bookmark(self, bookmark: Bookmark) -> None:
         self.revision, self.timeline = bookmark.revision, bookmark.timeline
 
-    def set_synced(self, name: str, known: SyncedFile) -> None:
+    def record_synced_file(self, name: str, known: SyncedFile) -> None:
         self.files[name] = known
         self.pending.discard(name)
 

@@ -17,7 +17,7 @@ from blake3 import blake3
 from raftfs import limits, paths
 from raftfs.client.api import transfer
 from raftfs.client.api.store import StoreCalls
-from raftfs.client.synchronization.local_sync import RemoteEntries, file_matches_chunks, list_remote
+from raftfs.client.synchronization.local_sync import RemoteEntries, file_matches_chunks, list_remote_tree
 from raftfs.client.synchronization.two_way.folder import file_fingerprint
 from raftfs.client.synchronization.two_way.record import SyncedFile, SyncRecord, whole_file_digest
 from raftfs.errors import Diverged, NotADirectory, NotFound, Pruned
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from raftfs.client.export_pages import TreeEntry
 
 
-class RecordValidator:
+class SyncRecordValidator:
     def __init__(self, client: StoreCalls, local: Path, top: str, concurrency: int) -> None:
         self._client, self._local, self._top, self._concurrency = client, local, top, concurrency
 
@@ -39,7 +39,7 @@ class RecordValidator:
         except Diverged:
             record.reset(has_diverged=True)
             now = await self._client.bookmark()
-        stored, _ = await list_remote(self._client, self._top, missing_ok=True, revision=now.revision)
+        stored, _ = await list_remote_tree(self._client, self._top, missing_ok=True, revision=now.revision)
         confirmed = 0 if record.timeline is None else record.revision
         unconfirmed = {name: known for name, known in record.files.items() if known.revision > confirmed}
         await self._forget_rolled_back_versions(record, unconfirmed, stored, now)

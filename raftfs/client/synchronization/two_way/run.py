@@ -12,20 +12,20 @@ import msgspec
 
 from raftfs import paths
 from raftfs.client.api import transfer
-from raftfs.client.api.file_transfers import TransferCalls
+from raftfs.client.api.file_transfers import FileTransferMixin
 from raftfs.client.api.transfer import BothSummary
 from raftfs.client.local import names, temporary_files
 from raftfs.client.local.filters import ExcludeRules
-from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
+from raftfs.client.progress import ProgressCallback, TransferProgress, progress_reporter
 from raftfs.client.synchronization import deletion_limit
 from raftfs.client.synchronization.local_sync import entry_mtime_ns, is_directory_by_path, remove_remote_entries
-from raftfs.client.synchronization.remote_sync import find_cluster_id
+from raftfs.client.synchronization.remote_sync import fetch_cluster_id
 from raftfs.client.synchronization.two_way import guards
 from raftfs.client.synchronization.two_way.folder import LocalSyncTree, fingerprint_unless_recent
-from raftfs.client.synchronization.two_way.local_changes import DISK_FULL_ERRNOS, LocalApplier
-from raftfs.client.synchronization.two_way.plan import TwoWayPlan
+from raftfs.client.synchronization.two_way.local_changes import DISK_FULL_ERRNOS, LocalChangeApplier
+from raftfs.client.synchronization.two_way.plan import TwoWaySyncPlan
 from raftfs.client.synchronization.two_way.record import SyncedFile, SyncRecord
-from raftfs.client.synchronization.two_way.rollback import RecordValidator
+from raftfs.client.synchronization.two_way.rollback import SyncRecordValidator
 from raftfs.client.synchronization.two_way.trash import LocalTrash
 from raftfs.disk.file_attributes import execution_changes, is_executable, metadata_for_stat
 from raftfs.disk.user_state import locked_state_file
@@ -36,7 +36,7 @@ _ENTRY_CHANGED_ERRORS: Final = (*transfer.CONDITION_ERRORS, NotFound)
 
 
 async def sync_two_way(
-    client: TransferCalls, local: Path, top: str, excluded: ExcludeRules, *,
+    client: FileTransferMixin, local: Path, top: str, excluded: ExcludeRules, *,
     dry_run: bool, progress: bool | ProgressCallback | None, concurrency: int, on_error: transfer.OnError | None,
     max_delete: float | None = None, resync: bool = False, trash_days: float = SYNC_TRASH_DAYS_DEFAULT,
 ) -> BothSummary:  # fmt: skip
@@ -46,7 +46,7 @@ async def sync_two_way(
     if not trash_days >= 0:
         raise InvalidRequest(f"trash_days must be 0 or more, not {trash_days!r}", outcome="not_applied")
     real_path = str(await asyncio.to_thread(local.resolve))
-    with locked_state_file("syncs", await find_cluster_id(client), top, real_path) as state:
+    with locked_state_file("syncs", await fetch_cluster_id(client), top, real_path) as state:
         run = _TwoWayRun(client, local, top, concurrency, state, on_error, trash_days)
         try:
             await run.plan_changes(excluded, max_delete, resync=resync)
@@ -65,15 +65,15 @@ class _TwoWayRun:
     """One run of ``sync_both``. Names are relative to the sync roots."""
 
     def __init__(
-        self, client: TransferCalls, local: Path, top: str, concurrency: int, state: Path,
+        self, client: FileTransferMixin, local: Path, top: str, concurrency: int, state: Path,
         on_error: transfer.OnError | None, trash_days: float,
     ) -> None:  # fmt: skip
         self._client, self._top, self._concurrency, self._record_path = client, top, concurrency, state
         self._on_error = on_error
         self._record, self._tree = SyncRecord.load(state), LocalSyncTree(local)
-        self._validator = RecordValidator(client, local, top, concurrency)
+        self._validator = SyncRecordValidator(client, local, top, concurrency)
         self._trash = LocalTrash(self._tree, trash_days)
-        self._plan = TwoWayPlan(self._tree, {}, self._record)
+        self._plan = TwoWaySyncPlan(self._tree, {}, self._record)
         self._has_diverged = False
 
     def summary(self, *, dry_run: bool) -> BothSummary:
@@ -90,7 +90,7 @@ class _TwoWayRun:
             sorted(map(str, self._trash.used_dirs)),
         )  # fmt: skip
 
-    def _handle_error(self, path: Path, error: Exception) -> None:
+    def _report_or_raise_error(self, path: Path, error: Exception) -> None:
         if self._on_error is None:
             raise error
         self._on_error(path, error)
@@ -108,26 +108,26 @@ class _TwoWayRun:
         self._has_diverged = record.is_merging
         for name in excluded.find_excluded(is_directory_by_path(stored)):
             del stored[name]
-        await tree.scan(self._top, excluded, before, self._concurrency, self._handle_error)
+        await tree.scan(self._top, excluded, before, self._concurrency, self._report_or_raise_error)
         is_guarded = not resync and max_delete != deletion_limit.NO_LIMIT_PERCENT
         if is_guarded:
-            await asyncio.to_thread(guards.check_mounted, tree, stored, before, record.volumes)
-        self._plan = TwoWayPlan(tree, stored, record)
+            await asyncio.to_thread(guards.check_disks_are_mounted, tree, stored, before, record.volumes)
+        self._plan = TwoWaySyncPlan(tree, stored, record)
         await self._plan.compute(self._concurrency)
         if is_guarded:
-            await asyncio.to_thread(guards.check_deletions, self._plan, self._top, max_delete)
+            await asyncio.to_thread(guards.check_deletion_limit, self._plan, self._top, max_delete)
 
     async def apply(self, report: ProgressCallback | None) -> None:
         """Apply the plan to both sides. Completed actions are recorded even if an error occurs."""
         plan, tree, record = self._plan, self._tree, self._record
-        local = LocalApplier(plan, self._trash, self._record_path.name, self._handle_error)
-        await asyncio.to_thread(names.check_collisions, tree.path, [*plan.remote_files, *plan.remote_dirs])
+        local = LocalChangeApplier(plan, self._trash, self._record_path.name, self._report_or_raise_error)
+        await asyncio.to_thread(names.check_name_collisions, tree.path, [*plan.remote_files, *plan.remote_dirs])
         directories = [tree.path / name for name in ("", *(tree.directories - tree.links.keys()))]
         abandoned = await asyncio.to_thread(temporary_files.find_abandoned, directories)
-        await asyncio.to_thread(self._prepare, local)
+        await asyncio.to_thread(self._clean_up_and_save_intent, local)
         try:
             await self._apply_removals(local, abandoned)
-            await self._resolve_conflicts(local)
+            await self._apply_conflict_renames(local)
             created = await self._make_directories(local)
             await self._download_files(local, report)
             await self._upload_files(report)
@@ -139,13 +139,13 @@ class _TwoWayRun:
             raise
         finally:
             self._forget_deleted_paths()
-            await asyncio.to_thread(self._finish, local)
+            await asyncio.to_thread(self._clean_up_and_save_record, local)
 
-    def _prepare(self, local: LocalApplier) -> None:
+    def _clean_up_and_save_intent(self, local: LocalChangeApplier) -> None:
         """Clean up after earlier runs, and save the state that the next run needs if this one is killed."""
         plan, record = self._plan, self._record
-        self._trash.expire()
-        local.remove_staging()
+        self._trash.delete_expired_files()
+        local.remove_staging_directories()
         record.pending |= (plan.uploads | plan.remove_remote) & record.files.keys()
         if plan.uploads or plan.downloads or plan.remove_local or plan.remove_remote:
             try:
@@ -154,8 +154,8 @@ class _TwoWayRun:
                 if error.errno not in DISK_FULL_ERRNOS:  # deletions must be able to free a full disk
                     raise
 
-    def _finish(self, local: LocalApplier) -> None:
-        local.remove_staging()
+    def _clean_up_and_save_record(self, local: LocalChangeApplier) -> None:
+        local.remove_staging_directories()
         self._save_record()
 
     def _save_record(self) -> None:
@@ -171,9 +171,9 @@ class _TwoWayRun:
         record.pending &= record.files.keys()
         record.folders -= {*filter(tree.is_readable, record.folders - tree.directories - plan.remote_dirs)}
 
-    async def _apply_removals(self, local: LocalApplier, abandoned: list[Path]) -> None:
+    async def _apply_removals(self, local: LocalChangeApplier, abandoned: list[Path]) -> None:
         plan = self._plan
-        await asyncio.to_thread(temporary_files.remove_abandoned, abandoned)
+        await asyncio.to_thread(temporary_files.remove_abandoned_downloads, abandoned)
         if plan.remove_local or plan.remove_remote:
             await self._client.bookmark(self._record.bookmark)  # hashing the local files may have taken a long time
         await asyncio.to_thread(local.apply_removals)
@@ -185,10 +185,10 @@ class _TwoWayRun:
         for name in removed:
             plan.remote_files.pop(name, None)
 
-    async def _resolve_conflicts(self, local: LocalApplier) -> None:
+    async def _apply_conflict_renames(self, local: LocalChangeApplier) -> None:
         plan = self._plan
-        plan.resolve_conflicts(self._tree.directories, plan.remote_dirs)  # directories that could not be removed
-        await asyncio.to_thread(local.rename_conflicts)
+        plan.plan_conflict_renames(self._tree.directories, plan.remote_dirs)  # directories that could not be removed
+        await asyncio.to_thread(local.rename_conflicting_files)
         for name, new in [*plan.rename_remote.items()]:
             plan.downloads.remove(name)
             try:
@@ -203,7 +203,7 @@ class _TwoWayRun:
                 plan.remote_files[new] = msgspec.structs.replace(plan.remote_files.pop(name), revision=moved.revision)
                 plan.downloads.add(new)
 
-    async def _make_directories(self, local: LocalApplier) -> set[str]:
+    async def _make_directories(self, local: LocalChangeApplier) -> set[str]:
         """Create the directories that are new on either side, and return those that were created in the store."""
         plan, tree = self._plan, self._tree
         created: set[str] = set()
@@ -222,7 +222,7 @@ class _TwoWayRun:
         await transfer.for_each(sorted(filter(tree.is_readable, new_local)), create_remote, self._concurrency)
         return created - {""}
 
-    async def _download_files(self, local: LocalApplier, report: ProgressCallback | None) -> None:
+    async def _download_files(self, local: LocalChangeApplier, report: ProgressCallback | None) -> None:
         plan = self._plan
         entries = {name: plan.remote_files[name] for name in sorted(plan.downloads)}
         if not entries:
@@ -233,8 +233,8 @@ class _TwoWayRun:
         sizes = {entry.path: entry.size for entry in entries.values()}
         try:
             await self._client.fetch_files(
-                self._top, sizes, staged.__getitem__, Tally(report, sum(sizes.values()), len(sizes)), self._concurrency,
-                revision=self._record.revision, together=2 * len(entries) > len(plan.stored),
+                self._top, sizes, staged.__getitem__, TransferProgress(report, sum(sizes.values()), len(sizes)),
+                self._concurrency, revision=self._record.revision, together=2 * len(entries) > len(plan.stored),
                 changed_ns={entry.path: entry_mtime_ns(entry) for entry in entries.values()},
             )  # fmt: skip
         except (NotFound, InvalidRequest):
@@ -261,7 +261,7 @@ class _TwoWayRun:
             plan.uploads.discard(name)
             plan.deferred.add(name)
             if not isinstance(error, transfer.CONDITION_ERRORS):
-                self._handle_error(path, error)
+                self._report_or_raise_error(path, error)
 
         def on_sent(path: str, revision: int) -> None:
             name = paths.relative_to(path, self._top)
@@ -269,7 +269,7 @@ class _TwoWayRun:
                 name
             ].endswith("x"):
                 still_executable[name] = revision
-                self._record.set_synced(name, SyncedFile(revision, "", ()))
+                self._record.record_synced_file(name, SyncedFile(revision, "", ()))
             else:
                 self._record_upload(name, revision)
 
@@ -286,5 +286,7 @@ class _TwoWayRun:
     def _record_upload(self, name: str, revision: int) -> None:
         """Add an uploaded file to the sync record. If it has changed since the scan, the next run compares it again."""
         tree = self._tree
-        content = tree.content_ids[name] if tree.is_unchanged(name) else ""
-        self._record.set_synced(name, SyncedFile(revision, content, fingerprint_unless_recent(tree.fingerprints[name])))
+        content = tree.content_ids[name] if tree.is_unchanged_since_scan(name) else ""
+        self._record.record_synced_file(
+            name, SyncedFile(revision, content, fingerprint_unless_recent(tree.fingerprints[name]))
+        )

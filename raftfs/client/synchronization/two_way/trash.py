@@ -38,11 +38,11 @@ class LocalTrash:
         self._run_name = f"{datetime.now(UTC).strftime(_RUN_TIME_FORMAT)}-{secrets.token_hex(3)}"
         self.used_dirs: set[Path] = set()  # the trash directories that this run has added files to
 
-    def expire(self) -> None:
+    def delete_expired_files(self) -> None:
         now = datetime.now(UTC)
         others = [self._tree.path / name / TRASH_DIR for name in self._tree.file_system_roots()]
         for root in (self._home_trash, *others):
-            if symlinks.is_link(root):
+            if symlinks.is_symlink_or_junction(root):
                 continue
             with suppress(OSError):
                 for run in root.iterdir():
@@ -66,28 +66,28 @@ class LocalTrash:
         os.replace(new, self._tree.path / name)
 
     def _add_to_trash(self, name: str, *, keep_original: bool) -> None:
-        file_system = self._tree.file_system_of(name)
+        file_system = self._tree.file_system_root_of(name)
         if not file_system and self._can_use_home:
             try:
-                self._move_or_link(self._home_trash, name, keep_original=keep_original)
+                self._move_or_link_into_trash(self._home_trash, name, keep_original=keep_original)
             except OSError as error:
                 if error.errno != errno.EXDEV:
                     raise
                 self._can_use_home = False
             else:
                 return
-        self._move_or_link(self._tree.path / file_system / TRASH_DIR, name, keep_original=keep_original)
+        self._move_or_link_into_trash(self._tree.path / file_system / TRASH_DIR, name, keep_original=keep_original)
 
-    def _move_or_link(self, root: Path, name: str, *, keep_original: bool) -> None:
+    def _move_or_link_into_trash(self, root: Path, name: str, *, keep_original: bool) -> None:
         """Move a file into the trash at ``root``. With ``keep_original``, create a hard link instead if possible, so
         that readers never find the file missing."""
         source, target = self._tree.path / name, root / self._run_name / name
-        if symlinks.is_link(root):
+        if symlinks.is_symlink_or_junction(root):
             raise NotADirectoryError(errno.ENOTDIR, "the trash must not be a symbolic link", str(root))
         try:
             root.mkdir(mode=0o700, parents=True, exist_ok=True)
             target.parent.mkdir(parents=True, exist_ok=True)
-            if not (keep_original and not symlinks.is_link(source) and _try_hard_link(source, target)):
+            if not (keep_original and not symlinks.is_symlink_or_junction(source) and _try_hard_link(source, target)):
                 os.rename(source, target)
         except OSError:
             with suppress(OSError):

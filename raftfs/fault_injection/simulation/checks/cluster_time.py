@@ -25,13 +25,13 @@ class ClusterTimeChecker:
         self._min_offset_ms = min(self._min_offset_ms, offsets[majority - 1])
         self._max_offset_ms = max(self._max_offset_ms, offsets[-majority])
 
-    def check_command_time(self, time_ms: int, now_s: float) -> None:
+    def check_command_time_not_ahead(self, time_ms: int, now_s: float) -> None:
         """Raise ``Violation`` if a command's timestamp is ahead of every time that a majority of clocks has shown."""
         ahead_ms = time_ms - EPOCH_MS - now_s * 1000
         if ahead_ms > self._max_offset_ms + _TOLERANCE_MS:
             raise Violation("a majority tells the time", f"a command is dated {ahead_ms / 1000:.1f} s into the future")
 
-    def check_state_time(self, time_ms: int, written_s: float) -> None:
+    def check_state_time_not_behind(self, time_ms: int, written_s: float) -> None:
         """Raise ``Violation`` if the state machine's time lags behind the last write, made at ``written_s``."""
         behind_ms = EPOCH_MS + written_s * 1000 - time_ms
         if behind_ms > _TOLERANCE_MS - self._min_offset_ms:

@@ -121,7 +121,7 @@ class Oracle:
             self.fail(Violation("a node goes on", f"{name}: {type(error).__name__}: {error}"))
 
     def check_node(self, node: SimNode) -> None:
-        self._check_rejoin(node)
+        self._check_rejoin_follows_rollback(node)
         has_withdrawn = node.consensus._raft.rejoin.invalid_state_reason is not None
         if (
             has_withdrawn and not node.service.snapshot_fetcher._eviction.has_evicted
@@ -130,7 +130,7 @@ class Oracle:
         raft, journal = node.consensus._raft, node.consensus._journal
         last = self._last_observed.get(node.label)
         is_leader = raft.state.is_leader
-        if is_leader and raft.safe_apply_index > self._checked_commits.get(node.label, 0):
+        if is_leader and raft.max_applicable_index > self._checked_commits.get(node.label, 0):
             self._check_commit_durability(node.label, raft)
         if last is not None and is_leader == last[1] and not node.take_journal_dirty_flag():
             return
@@ -155,7 +155,7 @@ class Oracle:
         except Violation as violation:
             self.fail(violation)
 
-    def _check_rejoin(self, node: SimNode) -> None:
+    def _check_rejoin_follows_rollback(self, node: SimNode) -> None:
         """Check that a node starts the rejoin protocol only after its disk was rolled back, and at most once."""
         if node.consensus._raft.rejoin.stage is None:
             if node.rollback_status == "rejoining":
@@ -168,17 +168,17 @@ class Oracle:
     def _check_commit_durability(self, label: str, raft: Raft) -> None:
         """Check that the entry at a leader's commit index is durable on a majority (Raft paper, section 5.3). Nodes
         that are down, or have since lost their data, count as having the entry."""
-        index = self._checked_commits[label] = raft.safe_apply_index
+        index = self._checked_commits[label] = raft.max_applicable_index
         term = raft.journal.term(index)
         if term != raft.state.term or raft.configuration_index > index:
             return  # committed by an earlier leader, or under a different membership
         voters = raft.configuration.voters
-        holders = [name for name in voters if not self._lacks_entry(name, raft, index, term)]
+        holders = [name for name in voters if not self._lacks_durable_entry(name, raft, index, term)]
         if 2 * len(holders) <= len(voters):
             detail = f"{label} calls {index} committed, and only {sorted(holders)} may have it"
             self.fail(Violation("commitment", detail))
 
-    def _lacks_entry(self, name: str, raft: Raft, index: int, term: int) -> bool:
+    def _lacks_durable_entry(self, name: str, raft: Raft, index: int, term: int) -> bool:
         node, record = self.nodes.get(name), raft.configuration.get(name)
         if node is None or record is None or not node.up or node.rollback_status or record.uuid not in ("", node.uuid):
             return False
@@ -209,15 +209,15 @@ class Oracle:
             self.state_hashes[index] = state_hash
             for command, result in zip(commands, results, strict=True):
                 envelope = decode_envelope(command)
-                self._record_command(index, envelope, result)
+                self._record_applied_command(index, envelope, result)
                 try:
-                    self.cluster_time.check_command_time(envelope.time_ms, node.machine.loop.now_s)
+                    self.cluster_time.check_command_time_not_ahead(envelope.time_ms, node.machine.loop.now_s)
                 except Violation as violation:
                     self.fail(violation)
         elif known != state_hash:
             self.fail(Violation("equal states", f"{node.name} has another state at index {index} than others"))
 
-    def _record_command(self, index: int, envelope: Envelope, result: Result) -> None:
+    def _record_applied_command(self, index: int, envelope: Envelope, result: Result) -> None:
         if result.replayed or result.code not in _SUCCESS_CODES:
             return
         command = envelope.command

@@ -44,7 +44,7 @@ def block_content(name: str) -> bytes:
 
 
 @lru_cache(1024)
-def fingerprint(blocks: BlockNames) -> bytes:
+def hash_assembled_blocks(blocks: BlockNames) -> bytes:
     data = bytearray()
     for name in blocks:
         offset = OVERWRITE_OFFSET if name.endswith(OVERWRITE_SUFFIX) else len(data)
@@ -77,10 +77,10 @@ class LargeFileModel:
             case _:
                 return None
         self._blocks[path] = tuple(blocks)
-        return path, fingerprint(self._blocks[path])
+        return path, hash_assembled_blocks(self._blocks[path])
 
     def fingerprints_by_path(self) -> dict[str, bytes]:
-        return {path: fingerprint(blocks) for path, blocks in self._blocks.items()}
+        return {path: hash_assembled_blocks(blocks) for path, blocks in self._blocks.items()}
 
 
 def _block_name_from_key(key: str) -> str:
@@ -115,11 +115,11 @@ class ChunkDurabilityChecker:
         for ref in newest.service.reader.chunks_by_digest(b"", _CHUNKS_MAX):
             owners = {name for name, node in self._nodes.items() if node.machine.disk.chunks.is_durable(ref.digest)}
             self._destroyed -= {(ref.digest, name) for name in owners}
-            expected, required = replica_requirement(newest, membership_changes=self.membership_changes)
+            expected, required = replica_owners_and_minimum(newest, membership_changes=self.membership_changes)
             destroyed = {name for name in expected if (ref.digest, name) in self._destroyed}
             if len(expected & (owners | destroyed)) >= required and owners:
                 continue
-            if uses := [use for use in newest.service.reader.chunk_uses({ref.digest}) if use.kind != "upload"]:
+            if uses := [use for use in newest.service.reader.find_chunk_uses({ref.digest}) if use.kind != "upload"]:
                 what = f"a chunk of {uses[0].path} is whole on {sorted(owners)}, and was taken from {sorted(destroyed)}"
                 self._fail(
                     Violation("chunks are on a majority", f"{what}; {required} of {sorted(expected)} must have it")
@@ -138,7 +138,7 @@ class ChunkDurabilityChecker:
         for digest, (intact, required) in self.replica_counts.find_under_replicated(
             table, members, destroyed, referenced
         ).items():
-            if uses := [use for use in reader.chunk_uses({digest}) if use.kind != "upload"]:
+            if uses := [use for use in reader.find_chunk_uses({digest}) if use.kind != "upload"]:
                 what = f"a chunk of {uses[0].path} is whole on {sorted(intact)}; {required} members must have it"
                 self._fail(Violation("chunks keep their copies", f"{what}, by the table {table.slots[digest[0]]}"))
 
@@ -147,7 +147,7 @@ class ChunkDurabilityChecker:
         None if there is no such member. The cluster must be quiescent."""
         for node in members:
             files = node.machine.disk.chunks
-            assigned = _assigned_chunks(node) if node.up else set()
+            assigned = _assigned_chunk_digests(node) if node.up else set()
             missing = [digest.hex()[:8] for digest in sorted(assigned) if not files.is_durable(digest)]
             surplus = [digest.hex()[:8] for digest in sorted(files.digests() - assigned)]
             if missing or surplus or not node.up:
@@ -155,7 +155,7 @@ class ChunkDurabilityChecker:
         return None
 
 
-def _assigned_chunks(node: SimNode) -> set[bytes]:
+def _assigned_chunk_digests(node: SimNode) -> set[bytes]:
     """Return the digests of the chunks that a node should store according to its newest placement table."""
     table, chunks = node.service.reader.placement(), node.service.reader.chunks_by_digest(b"", _CHUNKS_MAX)
     return {ref.digest for ref in chunks if table.owns_slot(node.name, ref.digest[0])}
@@ -174,7 +174,7 @@ async def verify_large_files(contents: LargeFileModel, nodes: Sequence[SimNode])
                 raise Violation("every member has every file", f"{path} has other bytes at {node.name}")
 
 
-def replica_requirement(node: SimNode, *, membership_changes: bool) -> tuple[frozenset[str], int]:
+def replica_owners_and_minimum(node: SimNode, *, membership_changes: bool) -> tuple[frozenset[str], int]:
     """Return the members that should store a chunk according to ``node``'s configuration, and how many of them must
     have it at all times: a majority. Just after a new member becomes a voter, the chunk may be one replica short of a
     majority, but it is still on more members than the largest minority."""

@@ -40,7 +40,7 @@ class SimChunkFiles:
     def sync_directory(self, path: Path, skips_name: SkipNamePredicate) -> None:
         if len(path.name) != _SLOT_DIR_NAME_LENGTH:
             return  # slot directories always exist, and the contents of other directories need not be durable
-        before, present = self._durable_names.get(path.name, {}), _list_inodes(path)
+        before, present = self._durable_names.get(path.name, {}), _inode_numbers_by_name(path)
         relative = path.relative_to(self.root.parent)
         self._durable_names[path.name] = {
             name: inode
@@ -54,10 +54,12 @@ class SimChunkFiles:
             return
         for directory in sorted(self.root.iterdir()):
             if len(directory.name) == _SLOT_DIR_NAME_LENGTH:
-                self._restore_directory(directory, self._durable_names.get(directory.name, {}), _list_inodes(directory))
+                self._simulate_directory_power_loss(
+                    directory, self._durable_names.get(directory.name, {}), _inode_numbers_by_name(directory)
+                )
         self._forget_unlinked_files()
 
-    def _restore_directory(self, directory: Path, durable: dict[str, int], present: dict[str, int]) -> None:
+    def _simulate_directory_power_loss(self, directory: Path, durable: dict[str, int], present: dict[str, int]) -> None:
         for name in sorted(durable.keys() | present.keys()):
             path, old = directory / name, durable.get(name)
             if old != present.get(name) and self._rng.random() < 0.5:
@@ -68,7 +70,7 @@ class SimChunkFiles:
                 os.truncate(path, self._rng.randrange(path.stat().st_size))
                 self.corrupt_inodes.add(path.stat().st_ino)
                 self.sync_data(path)
-        self._durable_names[directory.name] = _list_inodes(directory)
+        self._durable_names[directory.name] = _inode_numbers_by_name(directory)
 
     def _forget_unlinked_files(self) -> None:
         for link in self._hard_link_dir.iterdir():
@@ -84,7 +86,7 @@ class SimChunkFiles:
         self._durable_names = {}
         self._forget_unlinked_files()
 
-    def destroy_chunk(self, digest: bytes, *, delete: bool) -> None:
+    def delete_or_corrupt_chunk(self, digest: bytes, *, delete: bool) -> None:
         path = chunk_path(self.root, digest)
         if delete:
             path.unlink()
@@ -104,7 +106,7 @@ class SimChunkFiles:
         """Return the digests of all chunks on the disk, durable or not."""
         folders = self.root.iterdir() if self.root.exists() else ()
         slots = (folder for folder in folders if len(folder.name) == _SLOT_DIR_NAME_LENGTH)
-        return {bytes.fromhex(name) for slot in slots for name in _list_inodes(slot)}
+        return {bytes.fromhex(name) for slot in slots for name in _inode_numbers_by_name(slot)}
 
     def is_durable(self, digest: bytes) -> bool:
         """Return True if the chunk is intact and would survive any power loss."""
@@ -119,7 +121,7 @@ class SimChunkFiles:
         )
 
 
-def _list_inodes(directory: Path) -> dict[str, int]:
+def _inode_numbers_by_name(directory: Path) -> dict[str, int]:
     with os.scandir(directory) as entries:
         return {entry.name: entry.inode() for entry in entries}
 

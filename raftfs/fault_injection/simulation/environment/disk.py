@@ -22,7 +22,7 @@ from raftfs.disk.space import Space, Volume
 from raftfs.fault_injection.simulation.environment.chunk_files import CHUNK_PSEUDO_SUFFIX, SimChunkFiles
 from raftfs.fault_injection.simulation.environment.durable_names import DurabilityTracker, SkipNamePredicate
 from raftfs.fault_injection.simulation.environment.event_loop import current_process
-from raftfs.server.consensus.log.journal import Journal, RecordGroup
+from raftfs.server.consensus.log.journal import Journal, PendingWriteBatch
 
 SECTOR_BYTES = 64  # the unit of a torn write; smaller than on real disks, like the simulated log entries
 _DATABASE_FILE = "state.db"
@@ -109,7 +109,7 @@ class SimDisk:
                 current_process().loop.event_counts["process: ended within a sync"] += 1
                 current_process().die_and_unwind()
 
-    def prepare_restart(self, *, power: bool) -> None:
+    def prepare_files_for_restart(self, *, power: bool) -> None:
         """Prepare the files for a restart after the process died, or after a power loss if ``power`` is set. The files
         are copied to a new directory, so that the old process's open files cannot change them."""
         old, self._generation = self.root, self._generation + 1
@@ -119,8 +119,8 @@ class SimDisk:
         self._names.switch_to_restart_copy(new, self._generation)
         self.syncs_until_crash = None
         if power:
-            self._names.lose_power(self._rng, self._simulate_torn_write)
-            self._simulate_torn_wal()
+            self._names.lose_power(self._rng, self._mix_old_and_new_sectors)
+            self._truncate_wal_randomly()
             self.chunks.lose_power()
 
     def wipe(self) -> None:
@@ -154,7 +154,7 @@ class SimDisk:
             if directory.name != "attic" and directory != self.root:
                 shutil.rmtree(directory)
 
-    def _simulate_torn_write(self, durable: bytes, written: bytes) -> bytes:
+    def _mix_old_and_new_sectors(self, durable: bytes, written: bytes) -> bytes:
         if durable == written:
             return written
         rng = self._rng
@@ -171,7 +171,7 @@ class SimDisk:
             torn[start : start + len(part)] = part
         return bytes(torn)
 
-    def _simulate_torn_wal(self) -> None:
+    def _truncate_wal_randomly(self) -> None:
         wal = self.root / f"{_DATABASE_FILE}-wal"
         if wal.exists():
             size = wal.stat().st_size
@@ -183,10 +183,10 @@ class SimKernel(Kernel):
     """Replaces the system calls of ``raftfs.disk.fsync``: each fsync goes to the calling process's simulated disk."""
 
     def sync_data(self, fd: int, path: Path) -> None:
-        _current_disk().sync_data(path)
+        _disk_of_current_process().sync_data(path)
 
     def sync_directory(self, fd: int, path: Path) -> None:
-        _current_disk().sync_directory(path)
+        _disk_of_current_process().sync_directory(path)
 
     def exit_process(self, message: str) -> NoReturn:
         current_process().die_and_unwind()
@@ -251,15 +251,15 @@ class SimJournal(Journal):
         self.dirty = True
         super().setCurrentTerm(term, votedForNodeId)
 
-    def write(self, flush: RecordGroup) -> None:
-        disk = _current_disk()
+    def write(self, flush: PendingWriteBatch) -> None:
+        disk = _disk_of_current_process()
         if disk.free_bytes() < sum(len(data) for _, _, buffers in flush.parts for data in buffers):
             current_process().loop.event_counts["disk: full for the log"] += 1
             raise OSError(errno.ENOSPC, "no space left on the simulated disk")
         super().write(flush)
 
 
-def _current_disk() -> SimDisk:
+def _disk_of_current_process() -> SimDisk:
     disk = current_process().disk
     assert isinstance(disk, SimDisk)
     return disk

@@ -41,11 +41,11 @@ class DurabilityTracker:
     def _hard_link_path(self, file_id: FileId) -> Path:
         return self._hard_link_dir / f"{file_id[0]}-{file_id[1]}"
 
-    def _list_names(self, directory: Path) -> dict[str, FileId]:
+    def _file_ids_by_name(self, directory: Path) -> dict[str, FileId]:
         with os.scandir(directory) as entries:
             return {entry.name: (self._generation, entry.inode()) for entry in entries}
 
-    def _directories(self) -> Iterator[Path]:
+    def _walk_directories(self) -> Iterator[Path]:
         yield self._root
         yield from (path for path in sorted(self._root.iterdir()) if path.is_dir())
 
@@ -60,7 +60,7 @@ class DurabilityTracker:
 
     def sync_directory(self, path: Path, skips_name: SkipNamePredicate) -> None:
         own, relative = self._file_id(path), path.relative_to(self._root)
-        before, present = self._durable_names.get(own, {}), self._list_names(path)
+        before, present = self._durable_names.get(own, {}), self._file_ids_by_name(path)
         now = {name: found for name, found in present.items() if not skips_name(relative / name)}
         now |= {name: found for name, found in before.items() if skips_name(relative / name)}
         self._durable_names[own] = now
@@ -76,16 +76,16 @@ class DurabilityTracker:
 
     def _make_rename_targets_durable(self, removed: set[FileId]) -> None:
         """Make the new names of renamed files durable, because their old names are durably gone."""
-        for directory in self._directories():
-            for name, found in self._list_names(directory).items():
+        for directory in self._walk_directories():
+            for name, found in self._file_ids_by_name(directory).items():
                 if found in removed:
                     self._durable_names.setdefault(self._file_id(directory), {})[name] = found
 
     def switch_to_restart_copy(self, root: Path, generation: int) -> None:
         """Track the files under ``root`` from now on. It is the copy of the disk's files for the restarted process."""
         new: dict[FileId, FileId] = {self._file_id(self._root): (generation, root.lstat().st_ino)}
-        for directory in self._directories():
-            for name, found in self._list_names(directory).items():
+        for directory in self._walk_directories():
+            for name, found in self._file_ids_by_name(directory).items():
                 copy = root / directory.relative_to(self._root) / name
                 if copy.exists():
                     new[found] = generation, copy.lstat().st_ino
@@ -101,8 +101,8 @@ class DurabilityTracker:
             known = int(number), int(inode)
             if known in new or known not in referenced:
                 link.unlink()
-        for directory in self._directories():
-            for name in self._list_names(directory):
+        for directory in self._walk_directories():
+            for name in self._file_ids_by_name(directory):
                 if self._is_sqlite(name):
                     self._ensure_hard_link(directory / name)
 
@@ -115,7 +115,9 @@ class DurabilityTracker:
     def lose_power(self, rng: random.Random, tear: TearFunction) -> None:
         """Simulate a power loss: randomly revert unsynced names, ``tear`` unsynced files, and mark all as durable."""
         paths = {
-            found: folder / name for folder in self._directories() for name, found in self._list_names(folder).items()
+            found: folder / name
+            for folder in self._walk_directories()
+            for name, found in self._file_ids_by_name(folder).items()
         }
         renamed = {
             known: paths[known].read_bytes()
@@ -124,37 +126,37 @@ class DurabilityTracker:
             if known in paths and paths[known].name != name and paths[known].is_file()
         }
         self._contents |= renamed
-        self._restore_directory(self._root, rng, tear, {})
+        self._simulate_directory_power_loss(self._root, rng, tear, {})
         self.mark_all_durable()
 
     def mark_all_durable(self) -> None:
         self._contents, self._durable_names = {}, {}
-        for directory in self._directories():
-            self._durable_names[self._file_id(directory)] = self._list_names(directory)
+        for directory in self._walk_directories():
+            self._durable_names[self._file_id(directory)] = self._file_ids_by_name(directory)
             for path in directory.iterdir():
                 if path.is_file():
                     known = self._ensure_hard_link(path)
                     if not self._is_sqlite(path.name):
                         self._contents[known] = path.read_bytes()
 
-    def _restore_directory(
+    def _simulate_directory_power_loss(
         self, directory: Path, rng: random.Random, tear: TearFunction, undone: dict[FileId, bool]
     ) -> None:
         """Restore a directory after a power loss. ``undone`` records for each file whether its name change is reverted,
         so that the old and the new name of a renamed file are treated consistently."""
-        synced, present = self._durable_names.get(self._file_id(directory), {}), self._list_names(directory)
+        synced, present = self._durable_names.get(self._file_id(directory), {}), self._file_ids_by_name(directory)
         for name in sorted(synced.keys() | present.keys()):
             path, old, new = directory / name, synced.get(name), present.get(name)
             changed = new or old
             assert changed is not None
             if old != new and undone.setdefault(changed, rng.random() < 0.5):
-                self._restore_name(path, old)
+                self._revert_to_durable_entry(path, old)
             elif path.is_dir():
-                self._restore_directory(path, rng, tear, undone)
+                self._simulate_directory_power_loss(path, rng, tear, undone)
             elif new is not None and not self._is_sqlite(name):
                 path.write_bytes(tear(self._contents.get(new, b""), path.read_bytes()))
 
-    def _restore_name(self, path: Path, old: FileId | None) -> None:
+    def _revert_to_durable_entry(self, path: Path, old: FileId | None) -> None:
         if path.is_dir():
             shutil.rmtree(path)
         path.unlink(missing_ok=True)
@@ -163,7 +165,7 @@ class DurabilityTracker:
         if old in self._durable_names:
             path.mkdir()
             for name, known in self._durable_names[old].items():
-                self._restore_name(path / name, known)
+                self._revert_to_durable_entry(path / name, known)
             return
         link = self._hard_link_path(old)
         path.write_bytes(

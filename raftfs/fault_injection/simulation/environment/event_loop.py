@@ -39,7 +39,7 @@ def current_process() -> SimProcess:
     return process
 
 
-class ThreadJob:
+class SimulatedThreadJob:
     def __init__(self, work: Callable[[], Any], future: asyncio.Future[Any]) -> None:
         self.work, self.future = work, future
 
@@ -60,7 +60,7 @@ class SimProcess:
         self._paused = False
         self._tasks: list[asyncio.Task[Any]] = []
         self._thread_idle_at: dict[Any, list[float]] = {}  # by executor: when each thread finishes its jobs
-        self.jobs: dict[int, ThreadJob] = {}
+        self.jobs: dict[int, SimulatedThreadJob] = {}
         self._job_number = 0
         self.context = contextvars.copy_context()
         self.context.run(_current_process.set, self)
@@ -135,7 +135,7 @@ class SimProcess:
     def register_task(self, task: asyncio.Task[Any]) -> None:
         self._tasks.append(task)
 
-    def run_callback(self, handle: asyncio.Handle) -> None:
+    def run_or_defer_callback(self, handle: asyncio.Handle) -> None:
         if not self.alive:
             return
         if self._paused:
@@ -145,7 +145,7 @@ class SimProcess:
         if self.alive:
             self.on_step()
 
-    def submit_job(self, executor: Any, work: Callable[[], Any]) -> asyncio.Future[Any]:
+    def submit_thread_job(self, executor: Any, work: Callable[[], Any]) -> asyncio.Future[Any]:
         """Run ``work`` after a simulated delay. Jobs on the same simulated thread run sequentially."""
         future: asyncio.Future[Any] = self.loop.create_future()
         free_at = self._thread_idle_at.setdefault(executor, [0.0] * getattr(executor, "_max_workers", 1))
@@ -155,8 +155,8 @@ class SimProcess:
         free_at[thread] = ends_s
         self._job_number += 1
         number = self._job_number
-        self.jobs[number] = ThreadJob(work, future)
-        self.loop.call_at(ends_s, self._complete_job, number, context=self.context)
+        self.jobs[number] = SimulatedThreadJob(work, future)
+        self.loop.call_at(ends_s, self._complete_thread_job, number, context=self.context)
         return future
 
     def _random_job_duration_s(self, *, may_hang: bool) -> float:
@@ -169,7 +169,7 @@ class SimProcess:
                 stall *= 20  # longer than a leader waits for its disk
         return rng.uniform(0.0001, 0.002) * self.slowness + stall
 
-    def _complete_job(self, number: int) -> None:
+    def _complete_thread_job(self, number: int) -> None:
         job = self.jobs.pop(number)
         try:
             result = job.work()
@@ -235,7 +235,7 @@ class SimLoop(asyncio.BaseEventLoop):
     def run_in_executor(  # type: ignore[override]
         self, executor: Any, func: Callable[..., Any], *args: Any
     ) -> asyncio.Future[Any]:
-        return current_process().submit_job(executor, lambda: func(*args))
+        return current_process().submit_thread_job(executor, lambda: func(*args))
 
     def _create_tracked_task(self, loop: asyncio.AbstractEventLoop, work: Any, **options: Any) -> asyncio.Task[Any]:
         task: asyncio.Task[Any] = asyncio.Task(work, loop=loop, **options)
@@ -269,7 +269,7 @@ class SimLoop(asyncio.BaseEventLoop):
             if process is None:
                 handle._run()
             else:
-                process.run_callback(handle)
+                process.run_or_defer_callback(handle)
             if self.failure is not None:
                 self._stopping = True
                 return
@@ -301,7 +301,7 @@ class SimWorker(WorkerThread):
         pass
 
     def call(self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
-        return current_process().submit_job(self, lambda: function(*arguments))
+        return current_process().submit_thread_job(self, lambda: function(*arguments))
 
     def close(self) -> None:
         pass

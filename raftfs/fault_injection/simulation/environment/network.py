@@ -22,7 +22,7 @@ from raftfs.fault_injection.simulation.environment.event_loop import ProcessEnde
 from raftfs.limits import PEER_FRAME_BYTES_MAX
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.transport.link_state import LinkState
+from raftfs.server.consensus.transport.link_state import BulkTransferState
 from raftfs.server.consensus.transport.peer_port import PeerCallbacks
 from raftfs.server.consensus.transport.roster import Roster
 from raftfs.server.consensus.transport.rpc import RequestHandler
@@ -47,14 +47,14 @@ _IN_FLIGHT_OUTCOMES = {
 TraceCallback = Callable[..., None]
 
 
-class _Frame(bytes):
+class _EncodedMessage(bytes):
     """An encoded message. ``size`` counts only the bytes that flow control covers. It excludes the members' log
     positions and the part of an entry that exceeds the window, because an entry is never split."""
 
     size: int
 
     @classmethod
-    def from_message(cls, message: m.Message) -> _Frame:
+    def from_message(cls, message: m.Message) -> _EncodedMessage:
         frame = cls(m.encode(message))
         frame.size = len(frame)
         if isinstance(message, m.Append):
@@ -73,8 +73,8 @@ class SimConnection:
         self.is_open = True
         self.source_closed = asyncio.Event()
         self.arrival_s = 0.0
-        self.held_back: list[_Frame] = []  # delivered when the cut heals
-        self.in_flight: dict[int, tuple[asyncio.TimerHandle, _Frame]] = {}
+        self.held_back: list[_EncodedMessage] = []  # delivered when the cut heals
+        self.in_flight: dict[int, tuple[asyncio.TimerHandle, _EncodedMessage]] = {}
         self.sent_count = 0
 
     def in_flight_bytes(self) -> int:
@@ -139,17 +139,17 @@ class SimNetwork:
         wire = None if member is None else member.outgoing.get(target)
         if wire is not None:
             self._trace("break", source, target)
-            self._drop_in_flight(wire)
+            self._settle_messages_in_flight(wire)
             self._close_connection(wire)
 
-    def notify_broken_connections(self) -> None:
+    def notify_senders_of_broken_links(self) -> None:
         for member in self.members.values():
             for wire in member.outgoing.values():
                 if not wire.is_open or wire.target.incoming.get(member.name) is not wire:
                     wire.is_open = False
                     self._notify_sender_of_close(wire, 0.0)
 
-    def inject_message(self, source: str, target: str, raw: bytes) -> None:
+    def inject_forged_message(self, source: str, target: str, raw: bytes) -> None:
         """Deliver forged bytes as if ``source`` had sent them. If the receiver rejects them, the connection breaks."""
         member = self.members.get(source)
         wire = None if member is None else member.outgoing.get(target)
@@ -162,7 +162,7 @@ class SimNetwork:
             self._trace("nonsense", wire.source.name, wire.target.name, describe_message(message))
             wire.target.on.message(wire.source.name, message)
         except (m.ProtocolViolation, *UNDECODABLE):
-            self._drop_in_flight(wire)
+            self._settle_messages_in_flight(wire)
             self._close_connection(wire)
 
     def on_process_death(self, dead: SimTransport, *, power: bool) -> None:
@@ -172,7 +172,7 @@ class SimNetwork:
         for peer in dead.outgoing:
             wire = dead.outgoing[peer]
             if power:
-                self._drop_in_flight(wire)
+                self._settle_messages_in_flight(wire)
             else:
                 self._notify_receiver_of_close(wire)
         for member in self.members.values():
@@ -182,14 +182,14 @@ class SimNetwork:
                 wait_s = self.link_rng(member.name, dead.name).uniform(0.05, 3.0) if power else 0.0
                 self._notify_sender_of_close(to_dead, wait_s)
 
-    def dial(self, source: SimTransport, peer: str) -> bool:
+    def try_connect(self, source: SimTransport, peer: str) -> bool:
         """Open a connection. Return False if the peer is unreachable or the handshake fails."""
         target = self.members.get(peer)
         if target is None or target.process.paused:
             return False
         if not (self.can_reach(source.name, peer) and self.can_reach(peer, source.name)):
             return False
-        if not self.handshake(source, target):
+        if not self.try_handshake(source, target):
             return False
         self._exchange_log_positions(source, target)
         self._connection_count += 1
@@ -198,12 +198,12 @@ class SimNetwork:
         old = target.incoming.get(source.name)
         target.incoming[source.name] = wire
         if old is not None and old.is_open:
-            self._drop_in_flight(old)
+            self._settle_messages_in_flight(old)
             old.is_open = False
         self._trace("connect", source.name, peer)
         return True
 
-    def handshake(self, source: SimTransport, target: SimTransport) -> bool:
+    def try_handshake(self, source: SimTransport, target: SimTransport) -> bool:
         """Simulate the exchange of ``PeerHello`` and ``PeerWelcome``. Return False if either side rejects the other."""
         rejection = target.roster.admit(source.name, source.roster.uuid, source.roster.is_fresh())
         if rejection is None:
@@ -228,18 +228,18 @@ class SimNetwork:
         self._trace("leaves", member.name, peer)
         wire = member.outgoing.pop(peer, None)
         if wire is not None:
-            self._drop_in_flight(wire)
+            self._settle_messages_in_flight(wire)
             wire.is_open = False
             wire.source_closed.set()
             self._notify_receiver_of_close(wire)
             self.loop.call_soon(member.on.disconnected, peer)
         wire = member.incoming.pop(peer, None)
         if wire is not None:
-            self._drop_in_flight(wire)
+            self._settle_messages_in_flight(wire)
             wire.is_open = False
             self._notify_sender_of_close(wire, 0.0)
 
-    def send(self, wire: SimConnection, raw: _Frame) -> None:
+    def send(self, wire: SimConnection, raw: _EncodedMessage) -> None:
         if not wire.is_open:
             return  # the sender has not yet noticed that the connection is broken
         if raw.size > _SMALL_MESSAGE_BYTES and wire.in_flight_bytes() > self.in_flight_bytes_max:
@@ -255,10 +255,10 @@ class SimNetwork:
 
     def _time_out_connection(self, wire: SimConnection) -> None:
         if wire.held_back and wire.is_open:
-            self._drop_in_flight(wire)
+            self._settle_messages_in_flight(wire)
             self._close_connection(wire)
 
-    def _schedule_delivery(self, wire: SimConnection, raw: _Frame) -> None:
+    def _schedule_delivery(self, wire: SimConnection, raw: _EncodedMessage) -> None:
         arrives = max(wire.arrival_s + _MIN_GAP_S, self.loop.now_s + self.latency_s(wire.source.name, wire.target.name))
         wire.arrival_s = arrives
         wire.sent_count += 1
@@ -282,7 +282,7 @@ class SimNetwork:
             detail = f"{wire.source.name} to {wire.target.name}: {error}"
             self.on_violation(Violation("members speak correctly", detail))
 
-    def _drop_in_flight(self, wire: SimConnection) -> None:
+    def _settle_messages_in_flight(self, wire: SimConnection) -> None:
         """Decide whether each message on a broken connection is lost, on time, late and reordered, or duplicated."""
         rng = self.link_rng(wire.source.name, wire.target.name)
         wire.held_back = []
@@ -312,7 +312,7 @@ class SimNetwork:
         the peer is unreachable or dies."""
         await asyncio.sleep(self.latency_s(source.name, peer))
         target = self.members.get(peer)
-        if target is None or kind not in target.handlers or not self.handshake(source, target):
+        if target is None or kind not in target.handlers or not self.try_handshake(source, target):
             raise Unavailable(f"{peer} cannot be reached")
         response: asyncio.Future[bytes] = self.loop.create_future()
         await self._wait_until_reachable(source.name, peer)
@@ -379,10 +379,10 @@ class SimTransport:
 
     async def start(self) -> None:
         self._network.members[self.name] = self
-        self.roster.on_change = self._reconcile_with_roster
-        self._reconcile_with_roster()
+        self.roster.on_change = self._match_connections_to_roster
+        self._match_connections_to_roster()
 
-    def _reconcile_with_roster(self) -> None:
+    def _match_connections_to_roster(self) -> None:
         """Connect to all members in the roster, and disconnect from all other nodes."""
         members = self.roster.other_members
         for name, peer in list(self.peers.items()):
@@ -395,13 +395,13 @@ class SimTransport:
                 peer.uuid = record.uuid
         for name, record in members.items():
             if name not in self.peers:
-                self.peers[name] = KnownPeer(record.uuid, self.process.spawn(self._dial_loop(name)))
+                self.peers[name] = KnownPeer(record.uuid, self.process.spawn(self._keep_peer_connected(name)))
 
-    async def _dial_loop(self, peer: str) -> None:
+    async def _keep_peer_connected(self, peer: str) -> None:
         delay_s, longest_s = _REDIAL_BACKOFF_S
         while True:
             await asyncio.sleep(self._network.latency_s(self.name, peer) * 3)
-            if peer not in self.outgoing and self._network.dial(self, peer):
+            if peer not in self.outgoing and self._network.try_connect(self, peer):
                 delay_s = _REDIAL_BACKOFF_S[0]
                 self.on.connected(peer)
             while peer in self.outgoing:
@@ -414,7 +414,7 @@ class SimTransport:
     def send(self, peer: str, message: m.Message) -> None:
         wire = self.outgoing.get(peer)
         if wire is not None:
-            self._network.send(wire, _Frame.from_message(message))
+            self._network.send(wire, _EncodedMessage.from_message(message))
 
     def connected(self, peer: str) -> bool:
         return peer in self.outgoing
@@ -428,8 +428,8 @@ class SimTransport:
     def outage_reason(self, peer: str) -> str | None:
         return None if self.connected(peer) else "not connected"
 
-    def link_state(self, peer: str) -> LinkState:
-        return LinkState()
+    def link_state(self, peer: str) -> BulkTransferState:
+        return BulkTransferState()
 
     def entry_budget_bytes(self, peer: str) -> int:
         return PEER_FRAME_BYTES_MAX

@@ -35,11 +35,11 @@ from raftfs.fault_injection.simulation.environment.disk import (
 )
 from raftfs.fault_injection.simulation.environment.event_loop import ProcessEnded, SimLoop, SimProcess, SimWorker
 from raftfs.fault_injection.simulation.environment.network import SimNetwork, SimTransport
-from raftfs.server.chunks import ChunkCorrupt, ChunkMissing, CollectReport
+from raftfs.server.chunks import ChunkCorrupt, ChunkMissing, GarbageCollectionReport
 from raftfs.server.chunks.evicted import EvictedReplicas
 from raftfs.server.chunks.store import Data
 from raftfs.server.consensus import Configuration, Consensus, RejoinFile, Roster, decode_configuration
-from raftfs.server.consensus.interfaces import LogSizes, MemberComponents, MemberEnvironment
+from raftfs.server.consensus.interfaces import LogSizeLimits, MemberComponents, MemberEnvironment
 from raftfs.server.consensus.messages import LogPosition
 from raftfs.server.consensus.recovery.positions import KnownLogPositions
 from raftfs.server.data_directory import check_identity
@@ -47,8 +47,8 @@ from raftfs.server.node import StateApplier
 from raftfs.server.service.cluster.membership import initial_configuration
 from raftfs.server.service.repair.state_transfer import install_state_snapshot
 from raftfs.server.service.service import Service
-from raftfs.server.state import Reader, ReclaimResult, Result, StateMachine
-from raftfs.server.state.storage.pack_writer import PackSizes, PackWriter
+from raftfs.server.state import Reader, ReclaimProgress, Result, StateMachine
+from raftfs.server.state.storage.pack_writer import PackSizeLimits, PackWriter
 from raftfs.server.state.storage.repacking import DiskPressure
 
 EPOCH_MS: Final = 1_700_000_000_000
@@ -56,7 +56,7 @@ EPOCH_MS: Final = 1_700_000_000_000
 
 _INSTALL_CRASH_PROBABILITY = 0.5
 _SYNCS_PER_INSTALL = 8
-_PACK_SIZES = PackSizes(content_bytes_min=1, pack_bytes_max=4096)  # the clients' files are only a few bytes long
+_PACK_SIZES = PackSizeLimits(content_bytes_min=1, pack_bytes_max=4096)  # the clients' files are only a few bytes long
 
 
 class EmptyChunkStore(SimChunkStore):
@@ -85,8 +85,8 @@ class EmptyChunkStore(SimChunkStore):
 
     def collect(
         self, held: Callable[[int], Set[bytes]], is_referenced: Callable[[bytes], bool], due_s: float
-    ) -> CollectReport:
-        return CollectReport(0, 0, 0)
+    ) -> GarbageCollectionReport:
+        return GarbageCollectionReport(0, 0, 0)
 
 
 @cache
@@ -152,13 +152,13 @@ class CheckedStateMachine(StateMachine):
         return results
 
     @contextmanager
-    def local_transaction(self) -> Iterator[tuple[sqlite3.Connection, PackWriter]]:
-        with super().local_transaction() as parts:
+    def node_local_transaction(self) -> Iterator[tuple[sqlite3.Connection, PackWriter]]:
+        with super().node_local_transaction() as parts:
             yield parts
             if self._node.machine.disk.free_bytes() <= sum(map(len, self._packs._unwritten.values())):
                 raise StorageFull("no space left on the simulated disk")
 
-    def reclaim_disk_space(self, free_bytes: int, pressure: DiskPressure) -> ReclaimResult:
+    def reclaim_disk_space(self, free_bytes: int, pressure: DiskPressure) -> ReclaimProgress:
         scale = 1 if self._node.machine.disk.capacity_bytes is None else DISK_SIZE_SCALE
         return super().reclaim_disk_space(free_bytes // scale, pressure)
 
@@ -168,7 +168,7 @@ class CheckedStateMachine(StateMachine):
 
 
 @dataclass(frozen=True)
-class FlowLimits:
+class FlowControlLimits:
     """A leader's limits on entry bytes per message, and on unacknowledged entry bytes per connection."""
 
     append_bytes: int
@@ -196,7 +196,7 @@ class SimNode:
 
     def __init__(
         self, config: NodeConfig, machine: SimMachine, network: SimNetwork, oracle: NodeObserver,
-        parts: MemberComponents, sizes: LogSizes, flows: FlowLimits, trace: Callable[..., None], *,
+        parts: MemberComponents, sizes: LogSizeLimits, flows: FlowControlLimits, trace: Callable[..., None], *,
         roster: type[Roster], checks_uuids: bool, patch_state: Callable[[StateMachine], None],
         store: type[SimChunkStore], patch_service: Callable[[Service], None],
     ) -> None:  # fmt: skip
@@ -237,7 +237,7 @@ class SimNode:
         self._wipe_count += 1
         self.uuid, self.log_positions, self.rollback_status = "", KnownLogPositions(self.name), None
 
-    def roll_back(self, image: Path, positions: list[LogPosition]) -> None:
+    def roll_back_disk(self, image: Path, positions: list[LogPosition]) -> None:
         """Restore an older disk ``image``, and the members' log ``positions`` that the node knew at that time."""
         self.crash(power=True)
         self.machine.disk.restore_disk_image(image)
@@ -249,11 +249,11 @@ class SimNode:
         """Change the member list in the node's configuration, effective from the next start."""
         self._config = self._config.model_copy(update={"members": members})
 
-    def limit_disk(self, free_bytes: int, reserve_bytes: int, packs: PackSizes) -> None:
+    def limit_disk(self, free_bytes: int, reserve_bytes: int, packs: PackSizeLimits) -> None:
         """Limit this running node's disk to its current usage plus ``free_bytes`` plus ``reserve_bytes``."""
         disk = self.machine.disk
         if self.process is not None:
-            self.process.context.copy().run(self._state.empty_wal)  # or the WAL's size would inflate the capacity
+            self.process.context.copy().run(self._state.try_empty_wal)  # or the WAL's size would inflate the capacity
         disk.capacity_bytes, disk.reserve_bytes = disk.used_bytes() + free_bytes + reserve_bytes, reserve_bytes
         self.pack_sizes = self._state._packs.sizes = packs
         space = self.service.context.space
@@ -267,12 +267,12 @@ class SimNode:
         self.process = SimProcess(machine.loop, self.name, rng, started_s=machine.uptime_s(), rate=machine.clock_rate)
         self.process.disk = machine.disk
         self.process.slowness = machine.slowness
-        self.process.on_death = self._on_process_death
+        self.process.on_death = self._schedule_crash_cleanup
         self.process.spawn(self._run_startup(self.process)).add_done_callback(
-            self._on_start_done, context=self.process.context
+            self._on_startup_task_done, context=self.process.context
         )
 
-    def _on_start_done(self, start: asyncio.Task[None]) -> None:
+    def _on_startup_task_done(self, start: asyncio.Task[None]) -> None:
         error = None if start.cancelled() else start.exception()
         if error is not None and not isinstance(error, ProcessEnded):
             self.oracle.report_node_failure(self.name, error)
@@ -309,7 +309,7 @@ class SimNode:
             parts=self._components,
             sizes=self._log_sizes,
             mark=RejoinFile(root),
-            reclaim_space=space.release_reserve,
+            reclaim_space=space.try_release_reserve_piece,
             on_behind=lambda leader: self.service.snapshot_fetcher.start_catch_up(leader),
         )
         raft = self.consensus._raft
@@ -323,14 +323,14 @@ class SimNode:
         self.service = Service(
             config=config, consensus=self.consensus, transport=transport, chunks=chunks,
             open_reader=lambda: self._open_reader(root), clock=SimClock(self.machine, process),
-            space=space, hashes=lambda: state.recent_hashes,
+            space=space, hashes=lambda: state.recent_state_hashes,
         )  # fmt: skip
         for user in (self.service.snapshot_fetcher, self.service.snapshot_fetcher._eviction):
             override(user, _space=RealSizeSpaceProxy(space, self.machine.disk))
         await transport.start()
         self._patch_service(self.service)
         await self.service.start()
-        process.spawn(self._restart_on_snapshot(process))
+        process.spawn(self._await_snapshot_then_restart(process))
         self.up = True
         process.on_step = self._check_guarantees
 
@@ -348,7 +348,7 @@ class SimNode:
             is_founder=founder.exists(), save_founder=lambda: fsync.write_durably(founder, b""),
         )  # fmt: skip
 
-    async def _restart_on_snapshot(self, process: SimProcess) -> None:
+    async def _await_snapshot_then_restart(self, process: SimProcess) -> None:
         await self.service.snapshot_fetcher.restart_needed.wait()
         self._trace("snapshot", self.name)
         self.machine.loop.event_counts["snapshot installed"] += 1
@@ -358,10 +358,10 @@ class SimNode:
         if self.process is process:
             self.crash(power=False)
             if not self._network.faults_ended and self.machine.rng.random() < _INSTALL_CRASH_PROBABILITY:
-                self._crash_during_install()
+                self._crash_during_snapshot_install()
             self.start()
 
-    def _crash_during_install(self) -> None:
+    def _crash_during_snapshot_install(self) -> None:
         """Kill the process during the installation of a state snapshot, or cut the power soon afterwards."""
         loop, rng = self.machine.loop, self.machine.rng
         loop.event_counts["die installing"] += 1
@@ -408,18 +408,18 @@ class SimNode:
                     process.context.run(job.work)
         self.machine.disk.syncs_until_crash = None
 
-    def _on_process_death(self) -> None:
+    def _schedule_crash_cleanup(self) -> None:
         """Defer the cleanup after a crash, because the dead process's code may still be on the call stack."""
-        self.machine.loop.call_soon(self._handle_death, self.process, context=Context())
+        self.machine.loop.call_soon(self._clean_up_if_current_process, self.process, context=Context())
 
-    def _handle_death(self, process: SimProcess | None) -> None:
+    def _clean_up_if_current_process(self, process: SimProcess | None) -> None:
         if self.process is process and process is not None:
             self._clean_up_after_crash(power=self.machine.rng.random() < 0.7)
 
     def _clean_up_after_crash(self, *, power: bool) -> None:
         process = self._detach_process(power=power)
         torn = self.machine.disk.torn_file_count
-        self.machine.disk.prepare_restart(power=power)
+        self.machine.disk.prepare_files_for_restart(power=power)
         self.machine.loop.event_counts["disk: file torn"] += self.machine.disk.torn_file_count - torn
         if power:
             self.machine.reboot()
@@ -456,7 +456,7 @@ class SimNode:
         self._cleanup.callback(reader.close)
         return reader
 
-    def oldest_call_start_s(self) -> float | None:
+    def oldest_pending_call_start_s(self) -> float | None:
         return min(self._pending_calls.values(), default=None)
 
     def call(self, work: Callable[[Service], Coroutine[Any, Any, Any]]) -> asyncio.Future[Any]:

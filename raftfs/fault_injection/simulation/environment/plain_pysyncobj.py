@@ -9,13 +9,13 @@ from __future__ import annotations
 from typing import Any
 
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.core.elections import Elections
+from raftfs.server.consensus.core.elections import ElectionTimer
 from raftfs.server.consensus.core.raft import Raft
 
 _TICK_S = 0.02
 
 
-class _StockElections(Elections):
+class _StockElections(ElectionTimer):
     """Leaves elections to PySyncObj's own timer, and only ensures that the timer is checked often enough."""
 
     def tick(self) -> None:
@@ -38,7 +38,7 @@ class StockPySyncObjRaft(Raft):
         raft._SyncObj__conf.appendEntriesPeriod = times.heartbeat_ms / 1000
 
     @property
-    def safe_apply_index(self) -> int:
+    def max_applicable_index(self) -> int:
         return self.state.commit_index
 
     def tick(self, applied_index: int) -> None:

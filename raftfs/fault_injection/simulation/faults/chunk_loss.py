@@ -51,4 +51,4 @@ class ChunkLossInjector:
         self._loop.event_counts["chunk: gone" if disappears else "chunk: damaged"] += 1
         self._trace("chunk taken", node.name, digest.hex()[:8])
         self._oracle.chunks.record_replica_loss(node, [digest])
-        node.machine.disk.chunks.destroy_chunk(digest, delete=disappears)
+        node.machine.disk.chunks.delete_or_corrupt_chunk(digest, delete=disappears)

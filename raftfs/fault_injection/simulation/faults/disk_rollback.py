@@ -57,13 +57,13 @@ class DiskRollbackInjector:
             if not node.up or node.rollback_status:
                 continue
             if (image := self._images.get(node.name)) is None:
-                self._take_image(node)
+                self._take_disk_image(node)
             elif self._is_rollback_detectable(node, image) and (up_to_date := self._up_to_date_peers(node)):
                 some_lag = any(other.up and _lacks_committed_entries(other, node) for other in self._other_nodes(node))
                 if some_lag or self._rng.random() < _SAFE_ROLLBACK_PROBABILITY:
-                    self._restore_image(node, self._images.pop(node.name), up_to_date)
+                    self._roll_back_to_disk_image(node, self._images.pop(node.name), up_to_date)
 
-    def _take_image(self, node: SimNode) -> None:
+    def _take_disk_image(self, node: SimNode) -> None:
         state, disk = node.consensus._state, node.machine.disk
         self._images[node.name] = _DiskImage(
             disk.take_disk_image(), state.term, state.last_entry, node.log_positions.all(), disk.chunks.digests()
@@ -91,15 +91,15 @@ class DiskRollbackInjector:
                     found.append(other)
         return found
 
-    def _restore_image(self, node: SimNode, image: _DiskImage, up_to_date: list[SimNode]) -> None:
+    def _roll_back_to_disk_image(self, node: SimNode, image: _DiskImage, up_to_date: list[SimNode]) -> None:
         self._loop.event_counts["rolled back: leader" if node.consensus.is_leader else "rolled back"] += 1
         self._trace("rolled back", node.name, image.term, image.last_entry)
-        node.roll_back(image.directory, image.log_positions)
+        node.roll_back_disk(image.directory, image.log_positions)
         chunks = node.machine.disk.chunks
         for digest in sorted(chunks.digests() - image.chunks):
             if all(other.machine.disk.chunks.is_durable(digest) for other in self._other_nodes(node)):
                 self._oracle.chunks.record_replica_loss(node, [digest])
-                chunks.destroy_chunk(digest, delete=True)
+                chunks.delete_or_corrupt_chunk(digest, delete=True)
         self._loop.call_later(self._rng.uniform(0.0, 0.2), node.ensure_started)
         if self._rng.random() < 0.5:  # the worst moment to lose the nodes that have the newest entries
             for peer in up_to_date:

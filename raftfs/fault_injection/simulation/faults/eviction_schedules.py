@@ -20,13 +20,13 @@ from raftfs.fault_injection.simulation.environment.event_loop import SimLoop
 from raftfs.fault_injection.simulation.environment.network import SimNetwork
 from raftfs.fault_injection.simulation.environment.node import SimNode
 from raftfs.fault_injection.simulation.workloads.placement import propose_placement, request_member_removal
-from raftfs.server.chunks import FOLDERS, CollectReport, hash_chunk
+from raftfs.server.chunks import FOLDERS, GarbageCollectionReport, hash_chunk
 from raftfs.server.service.chunk_replication.push import PushResult
 from raftfs.server.service.context import PeerRequestHandler
 from raftfs.server.service.files.body import UploadBody
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.service import Service
-from raftfs.server.service.workers import ReaderThread
+from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import ChunkRef, CommitFile, Placement, Reader, Remove, SetSettings, UploadBegin, UploadChunk
 
 _FILE_PATH: Final = "/scripted"
@@ -67,7 +67,7 @@ class EvictionScenarios:
             self._oracle.chunks.replica_counts.suspended_nodes.add(node.name)
         for node in (a, b):
             self._oracle.chunks.record_replica_loss(node, [_DIGEST])
-            node.machine.disk.chunks.destroy_chunk(_DIGEST, delete=True)
+            node.machine.disk.chunks.delete_or_corrupt_chunk(_DIGEST, delete=True)
         self._resume_eviction()
         for process in sleeping:
             process.resume()
@@ -98,7 +98,7 @@ class EvictionScenarios:
         owners marked the chunk as garbage long ago, and must not delete it before the log refers to it."""
         await self._assign_all_slots([a, b], applied_on=self._nodes.values())
         await self._write_file()
-        collectors = [_ManualCollector(a), _ManualCollector(b)]
+        collectors = [_ManualGarbageCollector(a), _ManualGarbageCollector(b)]
         self._pause_eviction(c, d, always=True)
         await self._delete_file()
         for collector in collectors:
@@ -192,11 +192,11 @@ class EvictionScenarios:
         """Pause eviction on these nodes once they have all confirmations, or with ``always``, before requesting any."""
         for node in nodes:
             thread = node.service.evictor._thread
-            call = partial(self._call_when_resumed, node, thread, always)
+            call = partial(self._call_after_eviction_resumes, node, thread, always)
             override(node.service.evictor, _thread=OverridingProxy(thread, call=call))
 
-    async def _call_when_resumed(
-        self, node: SimNode, thread: ReaderThread, always: bool, function: Callable[[Reader], Any]
+    async def _call_after_eviction_resumes(
+        self, node: SimNode, thread: DatabaseReaderThread, always: bool, function: Callable[[Reader], Any]
     ) -> Any:
         if always or _DIGEST in node.service.replicas.store._eviction_candidates:
             self._paused_nodes.add(node.name)
@@ -211,10 +211,10 @@ def _delay_chunk_puts(node: SimNode) -> None:
     assert node.transport is not None
     for kind, handler in list(node.transport.handlers.items()):
         if kind in ("chunk.put", "chunk.add", "chunk.puts"):
-            node.transport.set_handler(kind, partial(_respond_late, handler))
+            node.transport.set_handler(kind, partial(_handle_request_after_delay, handler))
 
 
-async def _respond_late(handler: PeerRequestHandler, peer: str, payload: memoryview) -> bytes:
+async def _handle_request_after_delay(handler: PeerRequestHandler, peer: str, payload: memoryview) -> bytes:
     await asyncio.sleep(_PUT_DELAY_S)
     return await handler(peer, payload)
 
@@ -246,7 +246,7 @@ async def _commit_upload(pushed: PushResult, service: Service) -> None:
     await service.proposer.propose(CommitFile(_FILE_PATH, len(_CHUNK_DATA), upload=upload.id))
 
 
-class _ManualCollector:
+class _ManualGarbageCollector:
     """Takes over a node's garbage collector, so that it collects chunks only when ``collect`` is called."""
 
     def __init__(self, node: SimNode) -> None:
@@ -255,7 +255,9 @@ class _ManualCollector:
         self._pause()
 
     def _pause(self) -> None:
-        override(self._collector, _store=OverridingProxy(self._store, collect=lambda *_: CollectReport(0, 0, 0)))
+        override(
+            self._collector, _store=OverridingProxy(self._store, collect=lambda *_: GarbageCollectionReport(0, 0, 0))
+        )
 
     async def collect(self) -> None:
         async def round_(service: Service) -> None:

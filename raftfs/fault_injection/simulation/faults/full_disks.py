@@ -21,7 +21,7 @@ from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.files.body import UploadBody
 from raftfs.server.service.service import Service
 from raftfs.server.state import CommitFile, SetSettings, StateMachine
-from raftfs.server.state.storage.pack_writer import PackSizes
+from raftfs.server.state.storage.pack_writer import PackSizeLimits
 
 T = TypeVar("T")
 
@@ -30,7 +30,7 @@ _FILE_SIZE_RANGE_BYTES: Final = (16_000, 32_000)
 _FREE_BYTES: Final = 2 * 1024 * 1024
 _SMALLEST_FREE_BYTES: Final = 1536 * 1024
 _RESERVE_BYTES: Final = 256 * 1024
-_PACK_SIZES: Final = PackSizes(content_bytes_min=1, pack_bytes_max=2 * _FREE_BYTES)
+_PACK_SIZES: Final = PackSizeLimits(content_bytes_min=1, pack_bytes_max=2 * _FREE_BYTES)
 _NEARLY_FULL_BYTES: Final = 256 * 1024
 _WRITE_INTERVAL_S: Final = 0.6  # once the disks are nearly full: the leader learns of full disks only once a second
 _ATTEMPT_TIMEOUT_S: Final = 2.0
@@ -54,7 +54,7 @@ class FullDiskScenario:
             for node in self._nodes
         ):
             return  # after clock errors, history is deliberately retained for a while
-        self._network.notify_broken_connections()
+        self._network.notify_senders_of_broken_links()
         self._network.in_flight_bytes_max = 2**30
         spared = self._rng.choice([None, *self._nodes]) if len(self._nodes) > 2 else None  # becomes the leader
         small = [node for node in self._nodes if node is not spared]
@@ -65,7 +65,7 @@ class FullDiskScenario:
         await self._fill_disks([node for node in small if node is not smallest])
         self._loop.event_counts["disks fill up"] += 1
         self._trace("disks are full", len(self._files))
-        await self._verify_on_all_nodes(next(iter(self._files)))
+        await self._verify_file_on_all_nodes(next(iter(self._files)))
         for number, path in enumerate([*self._files]):
             if number % 3:
                 await self._remove(path)
@@ -74,19 +74,19 @@ class FullDiskScenario:
             "changing the settings", lambda s: s.proposer.write(settings, self._write_options("settings"))
         )
         if self._rng.random() < 0.5:
-            await self._cut_power(self._rng.choice(small))
-        await self._wait_for_space(small)
-        await self._write("/after", accepts_full=False)
+            await self._crash_during_random_fsync(self._rng.choice(small))
+        await self._wait_until_disks_have_space(small)
+        await self._try_write_file("/after", accepts_full=False)
         await self._remove(next(iter(self._files)))
         for path in self._files:
-            await self._verify_on_all_nodes(path)
+            await self._verify_file_on_all_nodes(path)
 
     async def _fill_disks(self, small: list[SimNode]) -> None:
-        while await self._write(f"/small{len(self._files)}", accepts_full=True):
+        while await self._try_write_file(f"/small{len(self._files)}", accepts_full=True):
             if min(node.machine.disk.free_bytes() for node in small) < _NEARLY_FULL_BYTES:
                 await asyncio.sleep(_WRITE_INTERVAL_S)
 
-    async def _cut_power(self, node: SimNode) -> None:
+    async def _crash_during_random_fsync(self, node: SimNode) -> None:
         await asyncio.sleep(self._rng.uniform(0.0, 2.0))
         self._loop.event_counts["disks fill up: power lost meanwhile"] += 1
         node.machine.disk.syncs_until_crash = self._rng.randrange(40)
@@ -94,7 +94,7 @@ class FullDiskScenario:
         node.machine.disk.syncs_until_crash = None
         node.ensure_started()
 
-    async def _wait_for_space(self, small: list[SimNode]) -> None:
+    async def _wait_until_disks_have_space(self, small: list[SimNode]) -> None:
         deadline_s = self._loop.now_s + _LIVENESS_TIMEOUT_S
         while full := [node.name for node in small if not node.up or node.service.context.space.full]:
             if self._loop.now_s > deadline_s:
@@ -107,7 +107,7 @@ class FullDiskScenario:
     def _write_options(self, key: str) -> WriteOptions:
         return WriteOptions(key=f"operator {key}", timeout_s=_ATTEMPT_TIMEOUT_S)
 
-    async def _write(self, path: str, *, accepts_full: bool) -> bool:
+    async def _try_write_file(self, path: str, *, accepts_full: bool) -> bool:
         """Write a file and return True. With ``accepts_full``, return False instead of raising ``StorageFull``."""
         data = self._rng.randbytes(self._rng.randint(*_FILE_SIZE_RANGE_BYTES) // 2).hex().encode()
 
@@ -133,24 +133,24 @@ class FullDiskScenario:
         )
         del self._files[path]
 
-    async def _verify_on_all_nodes(self, path: str) -> None:
+    async def _verify_file_on_all_nodes(self, path: str) -> None:
         """Read and verify a file on every member. For a member that is down or full, read on the leader instead: a
         member that needs a state snapshot cannot catch up until the leader has free space."""
         for node in self._nodes:
             if node.up and not node.service.context.space.full:
                 pick = lambda node=node: node  # noqa: E731
-                found = await self._retry(f"a read on {node.name}", pick, lambda s: _read_file(s, path))
+                found = await self._retry_on_chosen_node(f"a read on {node.name}", pick, lambda s: _read_file(s, path))
             else:
                 found = await self._retry_on_leader("a read", lambda service: _read_file(service, path))
             if found != self._files[path]:
                 raise Violation("durability", f"{path} has other bytes after the disks were full")
 
     async def _retry_on_leader(self, what: str, work: Callable[[Service], Awaitable[T]]) -> T:
-        return await self._retry(
+        return await self._retry_on_chosen_node(
             what, lambda: next((node for node in self._nodes if node.up and node.consensus.is_leader), None), work
         )
 
-    async def _retry(
+    async def _retry_on_chosen_node(
         self, what: str, choose: Callable[[], SimNode | None], work: Callable[[Service], Awaitable[T]]
     ) -> T:
         async def attempt(service: Service) -> T:

@@ -27,7 +27,7 @@ class NonMemberInjector:
     ) -> None:
         self._loop, self._nodes, self._rng, self._trace = loop, nodes, rng, trace
 
-    def connect_to(self, node: SimNode) -> None:
+    def connect_as_non_member(self, node: SimNode) -> None:
         transport = node.transport
         if not node.up or transport is None:
             return
@@ -59,7 +59,7 @@ class NonMemberInjector:
     def _send_forged_messages(self, node: SimNode, transport: SimTransport, name: str, until_s: float) -> None:
         if node.transport is not transport or self._loop.now_s > until_s:
             return
-        for message in _forge_messages(node):
+        for message in _forge_harmful_messages(node):
             try:
                 transport.on.message(name, message)
             except m.ProtocolViolation:
@@ -70,7 +70,7 @@ class NonMemberInjector:
         )
 
 
-def _forge_messages(node: SimNode) -> list[m.Message]:
+def _forge_harmful_messages(node: SimNode) -> list[m.Message]:
     """Return the messages that do the most harm to a node in its current state."""
     consensus = node.consensus
     journal, term = consensus._journal, consensus.term

@@ -75,7 +75,7 @@ class FaultScheduler:
             disk = node.machine.disk
             disk.full, disk.fail_next_sync, disk.syncs_until_crash = False, False, None
             node.machine.slowness = 1.0
-            self._set_wall_offset(node, 0)
+            self._set_wall_clock_offset(node, 0)
             node.ensure_started()
             if node.process is not None:
                 node.process.slowness = 1.0
@@ -86,13 +86,13 @@ class FaultScheduler:
         leaders = [node for node in self._nodes.values() if node.up and node.consensus.is_leader]
         return self._rng.choice(leaders) if leaders else None
 
-    def _pick_node(self) -> SimNode:
+    def _pick_node_favoring_leader(self) -> SimNode:
         leader = self._pick_leader()
         if leader is not None and self._rng.random() < 0.6:
             return leader
         return self._rng.choice(list(self._nodes.values()))
 
-    def _schedule_recovery(self, longest_s: float, undo: Callable[[], None], at_least_s: float = 0.0) -> None:
+    def _schedule_fault_undo(self, longest_s: float, undo: Callable[[], None], at_least_s: float = 0.0) -> None:
         if self._rng.random() < 0.6:
             longest_s *= 0.3  # with too many simultaneous faults, nothing is left to break
         self._loop.call_later(at_least_s + self._rng.uniform(0.01, longest_s), undo)
@@ -107,7 +107,7 @@ class FaultScheduler:
     def _cut_temporarily(self, links: list[tuple[str, str]], at_least_s: float = 0.0) -> None:
         self._trace("cut", links)
         self._network.partition_links(links)
-        self._schedule_recovery(3.0, lambda: self._network.heal_links(links), at_least_s)
+        self._schedule_fault_undo(3.0, lambda: self._network.heal_links(links), at_least_s)
 
     def _cut_link(self) -> None:
         a, b = self._pick_node_pair()
@@ -121,7 +121,7 @@ class FaultScheduler:
 
     def _isolate(self) -> None:
         """Cut a node's incoming links, its outgoing links, or both."""
-        name = self._pick_node().name
+        name = self._pick_node_favoring_leader().name
         others = [other for other in self._network.names if other != name]
         deaf, mute = self._rng.choice(((True, False), (False, True), (True, True)))
         self._cut_temporarily([(other, name) for other in others if deaf] + [(name, other) for other in others if mute])
@@ -142,10 +142,10 @@ class FaultScheduler:
                 m.Append(term, number, last, last_term, last, [m.WireEntry(term + 1, NO_OP)]),
             ]
         raw = m.encode(self._rng.choice(nonsense)) if self._rng.random() < 0.8 else self._rng.randbytes(20)
-        self._network.inject_message(source, target, raw)
+        self._network.inject_forged_message(source, target, raw)
 
     def _come_as_a_stranger(self) -> None:
-        self._non_members.connect_to(self._pick_node())
+        self._non_members.connect_as_non_member(self._pick_node_favoring_leader())
 
     def _depose(self) -> None:
         """Partition the leader until the others elect a new one. Clients can still reach the old leader."""
@@ -174,14 +174,14 @@ class FaultScheduler:
             self._cut_temporarily([(leader.name, follower)], at_least_s=2.0)
 
     def _kill(self) -> None:
-        self._crash_and_restart(self._pick_node(), power=False)
+        self._crash_and_restart(self._pick_node_favoring_leader(), power=False)
 
     def _lose_power(self) -> None:
-        self._crash_and_restart(self._pick_node(), power=True)
+        self._crash_and_restart(self._pick_node_favoring_leader(), power=True)
 
     def _crash_and_restart(self, node: SimNode, *, power: bool) -> None:
         node.crash(power=power)
-        self._schedule_recovery(1.5, node.ensure_started)
+        self._schedule_fault_undo(1.5, node.ensure_started)
 
     def _restart_all(self) -> None:
         power = self._rng.random() < 0.7
@@ -190,33 +190,33 @@ class FaultScheduler:
 
     def _die_in_sync(self) -> None:
         """Crash a node during one of its next fsync calls."""
-        node = self._pick_node()
+        node = self._pick_node_favoring_leader()
         node.machine.disk.syncs_until_crash = self._rng.randrange(4)
-        self._schedule_recovery(3.0, node.ensure_started)
+        self._schedule_fault_undo(3.0, node.ensure_started)
 
     def _fail_sync(self) -> None:
-        node = self._pick_node()
+        node = self._pick_node_favoring_leader()
         node.machine.disk.fail_next_sync = True
-        self._schedule_recovery(3.0, node.ensure_started)
+        self._schedule_fault_undo(3.0, node.ensure_started)
 
     def _pause(self) -> None:
-        process = self._pick_node().process
+        process = self._pick_node_favoring_leader().process
         if process is not None and not process.paused:
             self._trace("pause", process.name)
             process.pause()
-            self._schedule_recovery(2.5, process.resume)
+            self._schedule_fault_undo(2.5, process.resume)
 
     def _slow_down(self) -> None:
-        process = self._pick_node().process
+        process = self._pick_node_favoring_leader().process
         if process is not None:
             process.slowness = self._rng.choice((5.0, 30.0, 100.0))
-            self._schedule_recovery(4.0, lambda: setattr(process, "slowness", 1.0))
+            self._schedule_fault_undo(4.0, lambda: setattr(process, "slowness", 1.0))
 
     def _fill_disk(self) -> None:
-        disk = self._pick_node().machine.disk
+        disk = self._pick_node_favoring_leader().machine.disk
         self._trace("full disk")
         disk.full = True
-        self._schedule_recovery(2.0, lambda: setattr(disk, "full", False))
+        self._schedule_fault_undo(2.0, lambda: setattr(disk, "full", False))
 
     def _jump_wall(self) -> None:
         """Step one wall clock by hours or months, or all of them, as after a power failure without clock batteries."""
@@ -225,15 +225,15 @@ class FaultScheduler:
         affects_all = self._rng.random() < _ALL_CLOCKS_PROBABILITY
         if affects_all:
             self._loop.event_counts["jump wall: all"] += 1
-        for node in self._nodes.values() if affects_all else [self._pick_node()]:
-            self._set_wall_offset(node, ahead_ms)
+        for node in self._nodes.values() if affects_all else [self._pick_node_favoring_leader()]:
+            self._set_wall_clock_offset(node, ahead_ms)
 
-    def _set_wall_offset(self, node: SimNode, ahead_ms: int) -> None:
+    def _set_wall_clock_offset(self, node: SimNode, ahead_ms: int) -> None:
         node.machine.wall_offset_ms = ahead_ms
         node.oracle.record_clock_offsets()
 
     def _drift(self) -> None:
-        node = self._pick_node()
+        node = self._pick_node_favoring_leader()
         node.machine.clock_rate = self._rng.uniform(0.95, 1.05)
         if node.process is not None:
             node.process.set_clock_rate(node.machine.clock_rate)

@@ -21,8 +21,8 @@ from raftfs.fault_injection.simulation.faults import full_disks
 from raftfs.fault_injection.simulation.planted import chunk_faults, eviction_faults
 from raftfs.fault_injection.simulation.simulation import BugSpec
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.cluster_time import ClusterClock, TimeBounds
-from raftfs.server.consensus.core.elections import Elections
+from raftfs.server.consensus.cluster_time import ClusterClock, ClusterTimeBounds
+from raftfs.server.consensus.core.elections import ElectionTimer
 from raftfs.server.consensus.core.progress import FollowerProgress
 from raftfs.server.consensus.core.proposals import ProposalQueue
 from raftfs.server.consensus.core.raft import Raft
@@ -46,7 +46,7 @@ class AcksBeforeDurable(Raft):
 class IgnoresRollbacks(RollbackDetector):
     """Planted bug: a member that runs on an older copy of its data directory votes as if it had lost nothing."""
 
-    def check_position(self, position: m.LogPosition) -> bool:
+    def start_rejoin_if_rolled_back(self, position: m.LogPosition) -> bool:
         return False
 
 
@@ -120,14 +120,14 @@ class SkipsMessageValidation(Raft):
             super()._receive_ack(peer, message)
 
 
-class VotesDespiteLiveLeader(Elections):
+class VotesDespiteLiveLeader(ElectionTimer):
     """Planted bug: pre-votes and votes are granted even while there is a live leader (consensus.md, rule 5)."""
 
     def _has_live_leader(self) -> bool:
         return self._state.is_leader
 
 
-class SkipsPreVote(Elections):
+class SkipsPreVote(ElectionTimer):
     """Planted bug: a node starts a new term and requests votes without a pre-vote (consensus.md, rule 5)."""
 
     def _request_pre_votes(self, now_s: float) -> None:
@@ -135,7 +135,7 @@ class SkipsPreVote(Elections):
         self._start_election()
 
 
-class SkipsFastFailover(Elections):
+class SkipsFastFailover(ElectionTimer):
     """Planted bug: losing the connection to the leader does not start an election (consensus.md, rule 6)."""
 
     def on_connection_lost(self, peer: str) -> None:
@@ -160,7 +160,7 @@ class AppliesBeforeDurable(Raft):
     """Planted bug: entries are applied as soon as they are committed, even if they are not yet durable locally."""
 
     @property
-    def safe_apply_index(self) -> int:
+    def max_applicable_index(self) -> int:
         return self.state.commit_index
 
 
@@ -200,7 +200,7 @@ class NeverExpiresProposals(ProposalQueue):
         self._in_log[index] = [(mine, batch) for mine, batch in self._in_log.pop(index, ()) if mine == term]
         super().on_applied(index, term, results)
 
-    def abandon_in_flight(self, reason: str) -> None:
+    def fail_in_flight_as_unknown(self, reason: str) -> None:
         pass
 
 
@@ -261,8 +261,8 @@ class RejectsRemovedMemberEarly(Roster):
 class TrustsLeaderClock(ClusterClock):
     """Planted bug: the leader derives the cluster time from its own clock alone."""
 
-    def bounds(self) -> TimeBounds:
-        return TimeBounds(self._wall_ms(), self._wall_ms())
+    def bounds(self) -> ClusterTimeBounds:
+        return ClusterTimeBounds(self._wall_ms(), self._wall_ms())
 
 
 def skip_transaction_rollback(machine: StateMachine) -> None:
@@ -315,7 +315,7 @@ def compose_from_stale_source(machine: StateMachine) -> None:
     override(machine._tree, _check_source=lambda source: None)
 
 
-def _is_top_level_name(path: Path) -> bool:
+def _is_directly_in_data_dir(path: Path) -> bool:
     """Return True for names directly in the data directory: journal, node.json, founder, state.db."""
     return len(path.parts) == 1
 
@@ -344,15 +344,15 @@ def _raft_bug(raft: type[Raft], *fault_kinds: str) -> BugSpec:
     return BugSpec(MemberComponents(raft=raft), harm=fault_kinds)
 
 
-def _election_bug(elections: type[Elections], single_fault: str) -> BugSpec:
+def _bug_spec_for_elections(elections: type[ElectionTimer], single_fault: str) -> BugSpec:
     return BugSpec(MemberComponents(raft=partial(Raft, elections=elections)), single_fault=single_fault)
 
 
-def _read_bug(reads: type[ReadIndex]) -> BugSpec:
+def _bug_spec_for_reads(reads: type[ReadIndex]) -> BugSpec:
     return BugSpec(MemberComponents(raft=partial(Raft, reads=reads)), harm=("depose",))
 
 
-def _membership_bug(raft: type[Raft]) -> BugSpec:
+def _bug_spec_for_membership(raft: type[Raft]) -> BugSpec:
     return BugSpec(MemberComponents(raft=raft), changes=("add", "remove"), harm=("depose", "isolate", "partition"))
 
 
@@ -392,12 +392,14 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
     "rule 4: unverified entries are committed": PlantedBugCase(
         BugSpec(MemberComponents(raft=CommitsUnverifiedEntries), harm=("strand",), append_bytes=100), 100
     ),
-    "rule 5: no loyalty to a live leader": PlantedBugCase(_election_bug(VotesDespiteLiveLeader, "break_a_link"), 20),
-    "rule 5: no pre-vote": PlantedBugCase(_election_bug(SkipsPreVote, "break_a_link"), 20),
+    "rule 5: no loyalty to a live leader": PlantedBugCase(
+        _bug_spec_for_elections(VotesDespiteLiveLeader, "break_a_link"), 20
+    ),
+    "rule 5: no pre-vote": PlantedBugCase(_bug_spec_for_elections(SkipsPreVote, "break_a_link"), 20),
     "rule 5: no check-quorum": PlantedBugCase(
         BugSpec(MemberComponents(raft=LeadsWithoutQuorum), single_fault="silence_the_leader"), 20
     ),
-    "rule 6: no quick failover": PlantedBugCase(_election_bug(SkipsFastFailover, "kill_the_leader"), 20),
+    "rule 6: no quick failover": PlantedBugCase(_bug_spec_for_elections(SkipsFastFailover, "kill_the_leader"), 20),
     "rule 7: proposals without an end": PlantedBugCase(
         BugSpec(MemberComponents(proposals=NeverExpiresProposals), harm=("depose",)), 100
     ),
@@ -407,8 +409,8 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
     "application before durability": PlantedBugCase(
         BugSpec(MemberComponents(raft=AppliesBeforeDurable), harm=("restart_all",), slow=_SLOW_DISKS), 200
     ),
-    "reads without confirmation": PlantedBugCase(_read_bug(SkipsReadConfirmation), 300),
-    "reads at once in a new term": PlantedBugCase(_read_bug(ReadsBeforeFirstCommit), 300),
+    "reads without confirmation": PlantedBugCase(_bug_spec_for_reads(SkipsReadConfirmation), 300),
+    "reads at once in a new term": PlantedBugCase(_bug_spec_for_reads(ReadsBeforeFirstCommit), 300),
     "answers of another entry": PlantedBugCase(
         BugSpec(MemberComponents(proposals=IgnoresProposalTerm), harm=("depose",)), 300
     ),
@@ -418,7 +420,7 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
     "votes are forgotten": PlantedBugCase(BugSpec(forgets="term"), 150),
     "journal is not synced": PlantedBugCase(BugSpec(forgets=".segment"), 50),
     "contents are not synced": PlantedBugCase(BugSpec(forgets=".pack", harm=("restart_all",)), 50),
-    "names are not synced": PlantedBugCase(BugSpec(forgets_names=_is_top_level_name), 50),
+    "names are not synced": PlantedBugCase(BugSpec(forgets_names=_is_directly_in_data_dir), 50),
     "members: names are trusted": PlantedBugCase(
         BugSpec(roster=IgnoresDirectoryUuid, changes=("empty",), harm=("come_as_a_stranger", "isolate", "depose")), 50
     ),
@@ -428,8 +430,8 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
         ),
         100,
     ),
-    "members: listeners count": PlantedBugCase(_membership_bug(CountsLearnersInQuorum), 100),
-    "members: two changes at once": PlantedBugCase(_membership_bug(OverlapsMembershipChanges), 100),
+    "members: listeners count": PlantedBugCase(_bug_spec_for_membership(CountsLearnersInQuorum), 100),
+    "members: two changes at once": PlantedBugCase(_bug_spec_for_membership(OverlapsMembershipChanges), 100),
     "members: a removed member is refused at once": PlantedBugCase(
         BugSpec(roster=RejectsRemovedMemberEarly, changes=("remove",), harm=("depose", "isolate")), 200
     ),
@@ -487,7 +489,7 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
         _scripted_bug("lose_a_name", service=eviction_faults.confirm_before_durable), 3
     ),
     "trimming: a yes is no put": PlantedBugCase(
-        _scripted_bug("vouch_for_what_is_old", service=eviction_faults.confirm_without_renewing, grace_s=6.0), 3
+        _scripted_bug("vouch_for_what_is_old", service=eviction_faults.confirm_without_renewing_grace, grace_s=6.0), 3
     ),
     "trimming: a yes by an old table": PlantedBugCase(
         _scripted_bug("vouch_by_an_old_table", service=eviction_faults.confirm_without_owning_slot), 3

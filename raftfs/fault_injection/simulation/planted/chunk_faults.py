@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from raftfs.fault_injection.overrides import OverridingProxy, override
 from raftfs.fault_injection.simulation.environment.chunk_files import SimChunkStore
-from raftfs.server.chunks import CollectReport
+from raftfs.server.chunks import GarbageCollectionReport
 from raftfs.server.chunks.store import Data, StagedChunk
 from raftfs.server.service.cluster.status import NodeStatus
 from raftfs.server.service.service import Service
@@ -37,7 +37,7 @@ class SkipsGracePeriod(SimChunkStore):
 
     def collect(
         self, held: Callable[[int], Set[bytes]], is_referenced: Callable[[bytes], bool], due_s: float
-    ) -> CollectReport:
+    ) -> GarbageCollectionReport:
         return super().collect(held, is_referenced, math.inf)
 
 

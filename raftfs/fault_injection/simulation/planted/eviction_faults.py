@@ -18,7 +18,7 @@ def _eviction_conditions_except(*omitted: Condition) -> tuple[Condition, ...]:
     return tuple(condition for condition in CONDITIONS if condition not in omitted)
 
 
-def _override_confirm(service: Service, confirm: Callable[[bytes], bool]) -> None:
+def _override_replica_confirmation(service: Service, confirm: Callable[[bytes], bool]) -> None:
     """Make a node confirm its replicas with ``confirm`` instead of ``ChunkStore.confirm``."""
     override(service.evictor, _store=OverridingProxy(service.evictor._store, confirm=confirm))
 
@@ -36,7 +36,7 @@ def evict_after_one_confirmation(service: Service) -> None:
     )  # fmt: skip
 
 
-def confirm_without_renewing(service: Service) -> None:
+def confirm_without_renewing_grace(service: Service) -> None:
     """Planted bug: confirming a replica neither restarts its grace period nor cancels its pending eviction."""
     store = service.replicas.store
 
@@ -49,7 +49,7 @@ def confirm_without_renewing(service: Service) -> None:
             store._eviction_candidates.add(digest)
         return found
 
-    _override_confirm(service, confirm)
+    _override_replica_confirmation(service, confirm)
 
 
 def confirm_without_reading(service: Service) -> None:
@@ -60,7 +60,7 @@ def confirm_without_reading(service: Service) -> None:
         store._cancel_pending_deletion(digest)
         return store.has(digest)
 
-    _override_confirm(service, confirm)
+    _override_replica_confirmation(service, confirm)
 
 
 def confirm_before_durable(service: Service) -> None:
@@ -69,14 +69,14 @@ def confirm_before_durable(service: Service) -> None:
 
     def confirm(digest: bytes) -> bool:
         store._cancel_pending_deletion(digest)
-        return store.has(digest) and store._verify_or_quarantine(digest, store._path(digest))
+        return store.has(digest) and store._verify_or_quarantine(digest, store._chunk_file_path(digest))
 
-    _override_confirm(service, confirm)
+    _override_replica_confirmation(service, confirm)
 
 
 def confirm_without_owning_slot(service: Service) -> None:
     """Planted bug: a member confirms a replica in a slot that it does not own, and continues to evict that replica."""
-    confirm_without_renewing(service)
+    confirm_without_renewing_grace(service)
     service.evictor.may_confirm = lambda member, slot, newest: True
 
 

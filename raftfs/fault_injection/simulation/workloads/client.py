@@ -76,23 +76,23 @@ class SimClient:
             elif roll < 0.9:
                 await self.read(path)
             else:
-                await self.read_stale(path)
+                await self.perform_stale_read(path)
             await asyncio.sleep(self._rng.random() * pause_s)
 
     async def write(self, path: str, timeout_s: float | None = None) -> bool:
         """Write a file. Return True if the write was acknowledged."""
         value = self._next_unique_value()
-        return await self._put_and_record(h.Write(path, value), path, value, timeout_s)
+        return await self._try_put_and_record(h.Write(path, value), path, value, timeout_s)
 
     async def create(self, path: str) -> None:
         value = self._next_unique_value()
-        await self._put_and_record(h.Create(path, value), path, value, if_absent=True)
+        await self._try_put_and_record(h.Create(path, value), path, value, if_absent=True)
 
     async def compare_and_swap(self, path: str) -> None:
         if path in self._last_seen:
             expected, revision = self._last_seen[path]
             value = self._next_unique_value()
-            await self._put_and_record(h.Swap(path, expected, value), path, value, if_match=revision)
+            await self._try_put_and_record(h.Swap(path, expected, value), path, value, if_match=revision)
 
     async def delete(self, path: str) -> None:
         key = f"{self.name}.{self._value_counter}.delete"
@@ -159,7 +159,7 @@ class SimClient:
         if stat is not None and value is not None:
             self._last_seen[path] = value.decode(), stat.revision
 
-    async def read_stale(self, path: str) -> None:
+    async def perform_stale_read(self, path: str) -> None:
         """Perform a stale read. The node may return old data, but it must match the revision in the response."""
         try:
             value, revision, _ = await self._call_once(self._build_read_call(path, "stale"), _ATTEMPT_TIMEOUT_S_MAX)
@@ -211,7 +211,7 @@ class SimClient:
 
         return work
 
-    async def _put_and_record(
+    async def _try_put_and_record(
         self, call: h.Write | h.Create | h.Swap, path: str, value: str, timeout_s: float | None = None, *,
         if_match: int | None = None, if_absent: bool = False,
     ) -> bool:  # fmt: skip
@@ -277,7 +277,7 @@ class SimClient:
             self._node_index = (self._node_index + 1) % len(self._nodes)
             await asyncio.sleep(delay_s)
 
-    def _serving_node(self, node: SimNode) -> SimNode:
+    def _node_that_executes_write(self, node: SimNode) -> SimNode:
         """Return the node that processes a write sent to ``node``; a follower forwards it to the leader."""
         leader = self._nodes.get(node.consensus.leader_id or "") if node.up else None
         return node if leader is None or not self._net.can_reach(node.name, leader.name) else leader
@@ -286,7 +286,7 @@ class SimClient:
         """Send one call and return its result. Raise the node's error, ``ConnectionError`` or ``TimeoutError``."""
         node = list(self._nodes.values())[self._node_index]
         if mutation:
-            node = self._serving_node(node)
+            node = self._node_that_executes_write(node)
         async with asyncio.timeout(timeout_s):
             await asyncio.sleep(self._rng.random() * self._net.delay_s)
             lost = self._rng.random() < self._net.response_loss_rate

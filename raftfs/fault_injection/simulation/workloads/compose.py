@@ -22,7 +22,7 @@ class ComposingClient(SimClient):
     async def run(self) -> None:
         while not self.stopped:
             await self.compose(self._rng.choice(self._paths))
-            await self.read_stale(_TARGET_PATH)
+            await self.perform_stale_read(_TARGET_PATH)
             await asyncio.sleep(self._rng.random() * 0.02)
 
     async def compose(self, source: str) -> None:

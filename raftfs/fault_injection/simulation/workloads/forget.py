@@ -19,18 +19,18 @@ from raftfs.server.state import CommitFile, Forget, Result
 _PATH = "/forgotten"
 
 
-class ForgettingClient(SimClient):
+class VersionDeletingClient(SimClient):
     async def run(self) -> None:
         revisions: list[int] = []
         while not self.stopped:
             if not revisions or self._rng.random() < 0.6:
                 value = self._next_unique_value()
-                result = await self._send_and_record(value, f"write {value}", self._build_write_call(value))
+                result = await self._send_and_record_change(value, f"write {value}", self._build_write_call(value))
                 revisions += [] if result is None else [result.revision]
             else:
                 position = self._rng.choice((-1, -1, self._rng.randrange(len(revisions))))
-                await self._forget_revision(revisions.pop(position))
-            await self.read_stale(_PATH)
+                await self._delete_version_from_history(revisions.pop(position))
+            await self.perform_stale_read(_PATH)
             await asyncio.sleep(self._rng.random() * 0.02)
 
     def _build_write_call(self, value: str) -> ServiceCall:
@@ -41,17 +41,17 @@ class ForgettingClient(SimClient):
 
         return work
 
-    async def _forget_revision(self, revision: int) -> None:
+    async def _delete_version_from_history(self, revision: int) -> None:
         key = f"{self._next_unique_value()}.forget"
         options = WriteOptions(key=key, timeout_s=self._random_timeout_s())
 
         async def work(service: Service) -> Result:
             return await service.proposer.write(Forget(_PATH, [revision]), options)
 
-        if await self._send_and_record(key, f"forget revision {revision}", work) is not None:
+        if await self._send_and_record_change(key, f"forget revision {revision}", work) is not None:
             self._loop.event_counts["forgotten"] += 1
 
-    async def _send_and_record(self, key: str, call: str, work: ServiceCall) -> Result | None:
+    async def _send_and_record_change(self, key: str, call: str, work: ServiceCall) -> Result | None:
         """Send a change and record its outcome. Return None if it was rejected or its outcome is unknown."""
         result: Result | None = None
         try:

@@ -57,12 +57,12 @@ class MembershipOperator:
         self.wiped_member: str | None = None
         """The member that returned with an empty disk and has not yet been replaced."""
 
-    async def await_formation(self) -> None:
+    async def await_cluster_formation(self) -> None:
         """Wait until all initial members have Raft data; once one of them has, those without data never vote."""
-        if not await self._await_initial_members_data(_SETTLE_TIMEOUT_S):
+        if not await self._await_founders_have_data(_SETTLE_TIMEOUT_S):
             raise Violation("liveness", f"no cluster was formed within {_SETTLE_TIMEOUT_S:g} s")
 
-    async def _await_initial_members_data(self, timeout_s: float) -> bool:
+    async def _await_founders_have_data(self, timeout_s: float) -> bool:
         """Wait until all initial members have Raft data. Return False on timeout."""
         deadline_s = self._loop.now_s + timeout_s
         while not all(
@@ -81,7 +81,7 @@ class MembershipOperator:
         """
         if (
             self.stable_configuration() is not None
-            or await self._await_initial_members_data(_FORMATION_TIMEOUT_S)
+            or await self._await_founders_have_data(_FORMATION_TIMEOUT_S)
             or oracle.invariants.applied_entries
         ):
             return
@@ -91,10 +91,10 @@ class MembershipOperator:
             node.wipe_disk()
         for node in self._nodes.values():
             node.start()
-        await self.await_formation()
+        await self.await_cluster_formation()
 
     async def run(self) -> None:
-        await self._await_initial_members_data(_SETTLE_TIMEOUT_S)
+        await self._await_founders_have_data(_SETTLE_TIMEOUT_S)
         while True:
             await asyncio.sleep(self._rng.expovariate(1 / self._period_s))
             if self.wiped_member is not None:
@@ -103,7 +103,7 @@ class MembershipOperator:
                 continue
             self._rng.choices(self._change_kinds, self._weights)[0]()
 
-    async def complete_changes(self) -> Configuration:
+    async def finish_membership_changes(self) -> Configuration:
         """Once the faults end, wait until all members vote and return the configuration, or raise ``Violation``."""
         deadline_s = self._loop.now_s + _SETTLE_TIMEOUT_S
         while self._loop.now_s < deadline_s:
@@ -114,17 +114,17 @@ class MembershipOperator:
                 settled is not None
                 and self.wiped_member is None
                 and settled.ids == settled.voters
-                and not self._is_busy()
+                and not self._has_pending_requests()
             ):
                 return settled
         raise Violation("liveness", f"not all members vote {_SETTLE_TIMEOUT_S:g} s after the faults had stopped")
 
-    def _leaders(self) -> list[SimNode]:
+    def _self_declared_leaders(self) -> list[SimNode]:
         return [node for node in self._nodes.values() if node.up and node.consensus.is_leader]
 
     def stable_configuration(self) -> Configuration | None:
         """Return the configuration if it is committed, binds every voter to a data directory, and is not changing."""
-        leader = max(self._leaders(), key=lambda node: node.consensus.term, default=None)
+        leader = max(self._self_declared_leaders(), key=lambda node: node.consensus.term, default=None)
         if leader is None:
             return None
         raft = leader.consensus._raft
@@ -133,13 +133,13 @@ class MembershipOperator:
         found: Configuration = raft.configuration
         return found if all(record.uuid for record in found.members if record.voter) else None
 
-    def _is_busy(self) -> bool:
+    def _has_pending_requests(self) -> bool:
         self._pending_requests = [request for request in self._pending_requests if not request.done()]
         return bool(self._pending_requests)
 
     def _submit_change(self, what: str, name: str, change: Callable[[Configuration], Configuration], work: Any) -> None:
         """Send a change to a leader: either ``change`` to the consensus layer, or ``work`` to the service."""
-        leaders = self._leaders()
+        leaders = self._self_declared_leaders()
         if not leaders:
             return
         leader = self._rng.choice(leaders)
@@ -153,7 +153,7 @@ class MembershipOperator:
     def _add(self) -> None:
         """Add a new machine, or add a removed machine again with an empty disk."""
         settled = self.stable_configuration()
-        if settled is None or len(settled.members) >= _MEMBERS_MAX or self._is_busy():
+        if settled is None or len(settled.members) >= _MEMBERS_MAX or self._has_pending_requests():
             return
         non_members = sorted(set(self._nodes) - settled.ids)
         if len(self._nodes) < _NODES_MAX and (not non_members or self._rng.random() < 0.7):
@@ -183,14 +183,14 @@ class MembershipOperator:
         )
 
     def _remove(self) -> None:
-        leaders = self._leaders()
+        leaders = self._self_declared_leaders()
         if not leaders:
             return
         current = self._rng.choice(leaders).consensus.configuration
         if len(current.voters) > 1:
-            self._request_removal(self._rng.choice(sorted(current.ids)))
+            self._request_member_removal(self._rng.choice(sorted(current.ids)))
 
-    def _request_removal(self, name: str) -> None:
+    def _request_member_removal(self, name: str) -> None:
         self._submit_change(
             "remove", name, lambda now: now.without_member(name), lambda s: s.members.remove(name, timeout_s=_TIMEOUT_S)
         )  # fmt: skip
@@ -199,13 +199,13 @@ class MembershipOperator:
         """Stop a node that has been removed from the cluster."""
         settled = self.stable_configuration()
         removed = [] if settled is None else sorted(set(self._nodes) - settled.ids)
-        if removed and not self._is_busy():
+        if removed and not self._has_pending_requests():
             self._nodes[self._rng.choice(removed)].crash(power=False)
 
     def _empty(self) -> None:
         """Wipe a member's disk, and restart the member under its old name."""
         settled = self.stable_configuration()
-        if settled is None or len(settled.voters) < 3 or self._is_busy():
+        if settled is None or len(settled.voters) < 3 or self._has_pending_requests():
             return
         self.wiped_member = name = self._rng.choice(sorted(settled.voters))
         self._loop.event_counts["members: emptied"] += 1
@@ -227,7 +227,7 @@ class MembershipOperator:
     def _replace_wiped_member(self) -> None:
         """Replace the member that lost its disk, or sometimes remove it."""
         name, settled = self.wiped_member, self.stable_configuration()
-        if settled is None or self._is_busy():
+        if settled is None or self._has_pending_requests():
             return
         self._wipe_stale_learners(settled)
         if name is None:
@@ -237,7 +237,7 @@ class MembershipOperator:
             self.wiped_member = None
             return
         if self._rng.random() < 0.2 and len(settled.voters) > 2:
-            self._request_removal(name)
+            self._request_member_removal(name)
             return
         new = MemberRecord(name, record.peer, record.url, voter=False)
         self._submit_change(

@@ -50,7 +50,7 @@ class PlacementOperator:
             else:
                 leader.call(partial(propose_placement, self._random_placement(members)))
 
-    async def drain_wiped_member(self, wiped_member: Callable[[], str | None]) -> None:
+    async def keep_draining_wiped_members(self, wiped_member: Callable[[], str | None]) -> None:
         """Until cancelled, move the slots of a member whose disk was wiped to others, so that it can be replaced."""
         while True:
             await asyncio.sleep(self._period_s)
@@ -78,7 +78,7 @@ class PlacementOperator:
         self._trace("place", len(rows), "leaving", draining)
         return Placement(0, copies, slots, draining)
 
-    async def finalize_placement(self, members: Collection[str]) -> None:
+    async def assign_slots_to_final_members(self, members: Collection[str]) -> None:
         """Ensure that all slots are assigned to ``members``. Raise ``Violation`` if no table is accepted in time."""
         deadline_s = self._loop.now_s + _SETTLE_TIMEOUT_S
         while self._loop.now_s < deadline_s:

@@ -34,7 +34,7 @@ class UploadingClient(SimClient):
             name = self._rng.choice(_BLOCK_NAMES) if self._rng.random() < 0.95 else _LONG_BLOCK_NAME
             roll = self._rng.random()
             if roll < 0.1:
-                await self._overwrite(path, self._rng.choice(_SHORT_BLOCK_NAMES) + OVERWRITE_SUFFIX)
+                await self._overwrite_with_block(path, self._rng.choice(_SHORT_BLOCK_NAMES) + OVERWRITE_SUFFIX)
             elif roll < 0.35:
                 await self._put(CommitFile(path, 0), name)
             elif roll < 0.45:
@@ -42,7 +42,7 @@ class UploadingClient(SimClient):
             elif roll < 0.55:
                 await self._put(Append(path, 0), self._rng.choice(_SHORT_BLOCK_NAMES))
             elif roll < 0.6:
-                await self._compose(path, other, name)
+                await self._compose_large_file(path, other, name)
             elif roll < 0.65:
                 await self._copy(other, path)
             elif roll < 0.75:
@@ -68,37 +68,37 @@ class UploadingClient(SimClient):
 
     async def _put(self, command: CommitFile | Append, name: str) -> None:
         data = block_content(name)
-        await self._send_and_record(
+        await self._send_and_record_change(
             f"{type(command).__name__} {command.path} {name}", name,
             lambda service, write: service.uploads.put(command, UploadBody(data, len(data)), write),
         )  # fmt: skip
 
-    async def _compose(self, path: str, source: str, name: str) -> None:
-        await self._send_and_record(
+    async def _compose_large_file(self, path: str, source: str, name: str) -> None:
+        await self._send_and_record_change(
             f"compose {path} of {source} and {name}", name,
             lambda service,
             write: service.composer.compose(CommitFile(path, 0), [Slice(source), block_content(name)], write),
         )  # fmt: skip
 
-    async def _overwrite(self, path: str, name: str) -> None:
+    async def _overwrite_with_block(self, path: str, name: str) -> None:
         parts: list[ComposePart] = [
             Slice(path, 0, OVERWRITE_OFFSET),
             block_content(name),
             Slice(path, OVERWRITE_OFFSET + len(block_content(name))),
         ]
-        await self._send_and_record(
+        await self._send_and_record_change(
             f"overwrite {path} with {name}", name,
             lambda service, write: service.composer.compose(CommitFile(path, 0), parts, write),
         )  # fmt: skip
 
     async def _copy(self, source: str, target: str) -> None:
         command = Copy(source, target, replace=True)
-        await self._send_and_record(
+        await self._send_and_record_change(
             f"copy {source} to {target}", "copy", lambda service, write: service.proposer.write(command, write)
         )
 
     async def _remove(self, path: str) -> None:
-        await self._send_and_record(
+        await self._send_and_record_change(
             f"remove {path}", "remove",
             lambda service, write: service.files.remove(
                 path, kind="file", recursive=False, if_match=None, write=write),
@@ -107,13 +107,13 @@ class UploadingClient(SimClient):
     async def _upload_with_bad_checksum(self, path: str, name: str) -> None:
         """Upload bytes that do not match their checksum, which leaves an orphaned chunk."""
         data = block_content(name)
-        await self._send_and_record(
+        await self._send_and_record_change(
             f"break off {path}", name,
             lambda service, write: service.uploads.put(
                 CommitFile(path, 0), UploadBody(data, len(data)), write, sha256=bytes(32)),
         )  # fmt: skip
 
-    async def _send_and_record(self, what: str, name: str, change: Any) -> None:
+    async def _send_and_record_change(self, what: str, name: str, change: Any) -> None:
         """Send a change and record its outcome for the checker. ``name`` is the name of the new block."""
         key = f"{self._next_unique_value()}/{name}"
         options = WriteOptions(key=key, timeout_s=self._random_timeout_s())

@@ -42,7 +42,7 @@ class Authenticator:
         """Run a handler as the request's caller. Raises Unauthorized, Forbidden, TooManyRequests, Unavailable."""
         need = request.required_access
         if need is RequiredAccess.LINK:
-            self._identify_client_and_proxy(request)
+            self._identify_and_rate_limit_client(request)
         if need in (RequiredAccess.NOTHING, RequiredAccess.LINK):
             return await handler(request)
         caller = await self._authenticate(request)
@@ -69,11 +69,11 @@ class Authenticator:
         caller = None if header is None else self._lookup_token(_bearer_token_digest(header))
         return caller if caller is not None and caller.has_role(_REQUIRED_ROLES[request.write], request.path) else None
 
-    def admit_known_caller(self, request: Request, caller: Caller) -> None:
+    def rate_limit_and_record_caller(self, request: Request, caller: Caller) -> None:
         """Apply the rate limit, and record the caller and path for the audit log. Raises TooManyRequests."""
-        self._identify_client_and_proxy(request)
+        self._identify_and_rate_limit_client(request)
         request.client.name, request.client.touched = caller.name, caller.touched
-        caller.record_path(request.path)
+        caller.record_path_for_audit(request.path)
 
     async def _authenticate(self, request: Request) -> Caller:
         """Return the caller, with read permission added if the path is publicly shared. Raises Unauthorized."""
@@ -88,12 +88,12 @@ class Authenticator:
                 raise
             caller, rejection = None, error  # an unknown certificate may still read public paths
         if is_public:
-            caller = await self._access.grant_public_read(request.path, caller, request.remaining_s())
+            caller = await self._access.caller_with_public_access(request.path, caller, request.remaining_s())
         if caller is None:
             raise rejection
         return caller
 
-    def _identify_client_and_proxy(self, request: Request) -> tuple[Set[str], bool]:
+    def _identify_and_rate_limit_client(self, request: Request) -> tuple[Set[str], bool]:
         """Set the client's address on the request and apply its rate limit. Return the member ids in the connection's
         certificate, and whether to trust the forwarded headers that describe the client. Raises TooManyRequests."""
         client, peer_names = request.client, dns_names(request.peer.certificate)
@@ -108,20 +108,20 @@ class Authenticator:
 
     async def _identify_caller(self, request: Request) -> Caller | None:
         """Return the caller that the token or certificate identifies, or None if the request has neither."""
-        members, trusted = self._identify_client_and_proxy(request)
+        members, trusted = self._identify_and_rate_limit_client(request)
         header = request.headers.get("Authorization")
         if header is None:
             header = _auth_from_download_cookie(request)
         if header is not None:
             return await self._identify_by_token(header, request)
-        member = self._identify_member(request, members, trusted=trusted)
+        member = self._identify_member_by_certificate(request, members, trusted=trusted)
         if member is not None:
             return Caller(f"member {member}", ALL_PERMISSIONS, member=member)
         if request.client.certificate is None:
             return None
         return await self._access.authenticate(name=request.client.certificate, timeout_s=request.remaining_s())
 
-    def _identify_member(self, request: Request, members: Set[str], *, trusted: bool) -> str | None:
+    def _identify_member_by_certificate(self, request: Request, members: Set[str], *, trusted: bool) -> str | None:
         """Set ``request.client.certificate`` to the client's certificate name, and return that name if it is a
         member's. Members have all permissions, because the peer port gives them full access anyway."""
         if request.hop_count() == 0:

@@ -83,7 +83,7 @@ class ShareLinkRoutes(RouteGroup):
         ),
     )
     async def get(self, request: Request) -> Response:
-        return await self._handle_visit(request, self._authorize_and_serve)
+        return await self._run_with_error_pages(request, self._authorize_and_serve)
 
     @operation(
         "POST /s/{secret}", "Submit the password for a share link.",
@@ -92,14 +92,14 @@ class ShareLinkRoutes(RouteGroup):
         raises=(errors.NotFound,),
     )  # fmt: skip
     async def submit_password(self, request: Request) -> Response:
-        return await self._handle_visit(request, self._handle_password_form)
+        return await self._run_with_error_pages(request, self._handle_password_form)
 
-    async def _handle_visit(
+    async def _run_with_error_pages(
         self, request: Request, handler: Callable[[ShareLinkVisit], Awaitable[Response]]
     ) -> Response:
         """Run ``handler``. Errors become HTML pages for browsers, and problem details for other clients."""
         try:
-            response = await handler(await self._resolve_link(request))
+            response = await handler(await self._resolve_share_link(request))
         except errors.RaftfsError as error:
             response = problem_response(error, write=request.write)
             if isinstance(error, errors.Unauthorized):
@@ -112,7 +112,7 @@ class ShareLinkRoutes(RouteGroup):
         response.headers["X-Robots-Tag"] = "noindex"
         return response
 
-    async def _resolve_link(self, request: Request) -> ShareLinkVisit:
+    async def _resolve_share_link(self, request: Request) -> ShareLinkVisit:
         """Look up the share that the link's secret identifies. Raises NotFound, Unavailable."""
         secret, *below = request.path.removesuffix("/").split("/")
         digest = share_digest(secret)
@@ -167,7 +167,7 @@ class ShareLinkRoutes(RouteGroup):
         if stat.is_directory:
             if request.query.get("download"):
                 archive = await archive_response(files, path, None, read, is_head=request.is_head)
-                return _sanitize_response(archive, request)
+                return _strip_internal_headers(archive, request)
             after = request.query.get("after")
             page, _ = await files.query(
                 path,
@@ -180,17 +180,17 @@ class ShareLinkRoutes(RouteGroup):
             return _html_response(
                 share_pages.render_file(_page_location(visit), opened.stat, await _read_text_preview(opened))
             )
-        response = _sanitize_response(file_response(opened, request), request)
+        response = _strip_internal_headers(file_response(opened, request), request)
         response.headers["Content-Disposition"] = content_disposition(
             paths.split(path)[1], attachment=request.query.get("download")
         )
         return response
 
 
-def _page_location(visit: ShareLinkVisit) -> share_pages.PageLocation:
+def _page_location(visit: ShareLinkVisit) -> share_pages.SharePageLocation:
     raw = visit.request.target.partition("?")[0]
     names = [paths.split(visit.share.path)[1] or "Files", *visit.subpath]
-    return share_pages.PageLocation(names, raw.rpartition("/")[2])
+    return share_pages.SharePageLocation(names, raw.rpartition("/")[2])
 
 
 def _html_response(body: bytes) -> Response:
@@ -203,7 +203,7 @@ def _wants_html(request: Request) -> bool:
     return "text/html" in request.headers.get("Accept", "") and not wants_content
 
 
-def _sanitize_response(response: Response, request: Request) -> Response:
+def _strip_internal_headers(response: Response, request: Request) -> Response:
     """Remove the ``Raftfs-*`` headers, which reveal more than the content, and the body of a HEAD response."""
     for name in [name for name in response.headers if name.startswith("Raftfs-")]:
         response.headers.popall(name, None)

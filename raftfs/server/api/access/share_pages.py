@@ -89,7 +89,7 @@ _NON_CHARSET_CODECS: Final = frozenset({"idna", "punycode", "raw-unicode-escape"
 """Python codecs that are not character sets. Some fail on any input, and some take quadratic time."""
 
 
-class PageLocation(NamedTuple):
+class SharePageLocation(NamedTuple):
     """The position of a page in a share. ``names``: the breadcrumbs from the shared path down to the page.
     ``last_segment``: the last segment of the URL as the browser sent it; empty after a trailing slash."""
 
@@ -97,20 +97,20 @@ class PageLocation(NamedTuple):
     last_segment: str
 
 
-def render_directory(location: PageLocation, page: Page) -> bytes:
+def render_directory(location: SharePageLocation, page: Page) -> bytes:
     base = f"{quote(location.last_segment, safe='%')}/" if location.last_segment else ""
-    rows = "".join(_render_row(base, stat) for stat in page.entries)
+    rows = "".join(_render_listing_row(base, stat) for stat in page.entries)
     parts = [f"<ul>{rows}</ul>" if rows else "<p>This directory is empty.</p>"]
     if page.next is not None:
         parts.append(f'<a class="more" href="?after={quote(page.next, safe="")}">Next page</a>')
-    return _render_document(location.names[-1], _render_header(location, "Download all as ZIP"), *parts)
+    return _render_html_document(location.names[-1], _render_page_header(location, "Download all as ZIP"), *parts)
 
 
-def render_file(location: PageLocation, stat: Stat, preview: bytes) -> bytes:
+def render_file(location: SharePageLocation, stat: Stat, preview: bytes) -> bytes:
     """Return the HTML page of a file. For a text file, ``preview`` holds its first bytes."""
-    fields = f"<p>{_format_size(stat.size)}, {_render_date(stat)}</p>"
-    return _render_document(
-        location.names[-1], _render_header(location, "Download"), fields, _render_preview(stat, preview)
+    fields = f"<p>{_format_size(stat.size)}, {_render_modified_date(stat)}</p>"
+    return _render_html_document(
+        location.names[-1], _render_page_header(location, "Download"), fields, _render_preview(stat, preview)
     )
 
 
@@ -119,8 +119,8 @@ def render_error(error: errors.RaftfsError) -> bytes:
     if not isinstance(error, errors.Unauthorized):
         title = "Not found" if isinstance(error, errors.NotFound) else error.title
         detail = error.detail[:1].upper() + error.detail[1:]
-        return _render_document(title, f"<header><h1>{escape(title)}</h1></header>", f"<p>{escape(detail)}.</p>")
-    return _render_document(
+        return _render_html_document(title, f"<header><h1>{escape(title)}</h1></header>", f"<p>{escape(detail)}.</p>")
+    return _render_html_document(
         "Password",
         "<header><h1>Password</h1></header>",
         f"<p>{escape(error.detail[:1].upper() + error.detail[1:])}.</p>",
@@ -137,7 +137,7 @@ def _media_type(stat: Stat) -> str:
     return (stat.content_type or "").partition(";")[0].strip().lower()
 
 
-def _render_document(title: str, *parts: str) -> bytes:
+def _render_html_document(title: str, *parts: str) -> bytes:
     head = (
         '<!doctype html>\n<html lang="en">\n<head>\n<meta charset="utf-8">\n'
         '<meta name="viewport" content="width=device-width, initial-scale=1">\n'
@@ -146,7 +146,7 @@ def _render_document(title: str, *parts: str) -> bytes:
     return (head + "\n".join(parts) + "\n</main>\n</body>\n</html>\n").encode("utf-8", "replace")
 
 
-def _render_header(location: PageLocation, download: str) -> str:
+def _render_page_header(location: SharePageLocation, download: str) -> str:
     """Return the breadcrumbs and the download button as HTML."""
     *above, name = location.names
     steps = len(above) - (1 if location.last_segment else 0)
@@ -160,13 +160,13 @@ def _render_header(location: PageLocation, download: str) -> str:
     )
 
 
-def _render_row(base: str, stat: Stat) -> str:
+def _render_listing_row(base: str, stat: Stat) -> str:
     name = paths.split(stat.path)[1]
     kind, icon, end = ("directory", _DIRECTORY_ICON, "/") if stat.is_directory else ("file", _FILE_ICON, "")
     size = "" if stat.is_directory else _format_size(stat.size)
     return (
         f'<li class="{kind}"><a href="{base}{quote(name, safe="")}{end}">{icon}<bdi>{escape(name)}</bdi>'
-        f"<small>{size}</small>{_render_date(stat)}</a></li>"
+        f"<small>{size}</small>{_render_modified_date(stat)}</a></li>"
     )
 
 
@@ -200,6 +200,6 @@ def _format_size(count: int) -> str:
     return f"{size:.0f} {unit}" if unit == "B" else f"{size:.1f} {unit}"
 
 
-def _render_date(stat: Stat) -> str:
+def _render_modified_date(stat: Stat) -> str:
     moment = datetime.fromtimestamp(modification_ms(stat.metadata, stat.modified_ms) / 1000, UTC)
     return f'<small><time datetime="{moment:%Y-%m-%dT%H:%M:%SZ}">{moment:%Y-%m-%d}</time></small>'

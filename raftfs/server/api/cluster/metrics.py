@@ -27,7 +27,7 @@ class NodeMetrics(Collector):
         if self.status is not None:
             yield from _node_metrics(self.status)
             yield from _member_metrics(self.status)
-            yield from _standby_metrics(self._service, shows_standbys=self.shows_standbys)
+            yield from _replication_lag_metrics(self._service, shows_standbys=self.shows_standbys)
         chunks, scrub, report = self._replicas.counters, self._scrub, self._scrub.report()
         for name, text, value in (
             ("chunks_damaged", "Chunks found corrupt on this node", chunks.corrupt),
@@ -154,7 +154,7 @@ def _member_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
         yield family
 
 
-def _standby_metrics(service: Service, *, shows_standbys: bool) -> Iterator[Metric]:
+def _replication_lag_metrics(service: Service, *, shows_standbys: bool) -> Iterator[Metric]:
     """Yield metrics for the lag of asynchronous replication, with one series per pair of source and target."""
     text = "1 if this cluster is a read-only standby of another cluster"
     yield GaugeMetricFamily("raftfs_follow_read_only", text, value=service.reader.are_standby_paths_read_only())

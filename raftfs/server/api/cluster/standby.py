@@ -11,14 +11,14 @@ from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import has_role, readable_roots
-from raftfs.server.state import ReportLag
+from raftfs.server.state import ReportReplicationLag
 from raftfs.server.state.standby_markers import (
     EntryTimestamps,
-    FailedPath,
+    FailedReplicationPath,
     Lag,
-    MarkerChange,
     ReplicatedObjects,
     StandbyMarker,
+    StandbyMarkerChange,
     StoredMarker,
 )
 
@@ -74,7 +74,7 @@ class StandbyRoutes(RouteGroup):
         lag = None
         if (sent := body.lag) is not None:
             lag = Lag(round(sent.seconds * 1000), sent.revisions, sent.bytes, sent.is_diverged, sent.failed_files)
-        await self.service.proposer.write(ReportLag(body.source, body.target, lag), write)
+        await self.service.proposer.write(ReportReplicationLag(body.source, body.target, lag), write)
         return Response(status=204)
 
 
@@ -88,11 +88,11 @@ def _filter_readable_paths(stored: StoredMarker | None) -> StoredMarker | None:
     return msgspec.structs.replace(stored, marker=marker) if shared else None
 
 
-def parse_marker_change(body: shapes.MarkerChange) -> MarkerChange:
+def parse_marker_change(body: shapes.MarkerChange) -> StandbyMarkerChange:
     """Convert a transaction's standby marker change from its JSON model to its command form. Raises InvalidPath."""
     marker = StandbyMarker(**body.marker.model_dump() | {"paths": [normalize(path) for path in body.marker.paths]})
     copied = None if body.copied is None else ReplicatedObjects(**body.copied.model_dump())
     dates, failures = [EntryTimestamps(*one) for one in body.dates], None
     if body.failures is not None:
-        failures = [FailedPath(normalize(one.path), one.reason, one.files) for one in body.failures]
-    return MarkerChange(body.if_match, marker, body.is_hidden, copied, dates, failures)
+        failures = [FailedReplicationPath(normalize(one.path), one.reason, one.files) for one in body.failures]
+    return StandbyMarkerChange(body.if_match, marker, body.is_hidden, copied, dates, failures)

@@ -101,7 +101,10 @@ class ClusterRoutes(RouteGroup):
         responses=_HEALTH_RESPONSES,
     )
     async def readyz(self, request: Request) -> Response:
-        transferring = self.service.replicas.pusher.health.links.is_transferring or self._liveness.is_transferring
+        transferring = (
+            self.service.replicas.pusher.health.links.is_awaiting_active_transfer
+            or self._liveness.is_any_server_transferring
+        )
         return health_response(
             self.service.cluster.readiness_checks(), verbose=request.query.get("verbose"), transferring=transferring
         )

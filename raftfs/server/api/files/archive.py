@@ -19,7 +19,7 @@ from raftfs.server.api.files.reading import add_freshness_headers
 from raftfs.server.api.files.zip_writer import ZipEntry, ZipWriter
 from raftfs.server.api.protocol.entry_fields import content_disposition
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
-from raftfs.server.api.protocol.options import read_options
+from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import READ_HEADERS, READ_QUERY
 from raftfs.server.service.authorization import Caller, current_caller
 from raftfs.server.service.files.operations import Files
@@ -51,7 +51,7 @@ class ArchiveRoute(RouteGroup):
         raises=(errors.NotFound, errors.NotADirectory, errors.Pruned, errors.TooLarge, errors.ChunkUnavailable),
     )
     async def get(self, request: Request) -> Response:
-        path, names, read = paths.normalize(request.path), request.query.get("names"), read_options(request)
+        path, names, read = paths.normalize(request.path), request.query.get("names"), parse_read_options(request)
         return await archive_response(self.service.files, path, names, read, is_head=request.is_head)
 
 
@@ -75,7 +75,7 @@ async def archive_response(files: Files, path: str, names: str | None, read: Rea
     if not is_head:
         revision, caller = info.revision if read.revision is None else read.revision, current_caller()
         pieces = _generate_zip(files, _drop_nested_paths(selected), base, ReadOptions("stale", revision=revision))
-        response.body = _stream_download(files, pieces, revision, caller)
+        response.body = _stream_with_download_slot(files, pieces, revision, caller)
     return response
 
 
@@ -105,7 +105,7 @@ def _drop_nested_paths(selected: Sequence[str]) -> list[str]:
     return found
 
 
-async def _stream_download(
+async def _stream_with_download_slot(
     files: Files, pieces: AsyncGenerator[bytes, None], revision: int, caller: Caller | None
 ) -> AsyncGenerator[bytes, None]:
     """Yield a ZIP file's pieces, holding a download slot and protecting ``revision`` from expiry. Raises Overloaded."""
@@ -157,13 +157,15 @@ async def _walk_paths(files: Files, selected: Sequence[str], read: ReadOptions) 
             yield stat
         cursor, more = None, stat.is_directory
         while more:
-            page, _ = await files.query(path, read, partial(_list_page, path, read.revision, cursor), cursor=cursor)
+            page, _ = await files.query(
+                path, read, partial(_list_recursive_page, path, read.revision, cursor), cursor=cursor
+            )
             for entry in page.entries:
                 yield entry
             cursor, more = page.next, page.next is not None
 
 
-def _list_page(path: str, revision: int | None, cursor: str | None, reader: Reader) -> Page:
+def _list_recursive_page(path: str, revision: int | None, cursor: str | None, reader: Reader) -> Page:
     return reader.list(path, limit=PAGE_ENTRIES_DEFAULT, cursor=cursor, recursive=True, revision=revision)
 
 

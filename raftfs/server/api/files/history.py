@@ -24,7 +24,7 @@ from raftfs.server.api.files.reading import json_read_response
 from raftfs.server.api.protocol.entry_fields import entry_json
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
-from raftfs.server.api.protocol.options import read_options
+from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import (
     FLAG_SCHEMA,
     FRESHNESS_QUERY,
@@ -109,7 +109,7 @@ class HistoryRoutes(RouteGroup):
             return page.entries, page.removals, page.before, page.after
 
         (found, ends, next_before, after_key), info = await self.service.files.query(
-            path, read_options(request), read_page
+            path, parse_read_options(request), read_page
         )
 
         def render() -> Response:

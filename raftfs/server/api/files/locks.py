@@ -66,7 +66,7 @@ class LockRoutes(RouteGroup):
     )
     async def delegate(self, request: Request, write: WriteOptions, body: DelegationRequest) -> Response:
         command = Delegate(normalize(body.path), _lease_claim(body), body.number, body.inode)
-        done = await self.service.locking.delegate(command, write, body.revision)
+        done = await self.service.locking.delegate_locks(command, write, body.revision)
         return Response(status=204, headers=revision_headers(done))
 
     @operation(

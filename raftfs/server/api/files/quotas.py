@@ -11,7 +11,7 @@ from raftfs.http import Request, Response, json_response
 from raftfs.paths import normalize
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
-from raftfs.server.api.protocol.options import read_options
+from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import FRESHNESS_QUERY, LIMIT
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import readable_roots
@@ -33,7 +33,7 @@ class QuotaRoutes(RouteGroup):
         after, limit = request.query.get("after"), request.query.get("limit")
         last = normalize(after) if after else ""
         (found, next_after), _ = await self.service.files.query(
-            None, read_options(request), lambda reader: reader.quotas(readable_roots(), last, limit)
+            None, parse_read_options(request), lambda reader: reader.quotas(readable_roots(), last, limit)
         )
         return json_response({"quotas": [_quota_json(one) for one in found], "next": next_after})
 
@@ -43,7 +43,7 @@ class QuotaRoutes(RouteGroup):
     )  # fmt: skip
     async def get(self, request: Request) -> Response:
         path = normalize(request.path)
-        return (await self.service.files.query(path, read_options(request), partial(_quota_response, path)))[0]
+        return (await self.service.files.query(path, parse_read_options(request), partial(_quota_response, path)))[0]
 
     @json_write_endpoint(
         "PUT /v1/quotas/{path}", "Set the quota of a directory.",

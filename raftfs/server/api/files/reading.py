@@ -18,7 +18,7 @@ from raftfs.server import state
 from raftfs.server.api.protocol.conditions import if_range_matches, should_send_content
 from raftfs.server.api.protocol.entry_fields import entry_json, stat_headers
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
-from raftfs.server.api.protocol.options import read_options
+from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import (
     CURSOR,
     FORWARD,
@@ -44,7 +44,7 @@ from raftfs.server.service.files.reads import OpenFile
 from raftfs.server.service.options import ReadInfo
 from raftfs.server.state import Page, Reader, Stat, UploadState
 from raftfs.server.state.queries.listing import ListingQuery as ListQuery
-from raftfs.server.state.queries.listing import decode_cursor, encode_cursor
+from raftfs.server.state.queries.listing import decode_listing_cursor, encode_listing_cursor
 
 _RANGE_HEADERS: Final = (
     Parameter(
@@ -83,7 +83,7 @@ class ReadRoutes(RouteGroup):
         ),
     )  # fmt: skip
     async def get_file(self, request: Request) -> Response:
-        return file_response(await self.service.files.open(request.path, read_options(request)), request)
+        return file_response(await self.service.files.open(request.path, parse_read_options(request)), request)
 
     @operation(
         "HEAD /v1/files/{path}",
@@ -97,14 +97,14 @@ class ReadRoutes(RouteGroup):
         raises=(*_LOOKUP_ERRORS, errors.PreconditionFailed),
     )
     async def head_file(self, request: Request) -> Response:
-        return head_response(*await self.service.files.stat(request.path, read_options(request)), request)
+        return head_response(*await self.service.files.stat(request.path, parse_read_options(request)), request)
 
     @operation(
         "HEAD /v1/dirs/{path}", "Check whether a directory exists.", query=(*READ_QUERY, PUBLIC),
         responses={200: ResponseSpec("The directory exists.", headers=STAT_HEADERS)}, raises=_LOOKUP_ERRORS,
     )  # fmt: skip
     async def head_directory(self, request: Request) -> Response:
-        stat, info = await self.service.files.stat(request.path, read_options(request))
+        stat, info = await self.service.files.stat(request.path, parse_read_options(request))
         if not stat.is_directory:
             raise errors.NotADirectory(f"{stat.path} is a file, not a directory; use /v1/files to read it")
         return Response(headers=_read_response_headers(stat, info))
@@ -139,10 +139,10 @@ class ReadRoutes(RouteGroup):
         raises=_LOOKUP_ERRORS,
     )
     async def get_directory(self, request: Request) -> Response:
-        path, read, query = normalize(request.path), read_options(request), request.query
+        path, read, query = normalize(request.path), parse_read_options(request), request.query
         tops = readable_subtrees(path)
         page, info = await self.service.files.query(
-            None if tops else path, read, _build_list_query(path, query, read.revision, tops),
+            None if tops else path, read, _build_listing_reader(path, query, read.revision, tops),
             cursor=None if is_share_visitor() else query.get("cursor"),
         )  # fmt: skip
         if len(page.entries) > PAGE_ENTRIES_DEFAULT:  # encode large pages in a thread to keep the loop responsive
@@ -163,7 +163,7 @@ class ReadRoutes(RouteGroup):
         beginning, after, limit = query.get("beginning") or "", query.get("after") or "", query.get("limit")
         require_role("writer", path)
         found, _ = await self.service.files.query(
-            path, read_options(request), lambda reader: reader.uploads(path, beginning, after, limit)
+            path, parse_read_options(request), lambda reader: reader.uploads(path, beginning, after, limit)
         )
         next_after = found[-1].name if len(found) == limit else None
         return json_response({"uploads": list(map(_upload_json, found)), "next": next_after})
@@ -182,7 +182,7 @@ class ReadRoutes(RouteGroup):
     async def get_export(self, request: Request) -> Response:
         query = request.query
         page, info = await self.service.files.export(
-            query.get("path") or ROOT, read_options(request), limit=query.get("limit"),
+            query.get("path") or ROOT, parse_read_options(request), limit=query.get("limit"),
             cursor=query.get("cursor"), since=query.get("data_since"),
         )  # fmt: skip
         return await asyncio.to_thread(_export_response, page, info)
@@ -205,8 +205,9 @@ class ReadRoutes(RouteGroup):
         path, since, until = normalize(request.query.get("path") or ROOT), *map(request.query.get, ("since", "until"))
         require_history_access()
         page, info = await self.service.files.query(
-            path, read_options(request),
-            lambda reader: reader.changed_small_files(path, since, reader.revision() if until is None else until),
+            path, parse_read_options(request),
+            lambda reader: reader.export_changed_small_files(path, since,
+                reader.revision() if until is None else until),
         )  # fmt: skip
         return await asyncio.to_thread(_export_response, page, info)
 
@@ -241,7 +242,7 @@ def file_response(opened: OpenFile, request: Request) -> Response:
     return _content_response(opened, start, stop, status, headers, zero_copy=request.peer.supports_zero_copy)
 
 
-def _build_list_query(
+def _build_listing_reader(
     path: str, query: QueryParameters, revision: int | None, tops: Sequence[str]
 ) -> Callable[[Reader], Page]:
     """Return a function that lists the requested page, limited to the roots ``tops``. Raises InvalidRequest."""
@@ -256,13 +257,13 @@ def _build_list_query(
             )
         require_history_access()
         return lambda reader: reader.list(
-            path, limit=limit, recursive=recursive, glob=glob, revision=reader.revision_at(time_ms), tops=tops
+            path, limit=limit, recursive=recursive, glob=glob, revision=reader.revision_at_time(time_ms), tops=tops
         )
     if query.get("order") == "paths":
         if prefix is not None or after is not None:
             raise errors.InvalidRequest("query parameters 'prefix' and 'after' require order=keys")
         if cursor is not None and is_share_visitor():
-            return partial(_page_at_current_revision, ListQuery(path, recursive, glob), cursor, limit)
+            return partial(_list_page_at_current_revision, ListQuery(path, recursive, glob), cursor, limit)
         return lambda reader: reader.list(
             path, limit=limit, cursor=cursor, recursive=recursive, glob=glob, revision=revision, tops=tops
         )
@@ -275,10 +276,10 @@ def _build_list_query(
     )
 
 
-def _page_at_current_revision(query: ListQuery, cursor: str, limit: int, reader: Reader) -> Page:
+def _list_page_at_current_revision(query: ListQuery, cursor: str, limit: int, reader: Reader) -> Page:
     """Return the listing page after ``cursor`` from the current revision, not the one encoded in the cursor. A visitor
     could forge the encoded revision to see deleted files through a share."""
-    current = encode_cursor(query, reader.revision(), decode_cursor(query, cursor)[1])
+    current = encode_listing_cursor(query, reader.revision(), decode_listing_cursor(query, cursor)[1])
     return reader.list(query.path, limit=limit, cursor=current, recursive=query.recursive, glob=query.glob)
 
 

@@ -13,9 +13,9 @@ from raftfs.http import Request, Response
 from raftfs.server.api.files.reading import add_freshness_headers
 from raftfs.server.api.protocol.conditions import etag_matches
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
-from raftfs.server.api.protocol.options import read_options
+from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import READ_HEADERS, READ_QUERY
-from raftfs.server.service.files.thumbnails import Thumbnails
+from raftfs.server.service.files.thumbnails import ThumbnailService
 
 if TYPE_CHECKING:
     from raftfs.server.service.service import Service
@@ -27,7 +27,7 @@ _ETAG: Final = Parameter("ETag", "Changes whenever the content of the image chan
 class ThumbnailRoute(RouteGroup):
     def __init__(self, service: Service) -> None:
         super().__init__(service)
-        self._thumbnails = Thumbnails()
+        self._thumbnails = ThumbnailService()
 
     @operation(
         "GET /v1/thumbnails/{path}",
@@ -43,7 +43,7 @@ class ThumbnailRoute(RouteGroup):
         raises=(NotFound, NotADirectory, IsADirectory, Pruned, NoThumbnail, ChunkUnavailable),
     )
     async def get(self, request: Request) -> Response:
-        opened = await self.service.files.open(request.path, read_options(request))
+        opened = await self.service.files.open(request.path, parse_read_options(request))
         tag = f'"t{opened.stat.inode}-{opened.stat.contents_revision}"'
         response = Response(
             headers={"ETag": tag, "Cache-Control": "private, no-cache", "X-Content-Type-Options": "nosniff"}

@@ -17,8 +17,8 @@ from raftfs.server.api.files.writing import (
     ENTRY_REPLACED,
     ENTRY_UPDATED,
     entry_response,
-    metadata_command,
     revision_headers,
+    set_metadata_command,
 )
 from raftfs.server.api.protocol.entry_fields import check_content_type, check_metadata
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
@@ -104,7 +104,9 @@ class TransactionRoutes(RouteGroup):
         responses={201: ENTRY_CREATED, 200: ENTRY_REPLACED},
     )
     async def compose(self, request: Request, write: WriteOptions, body: shapes.ComposeRequest) -> Response:
-        return entry_response(await self.service.composer.compose(_commit_command(body), _parse_parts(body), write))
+        return entry_response(
+            await self.service.composer.compose(_commit_file_command(body), _parse_compose_parts(body), write)
+        )
 
 
 def _parse_transaction(
@@ -128,7 +130,7 @@ def _parse_transaction(
             if isinstance(operation, shapes.WriteOperation | shapes.AppendOperation) and operation.upload is not None:
                 uploads[number] = _check_upload_name(operation.upload)
             if isinstance(operation, shapes.ComposeOperation):
-                composed[number] = _parse_parts(operation)
+                composed[number] = _parse_compose_parts(operation)
     except errors.RaftfsError as error:
         raise type(error)(f"{where}: {error.detail}") from None
     marker = None if body.marker is None else parse_marker_change(body.marker)
@@ -157,9 +159,9 @@ def _parse_operation(body: shapes.Operation) -> state.Operation:
         case shapes.RemoveOperation():
             return state.Remove(normalize(body.path), body.type or "any", body.recursive, body.if_match)
         case shapes.MetadataOperation():
-            return metadata_command(body.path, body, body.if_match)
+            return set_metadata_command(body.path, body, body.if_match)
         case shapes.ComposeOperation():
-            return _commit_command(body)
+            return _commit_file_command(body)
         case shapes.RevertOperation():
             return state.Undelete(normalize(body.path), body.revision, replace=True, parents=True)
 
@@ -172,14 +174,14 @@ def _write_or_append_command(body: shapes.WriteOperation | shapes.AppendOperatio
     data = body.data if body.text is None else body.text.encode()
     size = len(data) if data is not None else body.size or 0
     if isinstance(body, shapes.WriteOperation):
-        return _commit_command(body, size, data)
+        return _commit_file_command(body, size, data)
     return state.Append(
         normalize(body.path), size, data, offset=body.offset, if_match=body.if_match, create=body.create,
         content_type=check_content_type(body.content_type), parents=body.parents,
     )  # fmt: skip
 
 
-def _commit_command(
+def _commit_file_command(
     body: shapes.WriteOperation | shapes.ComposeRequest, size: int = 0, data: bytes | None = None
 ) -> state.CommitFile:
     check_metadata(body.metadata)
@@ -189,11 +191,11 @@ def _commit_command(
     )  # fmt: skip
 
 
-def _parse_parts(body: shapes.ComposeRequest) -> list[ComposePart]:
-    return [_parse_part(part) for part in body.parts]
+def _parse_compose_parts(body: shapes.ComposeRequest) -> list[ComposePart]:
+    return [_parse_compose_part(part) for part in body.parts]
 
 
-def _parse_part(body: shapes.FilePart) -> ComposePart:
+def _parse_compose_part(body: shapes.FilePart) -> ComposePart:
     if body.path is not None:
         return Slice(normalize(body.path), body.offset, body.length, body.revision)
     if body.upload is not None:

@@ -18,7 +18,7 @@ from raftfs.http import Request, Response, header_names, problem_response
 from raftfs.http.request import is_digits
 from raftfs.http.response import http_date
 from raftfs.net.tokens import make_upload_name, part_name
-from raftfs.server.api.protocol.conditions import parse_if_absent, parse_write_if_match
+from raftfs.server.api.protocol.conditions import parse_if_none_match_star, parse_write_if_match
 from raftfs.server.api.protocol.entry_fields import (
     check_content_type,
     check_metadata,
@@ -27,7 +27,7 @@ from raftfs.server.api.protocol.entry_fields import (
 )
 from raftfs.server.api.protocol.json_writes import PreparedWrite, json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
-from raftfs.server.api.protocol.options import parse_lease_claim, upload_options, write_options
+from raftfs.server.api.protocol.options import parse_lease_claim, parse_upload_options, parse_write_options
 from raftfs.server.api.protocol.parameters import (
     ACK,
     FLAG_SCHEMA,
@@ -125,7 +125,7 @@ class UploadRoutes(RouteGroup):
         raises=(*_COMMIT_ERRORS, TooLarge),
     )
     async def create(self, request: Request, write: WriteOptions) -> Response:
-        name = upload_options(request.query)[0]
+        name = parse_upload_options(request.query)[0]
         if "Upload-Concat" in request.headers:
             raise InvalidRequest(
                 "Upload-Concat is not supported: send the file in one upload, not in parallel ones (parallelUploads: 1)"
@@ -150,7 +150,7 @@ class UploadRoutes(RouteGroup):
         if must_exist and if_match is None:
             raise InvalidRequest("If-Match: * is not supported here; use If-Match with the ETag")
         plan = UploadPlan(
-            size, content_type, metadata, if_match=if_match, if_absent=parse_if_absent(request.headers),
+            size, content_type, metadata, if_match=if_match, if_absent=parse_if_none_match_star(request.headers),
             parents=request.query.get("parents"), ack_all=write.ack == "all", note=raw_metadata,
             lease=parse_lease_claim(request),
         )  # fmt: skip
@@ -160,7 +160,7 @@ class UploadRoutes(RouteGroup):
         # append the URL to the store's address.
         prefix = ".." if "Tus-Resumable" in request.headers else ""
         return Response(
-            status=201, headers={"Location": f"{prefix}/v1/uploads/{upload.name}", **_progress_headers(upload)}
+            status=201, headers={"Location": f"{prefix}/v1/uploads/{upload.name}", **_upload_progress_headers(upload)}
         )
 
     @operation(
@@ -179,7 +179,7 @@ class UploadRoutes(RouteGroup):
         raises=(errors.Conflict,),
     )
     def stage_data(self, request: Request) -> PreparedWrite:
-        name, offset = upload_options(request.query)
+        name, offset = parse_upload_options(request.query)
         path, text = request.query.get("path"), request.query.get("sizes")
         if name is None or not path:
             raise InvalidRequest(
@@ -188,10 +188,12 @@ class UploadRoutes(RouteGroup):
         sizes = None if text is None else _parse_batch_sizes(name, offset, text)
 
         async def run() -> Response:
-            uploads, write = self.service.uploads, write_options(request)
+            uploads, write = self.service.uploads, parse_write_options(request)
             if sizes is None:
                 body = UploadBody(aiter(request.body), request.body.size, start=offset)
-                return Response(status=204, headers=_progress_headers(await uploads.stage(name, path, body, write)))
+                return Response(
+                    status=204, headers=_upload_progress_headers(await uploads.stage(name, path, body, write))
+                )
             data = await request.body.read_all(limits.UPLOADS_TOGETHER_BYTES_MAX)
             if len(data) != sum(sizes):
                 raise InvalidRequest(
@@ -225,7 +227,7 @@ class UploadRoutes(RouteGroup):
             if request.query.get("peek")
             else await uploads.interrupt_and_get_progress(name, write)
         )
-        headers = {"Cache-Control": "no-store", **_progress_headers(progress)}
+        headers = {"Cache-Control": "no-store", **_upload_progress_headers(progress)}
         headers |= {"Upload-Defer-Length": "1"} if progress.size is None else {"Upload-Length": str(progress.size)}
         if progress.note:
             headers["Upload-Metadata"] = progress.note
@@ -258,11 +260,11 @@ class UploadRoutes(RouteGroup):
             body = UploadBody(aiter(request.body), request.body.size, start=offset)
             try:
                 done = await self.service.uploads.append(
-                    request.path, body, write_options(request), algorithm=algorithm, digest=digest
+                    request.path, body, parse_write_options(request), algorithm=algorithm, digest=digest
                 )
             except errors.DigestMismatch as error:
                 return problem_response(error, write=True, status=_BAD_CHECKSUM_STATUS)
-            return Response(status=204, headers=_progress_headers(done))
+            return Response(status=204, headers=_upload_progress_headers(done))
 
         return run
 
@@ -273,7 +275,7 @@ class UploadRoutes(RouteGroup):
         raises=(errors.UploadNotFound, errors.PreconditionFailed),
     )  # fmt: skip
     async def delete(self, request: Request, write: WriteOptions) -> Response:
-        await self.service.uploads.terminate(request.path, write)
+        await self.service.uploads.abort_by_name(request.path, write)
         return Response(status=204)
 
 
@@ -295,7 +297,7 @@ def _parse_batch_sizes(name: str, offset: int, text: str) -> list[int]:
     return [int(size) for size in sizes]
 
 
-def _progress_headers(progress: UploadProgress) -> dict[str, str]:
+def _upload_progress_headers(progress: UploadProgress) -> dict[str, str]:
     """Return the headers with an upload's durable offset, and either its expiry or the file that it created."""
     headers = {"Upload-Offset": str(progress.offset)}
     if progress.file is not None:

@@ -18,7 +18,7 @@ from raftfs.server.api.protocol.parameters import FLAG_SCHEMA, REVISION, int_sch
 from raftfs.server.service.files.watches import Watch
 from raftfs.server.service.options import ReadOptions
 from raftfs.server.state import Change, Event, Reader
-from raftfs.server.state.queries.events import MovedOut
+from raftfs.server.state.queries.events import MovedOutOfWatchedTree
 
 _RECONNECT_DELAY_MS: Final = 500  # for browsers
 _SSE_HEADERS: Final = {
@@ -50,11 +50,11 @@ class WatchRoute(RouteGroup):
         raises=(Diverged,),
     )
     async def bookmark(self, request: Request) -> Response:
-        since, timeline = request.query.get("since"), _parse_timeline(request)
+        since, timeline = request.query.get("since"), _parse_timeline_id(request)
         await self.service.read_gate.authorize_and_wait(None, ReadOptions(timeout_s=request.remaining_s()))
         reader = self.service.reader
         with reader.transaction():
-            self.service.access.check_credentials(reader)
+            self.service.access.require_valid_credentials(reader)
             if since is not None:
                 reader.require_revision_on_timeline(since, timeline)
             if (revision := request.query.get("at")) is None:
@@ -92,12 +92,12 @@ class WatchRoute(RouteGroup):
         # A reconnecting browser repeats the original query, and sends the ID of its last event in a header.
         is_resumed = bool(request.headers.get(header_names.LAST_EVENT_ID))
         since = (
-            request.integer_header(header_names.LAST_EVENT_ID, REVISIONS_MAX)
+            request.parse_integer_header(header_names.LAST_EVENT_ID, REVISIONS_MAX)
             if is_resumed
             else request.query.get("since")
         )
         prefix, progress = request.query.get("prefix") or paths.ROOT, request.query.get("progress")
-        timeline = None if is_resumed else _parse_timeline(request)
+        timeline = None if is_resumed else _parse_timeline_id(request)
         watching = self.service.watches.watch(prefix, since, request.remaining_s(), timeline, progress=progress)
         async with AsyncExitStack() as stack:
             watch = await stack.enter_async_context(watching)
@@ -105,7 +105,7 @@ class WatchRoute(RouteGroup):
             return Response(stream, headers={**_SSE_HEADERS, header_names.REVISION: str(watch.revision)})
 
 
-def _parse_timeline(request: Request) -> str | None:
+def _parse_timeline_id(request: Request) -> str | None:
     timeline: str | None = request.query.get("timeline")
     if timeline is not None and "since" not in request.query:
         raise InvalidRequest("query parameter 'timeline' requires 'since', the revision that was returned with it")
@@ -119,7 +119,7 @@ async def _stream_events(watch: Watch, reader: Reader, stack: AsyncExitStack) ->
         begin = _encode_json({"revision": watch.revision})
         yield b"retry: %d\nevent: begin\n%sdata: %s\n\n" % (
             _RECONNECT_DELAY_MS,
-            _encode_position(watch.revision, timeline),
+            _encode_watch_position(watch.revision, timeline),
             begin,
         )
         async for events in found:
@@ -130,11 +130,11 @@ async def _stream_events(watch: Watch, reader: Reader, stack: AsyncExitStack) ->
             ]
             if not events or events[-1].revision != watch.revision:
                 # A browser remembers an ID without data, but does not dispatch an event for it.
-                blocks.append(b":\n%s\n" % _encode_position(watch.revision, timeline))
+                blocks.append(b":\n%s\n" % _encode_watch_position(watch.revision, timeline))
             yield b"".join(blocks)
 
 
-def _encode_position(revision: int, timeline: str | None) -> bytes:
+def _encode_watch_position(revision: int, timeline: str | None) -> bytes:
     """Return the server-sent event fields from which a client resumes a watch. Browsers ignore ``timeline``."""
     return b"id: %d\n" % revision + (b"" if timeline is None else b"timeline: %s\n" % timeline.encode())
 
@@ -151,7 +151,7 @@ def _encode_event(event: Event, timeline: str | None) -> bytes:
 def _change_json(change: Change) -> dict[str, Any]:
     fields: dict[str, Any] = {"change": change.kind, "path": change.path, "from": change.source}
     fields["replaced"] = change.replaced
-    if isinstance(change, MovedOut):
+    if isinstance(change, MovedOutOfWatchedTree):
         fields["moved_out"] = True
     if change.kind == "reset":
         return fields | {"type": None, "size": None, "revision": None}

@@ -17,18 +17,18 @@ from raftfs.http import Request, Response, header_names, json_response, problem_
 from raftfs.http.proxies import Headers
 from raftfs.http.request import is_digits
 from raftfs.paths import normalize, split
-from raftfs.server.api.protocol.conditions import parse_if_absent, parse_write_if_match, reject_date_conditions
+from raftfs.server.api.protocol.conditions import parse_if_none_match_star, parse_write_if_match, reject_date_conditions
 from raftfs.server.api.protocol.entry_fields import (
     check_content_type,
     check_metadata,
     entry_json,
     is_append_request,
-    parse_digest,
     parse_metadata,
+    parse_repr_digest,
 )
 from raftfs.server.api.protocol.json_writes import PreparedWrite, check_json_headers, json_write_endpoint, read_json
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
-from raftfs.server.api.protocol.options import upload_options, write_options
+from raftfs.server.api.protocol.options import parse_upload_options, parse_write_options
 from raftfs.server.api.protocol.parameters import (
     ACK,
     DIGEST,
@@ -91,18 +91,18 @@ class WriteRoutes(RouteGroup):
         raises=(*_WRITE_ERRORS, errors.IsADirectory, errors.DigestMismatch, errors.Conflict),
     )
     def put_file(self, request: Request) -> PreparedWrite:
-        upload, offset = upload_options(request.query)
-        more, size = _parse_partial_upload(request, upload, offset)
+        upload, offset = parse_upload_options(request.query)
+        more, size = _parse_upload_size(request, upload, offset)
         template = put_file_command(request.headers, request.query.get("parents"))
-        sha256 = parse_digest(request.headers)
-        _check_body_headers(request)
+        sha256 = parse_repr_digest(request.headers)
+        _reject_unsupported_body_headers(request)
 
         async def run() -> Response:
             command = replace(template, path=normalize(request.path))
             size_max = limits.FILE_BYTES_MAX if size is None else size
             body = UploadBody(request.body.bytes_or_stream(), request.body.size, start=offset, size_max=size_max)
             put = self.service.uploads.put(
-                command, body, write_options(request), sha256=sha256, name=upload, more=more, size=size
+                command, body, parse_write_options(request), sha256=sha256, name=upload, more=more, size=size
             )
             return await put_response(command, put)
 
@@ -114,7 +114,7 @@ class WriteRoutes(RouteGroup):
         raises=(*_WRITE_ERRORS, errors.AlreadyExists),
     )  # fmt: skip
     async def put_directory(self, request: Request, write: WriteOptions) -> Response:
-        if_absent = parse_if_absent(request.headers)
+        if_absent = parse_if_none_match_star(request.headers)
         reject_date_conditions(request.headers)
         if "If-Match" in request.headers:
             raise InvalidRequest("If-Match is not supported when creating a directory")
@@ -131,7 +131,7 @@ class WriteRoutes(RouteGroup):
         responses={204: _ENTRY_DELETED}, raises=(*_WRITE_ERRORS, errors.IsADirectory),
     )  # fmt: skip
     async def delete_file(self, request: Request, write: WriteOptions) -> Response:
-        result = await self._remove(request, "file", write)
+        result = await self._remove_file_or_directory(request, "file", write)
         return file_deleted_response(self.service.reader, normalize(request.path), result, current_caller())
 
     @json_write_endpoint(
@@ -139,9 +139,11 @@ class WriteRoutes(RouteGroup):
         responses={204: _ENTRY_DELETED}, raises=(*_WRITE_ERRORS, errors.DirectoryNotEmpty),
     )  # fmt: skip
     async def delete_directory(self, request: Request, write: WriteOptions) -> Response:
-        return Response(status=204, headers=revision_headers(await self._remove(request, "directory", write)))
+        return Response(
+            status=204, headers=revision_headers(await self._remove_file_or_directory(request, "directory", write))
+        )
 
-    async def _remove(self, request: Request, kind: str, write: WriteOptions) -> Result:
+    async def _remove_file_or_directory(self, request: Request, kind: str, write: WriteOptions) -> Result:
         must_exist, if_match = _parse_if_match_only(request)
         with _not_found_as_412(must_exist):
             return await self.service.files.remove(
@@ -183,20 +185,23 @@ class WriteRoutes(RouteGroup):
         check_json_headers(request)
 
         async def run() -> Response:
-            command = metadata_command(request.path, await read_json(request, models.MetadataPatch), if_match)
+            command = set_metadata_command(request.path, await read_json(request, models.MetadataPatch), if_match)
             with _not_found_as_412(must_exist):
-                return entry_response(await self.service.proposer.write(command, write_options(request)))
+                return entry_response(await self.service.proposer.write(command, parse_write_options(request)))
 
         return run
 
     def _prepare_append(self, request: Request) -> PreparedWrite:
         parents = request.query.get("parents")
         must_exist, if_match = _parse_if_match_only(request)
-        offset = request.integer_header(header_names.OFFSET, limits.FILE_BYTES_MAX)
-        content_type, sha256 = check_content_type(request.headers.get("Content-Type")), parse_digest(request.headers)
+        offset = request.parse_integer_header(header_names.OFFSET, limits.FILE_BYTES_MAX)
+        content_type, sha256 = (
+            check_content_type(request.headers.get("Content-Type")),
+            parse_repr_digest(request.headers),
+        )
         if parse_metadata(request.headers):
             raise InvalidRequest("a PATCH that appends cannot also change metadata; send a separate PATCH")
-        _check_body_headers(request)
+        _reject_unsupported_body_headers(request)
 
         async def run() -> Response:
             command = Append(
@@ -206,7 +211,7 @@ class WriteRoutes(RouteGroup):
             body = UploadBody(request.body.bytes_or_stream(), request.body.size, size_max=limits.APPEND_BYTES_MAX)
             with _not_found_as_412(must_exist):
                 return entry_response(
-                    await self.service.uploads.put(command, body, write_options(request), sha256=sha256)
+                    await self.service.uploads.put(command, body, parse_write_options(request), sha256=sha256)
                 )
 
         return run
@@ -219,7 +224,7 @@ def put_file_command(headers: Headers, parents: bool) -> CommitFile:
         raise InvalidRequest("If-Match: * is not supported on PUT; use If-Match with the ETag")
     return CommitFile(
         "", 0, content_type=check_content_type(headers.get("Content-Type")), metadata=parse_metadata(headers),
-        if_match=if_match, if_absent=parse_if_absent(headers), parents=parents,
+        if_match=if_match, if_absent=parse_if_none_match_star(headers), parents=parents,
     )  # fmt: skip
 
 
@@ -236,7 +241,7 @@ async def put_response(command: CommitFile, put: Awaitable[Result]) -> Response:
     return entry_response(result)
 
 
-def metadata_command(path: str, patch: models.MetadataPatch, if_match: int | None) -> SetMetadata:
+def set_metadata_command(path: str, patch: models.MetadataPatch, if_match: int | None) -> SetMetadata:
     """Validate a metadata patch and return its command. Raises InvalidPath, InvalidRequest, TooLarge."""
     check_metadata(patch.metadata)
     if patch.content_type is not None:
@@ -260,7 +265,7 @@ def file_deleted_response(reader: Reader, path: str, result: Result, caller: Cal
         # The file is already deleted, so a failure to read the hint must not be reported as a failure of the write.
         with suppress(errors.RaftfsError), reader.transaction():
             if reader.revision() >= result.revision:
-                headers[header_names.PARENT_EMPTY] = "false" if reader.has_entries(parent) else "true"
+                headers[header_names.PARENT_EMPTY] = "false" if reader.is_nonempty_directory(parent) else "true"
     return Response(status=204, headers=headers)
 
 
@@ -287,7 +292,7 @@ def _parse_if_match_only(request: Request) -> tuple[bool, int | None]:
     return parse_write_if_match(request.headers)
 
 
-def _check_body_headers(request: Request) -> None:
+def _reject_unsupported_body_headers(request: Request) -> None:
     """Raise InvalidRequest for headers that imply an encoded or partial body, which would be stored incorrectly."""
     if request.headers.get("Content-Encoding", "identity").lower() != "identity":
         raise InvalidRequest("Content-Encoding is not supported: data is stored and returned unchanged")
@@ -301,7 +306,7 @@ def _check_body_headers(request: Request) -> None:
         )
 
 
-def _parse_partial_upload(request: Request, upload: str | None, offset: int) -> tuple[bool, int | None]:
+def _parse_upload_size(request: Request, upload: str | None, offset: int) -> tuple[bool, int | None]:
     """Return whether more parts of the upload follow, and the file's total size if known. Raises InvalidRequest."""
     if (text := request.query.get("size")) is None:
         return False, None

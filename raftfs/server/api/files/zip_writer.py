@@ -48,15 +48,15 @@ class ZipWriter:
     def add_entry(self, entry: ZipEntry, data: bytes) -> bytes:
         """Return a complete entry. ``data`` must be smaller than 4 GiB."""
         crc = zlib.crc32(data)
-        self._add_directory_record(entry, _STORED, crc, entry.size, self._offset)
-        return self._advance_offset(_local_header(entry, _STORED, crc, entry.size, b"") + data)
+        self._add_central_directory_record(entry, _STORED, crc, entry.size, self._offset)
+        return self._count_output_bytes(_local_file_header(entry, _STORED, crc, entry.size, b"") + data)
 
     def start_entry(self, entry: ZipEntry) -> bytes:
         """Return the local header of a non-empty entry."""
         self._entry, self._entry_offset, self._written, self._crc = entry, self._offset, 0, 0
         if _deflated_size(entry.size) < _ZIP64_SENTINEL:
-            return self._advance_offset(_local_header(entry, _DEFLATED, 0, 0, b""))
-        return self._advance_offset(_local_header(entry, _DEFLATED, 0, _ZIP64_SENTINEL, _zip64_field([0, 0])))
+            return self._count_output_bytes(_local_file_header(entry, _DEFLATED, 0, 0, b""))
+        return self._count_output_bytes(_local_file_header(entry, _DEFLATED, 0, _ZIP64_SENTINEL, _zip64_field([0, 0])))
 
     def add_data(self, data: bytes | memoryview) -> bytes:
         """Return the next data of the current entry as deflate blocks."""
@@ -71,22 +71,22 @@ class ZipWriter:
             parts.append(rest[: _BLOCK_BYTES - within])
             self._written += len(parts[-1])
             rest = rest[_BLOCK_BYTES - within :]
-        return self._advance_offset(b"".join(parts))
+        return self._count_output_bytes(b"".join(parts))
 
     def end_entry(self) -> bytes:
         """Return the data descriptor of the current entry."""
         entry, deflated = self._entry, _deflated_size(self._entry.size)
         assert self._written == entry.size, "the reader of a file delivers all bytes or raises"
-        self._add_directory_record(entry, _DEFLATED, self._crc, deflated, self._entry_offset)
+        self._add_central_directory_record(entry, _DEFLATED, self._crc, deflated, self._entry_offset)
         layout = "<4sIII" if deflated < _ZIP64_SENTINEL else "<4sIQQ"
-        return self._advance_offset(struct.pack(layout, b"PK\7\x08", self._crc, deflated, entry.size))
+        return self._count_output_bytes(struct.pack(layout, b"PK\7\x08", self._crc, deflated, entry.size))
 
     def finish(self) -> Iterator[bytes]:
         """Yield the central directory in small pieces, then the end records."""
         start = self._offset
         for piece in self._directory:
-            yield self._advance_offset(zlib.decompress(piece))
-        last = self._advance_offset(bytes(self._records))
+            yield self._count_output_bytes(zlib.decompress(piece))
+        last = self._count_output_bytes(bytes(self._records))
         entries, size = self._entry_count, self._offset - start
         if entries >= _ZIP64_COUNT_SENTINEL or max(size, start) >= _ZIP64_SENTINEL:
             versions = _UNIX | _VERSION_ZIP64, _VERSION_ZIP64
@@ -96,11 +96,13 @@ class ZipWriter:
         size, start = min(size, _ZIP64_SENTINEL), min(start, _ZIP64_SENTINEL)
         yield last + struct.pack("<4sHHHHIIH", b"PK\5\6", 0, 0, entries, entries, size, start, 0)
 
-    def _advance_offset(self, data: bytes) -> bytes:
+    def _count_output_bytes(self, data: bytes) -> bytes:
         self._offset += len(data)
         return data
 
-    def _add_directory_record(self, entry: ZipEntry, method: int, crc: int, stored_size: int, offset: int) -> None:
+    def _add_central_directory_record(
+        self, entry: ZipEntry, method: int, crc: int, stored_size: int, offset: int
+    ) -> None:
         size, large = entry.size, []
         if stored_size >= _ZIP64_SENTINEL:
             large, size, stored_size = [size, stored_size], _ZIP64_SENTINEL, _ZIP64_SENTINEL
@@ -123,7 +125,7 @@ def _deflated_size(size: int) -> int:
     return size + _BLOCK_HEADER.size * -(-size // _BLOCK_BYTES)
 
 
-def _local_header(entry: ZipEntry, method: int, crc: int, size: int, zip64: bytes) -> bytes:
+def _local_file_header(entry: ZipEntry, method: int, crc: int, size: int, zip64: bytes) -> bytes:
     name, extra = entry.name.encode(), zip64 + _timestamp_field(entry)
     return struct.pack(
         "<4sHHHIIIIHH", b"PK\3\4", _VERSION_ZIP64 if zip64 else _VERSION, _entry_flags(method), method,

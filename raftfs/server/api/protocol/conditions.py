@@ -90,7 +90,7 @@ def parse_write_if_match(headers: Headers) -> tuple[bool, int | None]:
     return True, revisions.pop()
 
 
-def parse_if_absent(headers: Headers) -> bool:
+def parse_if_none_match_star(headers: Headers) -> bool:
     """Return True if a write has ``If-None-Match: *``. Raises InvalidRequest for any other value of that header."""
     text = headers.get("If-None-Match")
     if text is None:

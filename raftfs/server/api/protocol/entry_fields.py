@@ -109,7 +109,7 @@ def check_content_type(text: str | None) -> str:
     return text
 
 
-def parse_digest(headers: Mapping[str, str]) -> bytes | None:
+def parse_repr_digest(headers: Mapping[str, str]) -> bytes | None:
     """Return the expected SHA-256 digest of the content from Repr-Digest (RFC 9530), if any. Raises InvalidRequest."""
     text = headers.get(header_names.REPR_DIGEST)
     if text is None:

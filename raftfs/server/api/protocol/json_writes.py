@@ -13,7 +13,7 @@ from raftfs.http import Request, Response
 from raftfs.limits import JSON_BODY_BYTES_MAX
 from raftfs.models.validation import Model, parse_json_body
 from raftfs.server.api.protocol.operations import Parameter, json_media_types, operation
-from raftfs.server.api.protocol.options import write_options
+from raftfs.server.api.protocol.options import parse_write_options
 from raftfs.server.api.protocol.parameters import FORWARD, IDEMPOTENCY_KEY
 
 PreparedWrite: TypeAlias = Callable[[], Awaitable[Response]]
@@ -37,7 +37,7 @@ def json_write_endpoint(
 
             async def run() -> Response:
                 parsed = () if body is None else (await read_json(request, body, bytes_max),)
-                return await handler(self, request, write_options(request), *parsed)
+                return await handler(self, request, parse_write_options(request), *parsed)
 
             return run
 

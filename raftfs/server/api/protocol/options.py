@@ -13,7 +13,7 @@ from raftfs.server.service.options import ReadOptions, WriteOptions
 from raftfs.server.state import Claim
 
 
-def read_options(request: Request) -> ReadOptions:
+def parse_read_options(request: Request) -> ReadOptions:
     query = request.query
     consistency = query.get("consistency")
     if "max_staleness" in query and consistency != "bounded":
@@ -21,7 +21,7 @@ def read_options(request: Request) -> ReadOptions:
     return ReadOptions(consistency, query.get("max_staleness"), query.get("revision"), request.remaining_s())
 
 
-def upload_options(query: QueryParameters) -> tuple[str | None, int]:
+def parse_upload_options(query: QueryParameters) -> tuple[str | None, int]:
     """Return the name of the upload that the body belongs to, if any, and the offset at which the body starts."""
     name, offset = query.get("upload"), query.get("offset") or 0
     if name is None and offset:
@@ -35,7 +35,7 @@ def upload_options(query: QueryParameters) -> tuple[str | None, int]:
     return name, offset
 
 
-def write_options(request: Request) -> WriteOptions:
+def parse_write_options(request: Request) -> WriteOptions:
     """Return the options of a write request, with the timeout that remains at this moment."""
     # With a complete body, the remaining time bounds the whole write; otherwise the full timeout bounds each step.
     timeout_s = max(0.01, request.remaining_s()) if request.body.is_complete else request.timeout_s

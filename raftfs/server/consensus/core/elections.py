@@ -22,7 +22,7 @@ _PRE_VOTE_JITTER_S: Final = 0.005  # keeps followers that lost the same leader f
 _PRE_VOTE_RETRY_S: Final = 0.1  # lets any election finish before this member requests pre-votes again
 
 
-class Elections:
+class ElectionTimer:
     """The election timer and the state of pre-votes. The only voter of a cluster elects itself immediately.
     ``start_election`` starts a real election at the next tick."""
 
@@ -60,7 +60,7 @@ class Elections:
 
     def last_majority_contact_s(self) -> float:
         """Return the latest time T such that a majority of voters (counting this node) was heard from at or after T."""
-        needed = self._state.majority - 1
+        needed = self._state.quorum_size - 1
         times = sorted((self.last_heard_s.get(peer, float("-inf")) for peer in self._state.peers), reverse=True)
         return times[needed - 1] if needed else self._clock()
 
@@ -136,7 +136,7 @@ class Elections:
             self._campaign_if_pre_vote_won()
 
     def _campaign_if_pre_vote_won(self) -> None:
-        if not self._has_live_leader() and len(self._granted_by & self._state.peers) + 1 >= self._state.majority:
+        if not self._has_live_leader() and len(self._granted_by & self._state.peers) + 1 >= self._state.quorum_size:
             self._pre_vote_term = 0
             self._start_election()
 
@@ -151,10 +151,10 @@ class Elections:
             return
         if self._has_live_leader():
             self._postponed_pre_votes[peer] = message, self._clock()
-        elif self._deserves_pre_vote(peer, message):
+        elif self._is_log_eligible_for_pre_vote(peer, message):
             self._grant_pre_vote(peer, message)
 
-    def _deserves_pre_vote(self, peer: str, message: m.PreVote) -> bool:
+    def _is_log_eligible_for_pre_vote(self, peer: str, message: m.PreVote) -> bool:
         """Return True if the log of ``peer`` is newer than this member's, or equally new and ``peer`` wins the tie."""
         theirs, ours = (message.last_log_term, message.last_log_index), self._state.last_entry
         # If both campaign at the same time with equal logs, the lower id must yield, or the votes split.
@@ -171,14 +171,16 @@ class Elections:
         requests = [
             ((message.last_log_term, message.last_log_index, peer), message)
             for peer, (message, requested_s) in self._postponed_pre_votes.items()
-            if requested_s >= recent_s and message.term > self._state.term and self._deserves_pre_vote(peer, message)
+            if requested_s >= recent_s
+            and message.term > self._state.term
+            and self._is_log_eligible_for_pre_vote(peer, message)
         ]
         self._postponed_pre_votes.clear()
         if requests:
             (_, _, peer), message = max(requests, key=lambda one: one[0])
             self._grant_pre_vote(peer, message)
 
-    def ignores_vote_request(self, message: m.VoteRequest) -> bool:
+    def should_ignore_vote_request(self, message: m.VoteRequest) -> bool:
         """Return True if this member may not vote, or follows a live leader that did not request the election."""
         if not self.may_vote:
             return True

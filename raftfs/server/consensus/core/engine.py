@@ -54,7 +54,7 @@ class RaftEngine(Transport):  # type: ignore[misc]  # PySyncObj has no types
     ready = True
 
     def __init__(self, context: RaftContext, journal: Journal, send: Callable[[str, dict[str, Any]], None]) -> None:
-        _check_pysyncobj()
+        _check_pysyncobj_version()
         super().__init__(None, None, [])
         self._context, self._state, self._journal, self._send = context, context.state, journal, send
         with _patch_journal_factory(journal):
@@ -62,12 +62,12 @@ class RaftEngine(Transport):  # type: ignore[misc]  # PySyncObj has no types
             self._raft = SyncObj(Node(self._state.me), others, conf=conf, transport=self)
         self._conf = conf  # PySyncObj keeps reading this object
         conf.appendEntriesPeriod = _FOREVER_S  # ``raft`` sends entries and heartbeats
-        self._raft._poller = _IdlePoller()
+        self._raft._poller = _NoOpPoller()
         for peer in others:  # PySyncObj starts no election without a connection, so report all as connected
             self._onNodeConnected(peer)
-        self._refresh_state()
+        self._copy_state_from_pysyncobj()
 
-    def _refresh_state(self) -> None:
+    def _copy_state_from_pysyncobj(self) -> None:
         raft, state, journal = self._raft, self._state, self._journal
         leader = raft._getLeader()
         state.term, state.is_leader, state.commit_index = raft.raftCurrentTerm, raft._isLeader(), raft.raftCommitIndex
@@ -83,14 +83,14 @@ class RaftEngine(Transport):  # type: ignore[misc]  # PySyncObj has no types
     def deliver_message(self, peer: str, **message: Any) -> None:
         """Pass a message from ``peer`` to PySyncObj. The keyword arguments are the fields of its message format."""
         self._onMessageReceived(Node(peer), message)
-        self._refresh_state()
+        self._copy_state_from_pysyncobj()
 
     def tick(self) -> None:
         """Let PySyncObj advance the commit index, start a due election, or step down if it has no quorum."""
         self._conf.leaderFallbackTimeout = self._context.contact_timeout_s
         self._raft._SyncObj__raftLastApplied = self._raft.raftCommitIndex
         self._raft.doTick(0.0)
-        self._refresh_state()
+        self._copy_state_from_pysyncobj()
 
     def extend_timeouts_after_stall(self, seconds: float) -> None:
         """Exclude ``seconds``, during which this process was stalled, from the time that followers have been silent."""
@@ -107,7 +107,7 @@ class RaftEngine(Transport):  # type: ignore[misc]  # PySyncObj has no types
     def append(self, data: bytes) -> int:
         """As leader, append an entry directly to the log, bypassing PySyncObj's command queue. Return its index."""
         self._journal.add(data, self._journal.last_index + 1, self._state.term)
-        self._refresh_state()
+        self._copy_state_from_pysyncobj()
         return self._state.last_index
 
     def start_election(self) -> None:
@@ -128,7 +128,7 @@ class RaftEngine(Transport):  # type: ignore[misc]  # PySyncObj has no types
         self._raft.destroy()
 
 
-class _IdlePoller:
+class _NoOpPoller:
     """A no-op replacement for PySyncObj's poller. There are no sockets to poll, so it saves a system call per tick."""
 
     def poll(self, timeout: float) -> None:
@@ -176,7 +176,7 @@ def _patch_journal_factory(journal: Journal) -> Iterator[None]:
 
 
 @cache
-def _check_pysyncobj() -> None:
+def _check_pysyncobj_version() -> None:
     missing = [name for name in PRIVATE_NAMES if name not in _INSTANCE_ATTRIBUTES and not hasattr(SyncObj, name)]
     if version.VERSION != PYSYNCOBJ_VERSION or missing:
         raise ConfigError(

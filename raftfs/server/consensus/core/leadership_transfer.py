@@ -35,7 +35,7 @@ class LeadershipTransfer:
         return f"<LeadershipTransfer to {self._target or 'any voter'}, asked {sorted(self._tried_voters)}>"
 
     @property
-    def pauses_proposals(self) -> bool:
+    def is_pausing_proposals(self) -> bool:
         return self._clock() < self._paused_until_s
 
     def tick(self) -> None:
@@ -45,7 +45,7 @@ class LeadershipTransfer:
             self._paused_until_s = now_s + self._attempt_timeout_s
             self._next_attempt_s = now_s + 2 * self._attempt_timeout_s
             self._has_notified = False
-        can_notify = self.pauses_proposals and not self._has_notified and self._state.commit_index == last
+        can_notify = self.is_pausing_proposals and not self._has_notified and self._state.commit_index == last
         if can_notify and (to := self._choose_successor(last)):
             self._has_notified = True
             self._tried_voters.add(to)

@@ -43,27 +43,27 @@ class FollowerProgress(msgspec.Struct):
     """(index, size in bytes) of each unacknowledged entry, in order"""
     _unacked_bytes: int = 0
 
-    def enter_term(self, term: int, index: int) -> None:
+    def reset_for_term(self, term: int, index: int) -> None:
         """Start replicating after ``index`` in a new term, discarding all progress of earlier terms."""
         self.term, self.match_index, self.commit_sent, self.waits_for_leader = term, 0, 0, False
-        self.become_replicate(index)
+        self.resume_replication_after(index)
 
-    def become_replicate(self, index: int) -> None:
+    def resume_replication_after(self, index: int) -> None:
         """Send the entries after ``index`` next, and stop waiting for acknowledgements of those sent earlier."""
         self.state, self.sent_index = "replicate", index
         self._unacked.clear()
         self._unacked_bytes = 0
 
-    def become_probe(self, first_index: int) -> None:
+    def start_probing(self, first_index: int) -> None:
         """Send no entries until the peer confirms that it has ``first_index``, the leader's first entry: it may lack
         entries that were compacted. An acknowledgement of entries still in flight also serves as confirmation."""
         state: ReplicationMode = "snapshot" if self.state == "snapshot" else "probe"
-        self.become_replicate(first_index)
+        self.resume_replication_after(first_index)
         self.state = state
 
-    def become_snapshot(self, first_index: int) -> None:
+    def mark_snapshot_required(self, first_index: int) -> None:
         """Record that the peer lacks the entry ``first_index`` and therefore needs a state snapshot."""
-        self.become_replicate(first_index)
+        self.resume_replication_after(first_index)
         self.state = "snapshot"
 
     @property

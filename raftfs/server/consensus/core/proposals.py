@@ -80,11 +80,11 @@ class ProposalQueue:
         self._waiting.append(_Proposal(command, future, now_s, ends_s))
         self._waiting_bytes += len(command)
         if ends_s < self._timer_due_s:
-            self._schedule_expiry(ends_s)
+            self._set_deadline_timer(ends_s)
         wake()
         return future
 
-    async def submit_entry(
+    async def submit_standalone_entry(
         self, append: Callable[[], tuple[int, int] | None], wake: Callable[[], None], *, timeout_s: float
     ) -> None:
         """Add an unbatched log entry with ``append``, which returns (index, term) or None, and wait until it is
@@ -96,17 +96,17 @@ class ProposalQueue:
         loop = asyncio.get_running_loop()
         now_s = loop.time()
         proposal = _Proposal(b"", loop.create_future(), now_s, now_s + timeout_s)
-        self._mark_proposed([proposal], entry_id)
+        self._mark_appended_to_log([proposal], entry_id)
         if proposal.ends_s < self._timer_due_s:
-            self._schedule_expiry(proposal.ends_s)
+            self._set_deadline_timer(proposal.ends_s)
         wake()
         await proposal.future
 
     def append_queued_to_log(self, in_flight: int) -> None:
         """Append waiting commands to the log, unless a larger batch is worth waiting for. ``in_flight`` is the number
         of log entries that this node has not applied yet."""
-        while self._waiting and self._should_propose(in_flight):
-            batch = self._next_batch()
+        while self._waiting and self._should_append_batch(in_flight):
+            batch = self._dequeue_batch()
             if not batch:
                 continue
             entry_id = self._append(encode_batch([proposal.command for proposal in batch]))
@@ -116,17 +116,17 @@ class ProposalQueue:
                 )
                 self.reject_queued_proposals()
                 return
-            self._mark_proposed(batch, entry_id)
+            self._mark_appended_to_log(batch, entry_id)
             in_flight += 1
 
-    def _mark_proposed(self, batch: list[_Proposal], entry_id: tuple[int, int]) -> None:
+    def _mark_appended_to_log(self, batch: list[_Proposal], entry_id: tuple[int, int]) -> None:
         index, term = entry_id
         for proposal in batch:
             proposal.proposed = True
         self._in_log.setdefault(index, []).append((term, batch))
         self._in_log_count += len(batch)
 
-    def _should_propose(self, in_flight: int) -> bool:
+    def _should_append_batch(self, in_flight: int) -> bool:
         """Return True if the next entry should be created now. Every entry costs each member an fsync, messages and a
         transaction, however few commands it holds. While entries are in flight, the next one is therefore delayed until
         it is full or as many commands are waiting as are in flight."""
@@ -134,7 +134,7 @@ class ProposalQueue:
             return in_flight == 0
         return len(self._waiting) >= self._in_log_count or self._waiting_bytes >= limits.ENTRY_BYTES_MAX
 
-    def _next_batch(self) -> list[_Proposal]:
+    def _dequeue_batch(self) -> list[_Proposal]:
         """Dequeue the proposals for one entry. The batch is empty if all waiting proposals have expired."""
         batch: list[_Proposal] = []
         size = 0
@@ -158,7 +158,7 @@ class ProposalQueue:
                     "not_applied",
                 )
                 continue
-            self._load_shedder.record_wait(batch[-1].since_s, asyncio.get_running_loop().time())
+            self._load_shedder.record_queue_wait(batch[-1].since_s, asyncio.get_running_loop().time())
             for proposal, result in zip(batch, results, strict=True):
                 if not proposal.future.done():
                     proposal.future.set_result(result)
@@ -172,11 +172,11 @@ class ProposalQueue:
 
     def close(self) -> None:
         self.reject_queued_proposals()
-        self.abandon_in_flight("the node stopped")
+        self.fail_in_flight_as_unknown("the node stopped")
         if self._timer is not None:
             self._timer.cancel()
 
-    def abandon_in_flight(self, reason: str) -> None:
+    def fail_in_flight_as_unknown(self, reason: str) -> None:
         """Fail the proposals in the log with UnknownOutcome, because this node will not learn their outcome soon."""
         for entries in self._in_log.values():
             for _, batch in entries:
@@ -186,13 +186,13 @@ class ProposalQueue:
 
     # --- deadlines -----------------------------------------------------------------------------------------------
 
-    def _schedule_expiry(self, due_s: float) -> None:
+    def _set_deadline_timer(self, due_s: float) -> None:
         if self._timer is not None:
             self._timer.cancel()
         self._timer_due_s = due_s
-        self._timer = asyncio.get_running_loop().call_at(due_s, self._expire_overdue)
+        self._timer = asyncio.get_running_loop().call_at(due_s, self._fail_overdue_proposals)
 
-    def _expire_overdue(self) -> None:
+    def _fail_overdue_proposals(self) -> None:
         """Fail the proposals that are past their deadlines, and set the timer for the next deadline."""
         now_s, next_s = max(asyncio.get_running_loop().time(), self._timer_due_s), float("inf")
         self._timer, self._timer_due_s = None, next_s
@@ -205,7 +205,7 @@ class ProposalQueue:
             else:
                 proposal.future.set_exception(_deadline_error(proposal))
         if next_s != float("inf"):
-            self._schedule_expiry(max(next_s, now_s + _EXPIRY_INTERVAL_S))
+            self._set_deadline_timer(max(next_s, now_s + _EXPIRY_INTERVAL_S))
 
 
 def _deadline_error(proposal: _Proposal) -> RaftfsError:

@@ -3,10 +3,10 @@
 PySyncObj (``engine``) counts votes, matches logs and commits entries. It violates several rules of Raft, so this module
 checks and corrects every message to and from it. The rules enforced here, numbered as in docs/design/consensus.md:
 
-1. no entry is acknowledged or counted before it is durable here: ``_acknowledge``, ``_report_ack_to_engine``,
+1. no entry is acknowledged or counted before it is durable here: ``_acknowledge_append``, ``_report_ack_to_engine``,
    ``flush_deferred_acks``
 2. entries are removed only where they conflict, never at or below the commit index: ``_skip_known_entries``
-3. acknowledgements carry term, sequence number and verified index: ``_acknowledge``, ``_receive_ack``
+3. acknowledgements carry term, sequence number and verified index: ``_acknowledge_append``, ``_receive_ack``
 4. the commit index advances only over entries verified against this leader: ``_capped_leader_commit_index``
 5. a live leader is not deposed, and a member with a stale term is notified immediately: ``step``, ``elections``
 8. bytes in flight are bounded, and no entry is sent twice on one connection: ``_replicate``, ``progress``
@@ -26,7 +26,7 @@ from raftfs.config import RaftTimes
 from raftfs.limits import APPEND_MESSAGE_BYTES_MAX, LATE_S_MIN, PEER_BYTES_IN_FLIGHT_MAX, PEER_ENTRIES_PART_MAX
 from raftfs.net.overload import AdaptiveTimeout
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.core.elections import Elections
+from raftfs.server.consensus.core.elections import ElectionTimer
 from raftfs.server.consensus.core.engine import RaftEngine
 from raftfs.server.consensus.core.progress import FollowerProgress
 from raftfs.server.consensus.core.read_index import ReadIndex
@@ -35,7 +35,7 @@ from raftfs.server.consensus.log.entries import COMMANDS_TYPE, check_entries
 from raftfs.server.consensus.log.journal import Journal
 from raftfs.server.consensus.log.membership import (
     Configuration,
-    check_transition,
+    check_configuration_transition,
     decode_configuration,
     encode_configuration,
 )
@@ -93,7 +93,7 @@ class Raft:
         hooks: RaftHooks = RaftHooks(),
         require_uuids: bool = False,
         positions: KnownLogPositions | None = None,
-        elections: type[Elections] = Elections,
+        elections: type[ElectionTimer] = ElectionTimer,
         rejoin: type[Rejoin] = Rejoin,
         reads: type[ReadIndex] = ReadIndex,
         rollback: type[RollbackDetector] = RollbackDetector,
@@ -106,7 +106,7 @@ class Raft:
         # The newest configuration, committed or not, determines majorities.
         self.configuration, self.configuration_index = base, base_index
         self._configuration_entry: tuple[int, bytes] | None = None
-        """the journal's newest configuration when ``update_configuration`` last ran"""
+        """the journal's newest configuration when ``reload_configuration_from_log`` last ran"""
         self._learners = frozenset[str]()  # only those that receive the log
         self._connected: set[str] = set()  # connected peers, members or not
         self._progress: dict[str, FollowerProgress] = {}  # of the connected voters and learners
@@ -122,18 +122,18 @@ class Raft:
         self._engine = RaftEngine(context, journal, self._send_engine_message)
         self.elections = elections(context, self.start_election)
         self.rejoin = rejoin(
-            context, mark, verified_index=lambda: self.leader_matched_index, adopt=self.adopt_term,
+            context, mark, verified_index=lambda: self.index_matching_leader, adopt=self.adopt_term,
             known_voters=hooks.known_voters, voters=lambda: (self.configuration_index, self.configuration.voters),
         )  # fmt: skip
         self.rollback = rollback(
             context, journal, positions or KnownLogPositions(me), self.rejoin,
             lambda: self._step_down(me, self.state.term + 1),
         )  # fmt: skip
-        self.reads = reads(context._replace(emit=self._emit_read_message))
+        self.reads = reads(context._replace(emit=self._emit_read_index_message))
         self.disk = DiskHealth(context, journal)
         self._last_transfer_s = float("-inf")  # when this leader last started a transfer because of its disk
         self._apply_configuration()
-        self.update_configuration()
+        self.reload_configuration_from_log()
 
     def __repr__(self) -> str:
         state = self.state
@@ -167,7 +167,7 @@ class Raft:
                 self.elections.receive_pre_vote(peer, message)
             case m.PreVoteGrant():
                 self.elections.receive_pre_vote_grant(peer, message)
-            case m.VoteRequest() if self.elections.ignores_vote_request(message):
+            case m.VoteRequest() if self.elections.should_ignore_vote_request(message):
                 pass
             case m.Append() | m.VoteRequest() if message.term < state.term:
                 self._emit(peer, m.StaleTerm(state.term))
@@ -190,11 +190,11 @@ class Raft:
             case m.TimeoutNow() if (peer, message.term) == (state.leader_id, state.term) and self.is_voter:
                 self._is_transferring = True
                 self.start_election()
-        return self.update_configuration()
+        return self.reload_configuration_from_log()
 
     def tick(self, applied_index: int) -> None:
         """Run due elections, heartbeats and retries. ``applied_index`` is the state machine's last applied entry."""
-        self._check_disk()
+        self._yield_if_disk_unhealthy()
         if self.state.is_participating:
             self.elections.tick()
         self._engine.tick()
@@ -244,13 +244,13 @@ class Raft:
         return self.state.me in self.configuration.voters
 
     @property
-    def safe_apply_index(self) -> int:
+    def max_applicable_index(self) -> int:
         """The last index that may be applied: committed, and durable here, so that the state machine never contains an
         entry that the log loses in a crash."""
         return min(self.state.commit_index, self.journal.durable_index)
 
     @property
-    def leader_matched_index(self) -> int:
+    def index_matching_leader(self) -> int:
         """The index up to which this node's log is durable and matches the current leader's log; 0 if unknown."""
         term, index = self._verified_prefix
         return min(index, self.journal.durable_index) if term == self.state.term else 0
@@ -285,7 +285,7 @@ class Raft:
         index = self._engine.append(encode_configuration(new))
         # A removed member must not receive this entry. It would stop campaigning, and with its longer log would deny
         # other candidates its vote, which is needed until the change is committed.
-        self.update_configuration()
+        self.reload_configuration_from_log()
         self._replicate_all()
         return index, self.state.term
 
@@ -295,7 +295,7 @@ class Raft:
         The previous change and an entry of this term must be committed first. Otherwise two leaders could change one
         configuration into two with disjoint majorities (Ongaro, raft-dev, July 2015).
         """
-        check_transition(self.configuration, new)
+        check_configuration_transition(self.configuration, new)
         if not self.state.leads_with_committed_term:
             raise ValueError("the leader was just elected and cannot change the membership yet; try again")
         if self.configuration_index > self.state.commit_index:
@@ -303,7 +303,7 @@ class Raft:
         if self.state.me not in new.voters:
             raise ValueError("the leader cannot remove itself; transfer the leadership to another member first")
 
-    def update_configuration(self) -> None:
+    def reload_configuration_from_log(self) -> None:
         """Adopt the newest configuration in the log, or else the state machine's. Call after each change of the log."""
         newest = self.journal.configuration
         if newest is self._configuration_entry:
@@ -349,7 +349,7 @@ class Raft:
 
     def _record_peer_log_position(self, peer: str) -> None:
         if self.state.is_leader:
-            self.rollback.record_match(peer, self.match_index(peer) or 0)
+            self.rollback.record_match_index(peer, self.match_index(peer) or 0)
 
     # --- elections and leadership --------------------------------------------------------------------------------
 
@@ -393,7 +393,7 @@ class Raft:
         """As leader, tell the voter ``to`` to start an election immediately."""
         self._emit(to, m.TimeoutNow(self.state.term))
 
-    def _check_disk(self) -> None:
+    def _yield_if_disk_unhealthy(self) -> None:
         """While this node's disk is full or stalled, do not campaign, and as leader transfer the leadership."""
         state = self.state
         self.disk.tick(self._peer_majority_durable_index() if state.is_leader else 0)
@@ -415,7 +415,7 @@ class Raft:
     def _peer_majority_durable_index(self) -> int:
         """Return the index up to which the log is durable on a majority that excludes this node; 0 if there is none."""
         matches = sorted(map(self.match_index_for_quorum, self.state.peers), reverse=True)
-        return matches[self.state.majority - 1] if self.state.majority <= len(matches) else 0
+        return matches[self.state.quorum_size - 1] if self.state.quorum_size <= len(matches) else 0
 
     # --- PySyncObj's messages ------------------------------------------------------------------------------------
 
@@ -444,16 +444,16 @@ class Raft:
         is due, or if the commit index has advanced and nothing was sent for ``commit_wait_s``."""
         state, first = self.state, self.journal.first_index
         if progress.term != state.term:
-            progress.enter_term(state.term, state.last_index - 1)  # the first new entry is the no-op of this term
+            progress.reset_for_term(state.term, state.last_index - 1)  # the first new entry is the no-op of this term
         if progress.sent_index < first:
-            progress.become_probe(first)  # the log was compacted while the follower was silent
+            progress.start_probing(first)  # the log was compacted while the follower was silent
         # PySyncObj commits a sole voter's entries before they are durable. Learners must not apply them yet (rule 1).
         commit = self._cap_at_durable_index(state.commit_index)
         while progress.can_send_entry and progress.sent_index < state.last_index:
             prev, size_max = progress.sent_index, min(self.append_bytes_max, self.hooks.entry_budget_bytes(peer))
             if size_max <= 0:
                 break
-            self._emit_append(peer, progress, prev, commit, self._take_entries(progress, size_max))
+            self._emit_append(peer, progress, prev, commit, self._take_entries_to_send(progress, size_max))
         quiet_s = self._clock() - progress.sent_at_s
         if quiet_s >= 0.9 * self._heartbeat_s or (quiet_s >= commit_wait_s and commit > progress.commit_sent):
             self._emit_append(peer, progress, progress.sent_index, commit, [])
@@ -468,7 +468,7 @@ class Raft:
         known = self.rollback.positions_to_send(peer, with_entries=bool(taken))
         self._emit(peer, m.Append(progress.term, self._seq, prev, self.journal.term(prev), commit, taken, None, known))
 
-    def _take_entries(self, progress: FollowerProgress, size_max: int) -> list[m.WireEntry]:
+    def _take_entries_to_send(self, progress: FollowerProgress, size_max: int) -> list[m.WireEntry]:
         """Return the next entries to send, and record them as sent. Takes only a few, as disk reads block the loop."""
         taken, size, first = list[m.WireEntry](), 0, progress.sent_index + 1
         for index in range(first, min(self.state.last_index + 1, first + PEER_ENTRIES_PART_MAX)):
@@ -480,7 +480,7 @@ class Raft:
             progress.record_sent(index, len(data))
         return taken
 
-    def _emit_read_message(self, peer: str, message: m.Message) -> None:
+    def _emit_read_index_message(self, peer: str, message: m.Message) -> None:
         """Send a ReadIndex message. Precede a response with the commit index, because the follower cannot apply the
         entry at the read index until it knows that the entry is committed."""
         if isinstance(message, m.ReadIndexAnswer) and self.state.is_leader and peer in self._progress:
@@ -505,7 +505,7 @@ class Raft:
         prev, entries = self._skip_known_entries(prev, entries)
         verified = prev + len(entries)
         self._deliver_append_to_engine(peer, message, verified, entries)
-        self._acknowledge(peer, message, verified)
+        self._acknowledge_append(peer, message, verified)
 
     def _check_entries(self, message: m.Append) -> None:
         """Reject entries that no correct leader can have written (rule 9). Tests override this to disable the check."""
@@ -563,7 +563,7 @@ class Raft:
         """Return the leader's commit index, capped at ``verified``, the last index known to match its log (rule 4)."""
         return min(append.commit_index, verified)
 
-    def _acknowledge(self, peer: str, append: m.Append, verified: int) -> None:
+    def _acknowledge_append(self, peer: str, append: m.Append, verified: int) -> None:
         """Acknowledge the entries known to match the leader's, once they are durable here (rules 1 and 3)."""
         if self.journal.last_index < verified:
             raise SafetyViolation(f"PySyncObj did not accept the entries up to index {verified}")
@@ -610,13 +610,13 @@ class Raft:
         # A hint skips all entries of a term, so it may precede entries that are already verified.
         hint = max(message.match_index, progress.match_index)
         if hint >= first:
-            progress.become_replicate(hint)
+            progress.resume_replication_after(hint)
         elif message.seq != progress.first_seq:
-            progress.become_probe(first)
+            progress.start_probing(first)
             progress.sent_at_s = float("-inf")  # probe immediately
         else:
             # The peer lacks our first entry, which is committed, so none of its entries from there on is committed.
-            progress.become_snapshot(first)
+            progress.mark_snapshot_required(first)
             if self._clock() - progress.snapshot_notified_s >= _SNAPSHOT_NOTICE_INTERVAL_S:
                 progress.snapshot_notified_s = self._clock()
                 self._emit(peer, m.SnapshotRequired(progress.term, first))

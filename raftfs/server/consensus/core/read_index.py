@@ -18,7 +18,7 @@ ReadIndexCallback = Callable[[int | None], None]
 """Receives the read index, or None if no leader could provide one."""
 
 
-class _ConfirmationRound(msgspec.Struct):
+class _LeadershipConfirmationRound(msgspec.Struct):
     """A commit index that the leader holds back until a majority has confirmed that there is no newer leader."""
 
     number: int
@@ -29,7 +29,7 @@ class _ConfirmationRound(msgspec.Struct):
     confirmed_by: set[str] = msgspec.field(default_factory=set)
 
 
-class _PendingRequest(msgspec.Struct):
+class _PendingReadIndexRequest(msgspec.Struct):
     """A follower's request for a read index that awaits the leader's response."""
 
     number: int
@@ -47,8 +47,8 @@ class ReadIndex:
         # Numbers increase across restarts, so a late response to an earlier process never matches a current request.
         self._last_number = int(self._clock() * 1e9)
         self._waiting: list[ReadIndexCallback] = []  # reads that arrived after the pending round or request
-        self._round: _ConfirmationRound | None = None  # only on the leader
-        self._pending_request: _PendingRequest | None = None  # only on a follower
+        self._round: _LeadershipConfirmationRound | None = None  # only on the leader
+        self._pending_request: _PendingReadIndexRequest | None = None  # only on a follower
 
     def __repr__(self) -> str:
         return f"<ReadIndex, {self._round or self._pending_request}, {len(self._waiting)} reads after it>"
@@ -67,7 +67,7 @@ class ReadIndex:
             if self._round is None and self._state.leads_with_committed_term:
                 self._start_round()
         elif self._pending_request is None:
-            self._send_request()
+            self._request_index_from_leader()
 
     @property
     def next_deadline_s(self) -> float:
@@ -97,12 +97,12 @@ class ReadIndex:
     def _start_round(self) -> None:
         self._last_number += 1
         callbacks, self._waiting = self._waiting, []
-        self._round = _ConfirmationRound(
+        self._round = _LeadershipConfirmationRound(
             self._last_number, self._state.term, self._state.commit_index, self._clock(), callbacks
         )
         for peer in self._state.peers:
             self._emit(peer, m.Probe(self._state.term, self._last_number))
-        self._finish_if_confirmed()
+        self._finish_round_if_confirmed()
 
     def _fail_or_retry_round(self) -> None:
         current = self._round
@@ -116,7 +116,8 @@ class ReadIndex:
             current.sent_at_s = self._clock()
             for peer in self._state.peers - current.confirmed_by:
                 self._emit(peer, m.Probe(current.term, current.number))
-            self._finish_if_confirmed()  # the missing confirmations may belong to members that have since been removed
+            # The missing confirmations may belong to members that have since been removed.
+            self._finish_round_if_confirmed()
 
     def receive_probe(self, peer: str, message: m.Probe) -> None:
         """Confirm a leader's probe, unless this member knows a newer term, in which another leader may have been
@@ -134,12 +135,12 @@ class ReadIndex:
             return
         if peer in self._state.peers:
             current.confirmed_by.add(peer)
-        self._finish_if_confirmed()
+        self._finish_round_if_confirmed()
 
-    def _finish_if_confirmed(self) -> None:
+    def _finish_round_if_confirmed(self) -> None:
         current = self._round
         assert current is not None
-        if len(current.confirmed_by & self._state.peers) + 1 < self._state.majority:
+        if len(current.confirmed_by & self._state.peers) + 1 < self._state.quorum_size:
             return
         self._round = None
         still_leads = self._state.is_leader and self._state.term == current.term
@@ -156,14 +157,14 @@ class ReadIndex:
 
     # --- follower ------------------------------------------------------------------------------------------------
 
-    def _send_request(self) -> None:
+    def _request_index_from_leader(self) -> None:
         leader = self._state.leader_id
         callbacks, self._waiting = self._waiting, []
         if leader is None or leader == self._state.me:
             _run_callbacks(callbacks, None)
             return
         self._last_number += 1
-        self._pending_request = _PendingRequest(self._last_number, leader, self._clock(), callbacks)
+        self._pending_request = _PendingReadIndexRequest(self._last_number, leader, self._clock(), callbacks)
         self._emit(leader, m.ReadIndexRequest(self._state.term, self._last_number))
 
     def _fail_or_retry_request(self) -> None:

@@ -62,7 +62,7 @@ PySyncObjEntry = tuple[LazyEntryData, int, int]
 """(data, index, term)"""
 
 
-class RecordGroup(msgspec.Struct):
+class PendingWriteBatch(msgspec.Struct):
     """Records that are written and fsynced together."""
 
     parts: list[tuple[int, int, list[bytes]]] = msgspec.field(default_factory=list)
@@ -122,8 +122,8 @@ class Journal:
         self._synced_offset = 0  # the active segment is known to be durable up to this offset
         self._written_end = (0, 0)  # segment and offset where the last write ended
         self._padding_end = 0  # offset where the zeros after the last write end
-        self._pending = RecordGroup()  # records that no writer has taken yet
-        self._writing: RecordGroup | None = None  # the write in progress
+        self._pending = PendingWriteBatch()  # records that no writer has taken yet
+        self._writing: PendingWriteBatch | None = None  # the write in progress
         self.durable_index = 0
         """entries up to this index survive a power failure; ``durable_index <= last_index``"""
         fresh = not any(directory.glob("*.segment"))
@@ -177,7 +177,7 @@ class Journal:
         return self._active_segment - self._segments[0] + 1 if self._segments else 0
 
     @property
-    def durable_files(self) -> list[tuple[Path, int | None]]:
+    def durable_segment_files(self) -> list[tuple[Path, int | None]]:
         """Return (path, offset of its last durable record) for each segment with durable entries, oldest first. The
         offset is None for all but the newest segment, because the older ones are fully durable."""
         if not self._first_index <= self.durable_index <= self.last_index:
@@ -202,14 +202,14 @@ class Journal:
 
     # --- durability ----------------------------------------------------------------------------------------------
 
-    def take(self) -> RecordGroup | None:
+    def take(self) -> PendingWriteBatch | None:
         """Return all unwritten records for ``write``, or None if there are none or a write is in progress."""
         if self._writing is not None or not self._pending.parts:
             return None
-        self._writing, self._pending = self._pending, RecordGroup(last_index=self._pending.last_index)
+        self._writing, self._pending = self._pending, PendingWriteBatch(last_index=self._pending.last_index)
         return self._writing
 
-    def write(self, flush: RecordGroup) -> None:
+    def write(self, flush: PendingWriteBatch) -> None:
         """Write and fsync the records (blocking; any thread). After an OSError, none is durable; retrying is safe."""
         for number, offset, buffers in flush.parts:
             path, data = segments.segment_path(self._directory, number), b"".join(buffers)
@@ -256,7 +256,7 @@ class Journal:
             fsync.write_durably(self._directory / BEGUN_FILE_NAME, b"")
             self._has_begun_file = True
 
-    def mark_durable(self, flush: RecordGroup) -> None:
+    def mark_durable(self, flush: PendingWriteBatch) -> None:
         """Advance ``durable_index`` past the records in ``flush``, after ``write`` has succeeded for them."""
         assert flush is self._writing
         self._writing = None
@@ -322,7 +322,7 @@ class Journal:
             self.seal_segment(0)
         return self._segment_starts[at] if at < len(self._segments) else None
 
-    def expire_segments(self, below: int) -> None:
+    def mark_segments_expired(self, below: int) -> None:
         """Make the next ``compact`` drop all segments before the one that holds index ``below``, however few remain."""
         if below > self._first_index:
             self._last_expired_segment = max(self._last_expired_segment, self._segment_of(below) - 1)
@@ -331,7 +331,7 @@ class Journal:
     def has_expired_segments(self) -> bool:
         return bool(self._segments) and self._segments[0] <= self._last_expired_segment
 
-    def discard_corrupt_segment(self, path: Path) -> None:
+    def schedule_corrupt_segment_removal(self, path: Path) -> None:
         """Start a new segment with the next entry, and make ``compact`` drop the corrupt segment ``path``, despite
         ``keep_segments``, as soon as the state machine has all of its entries."""
         self._last_corrupt_segment = max(self._last_corrupt_segment, segments.segment_number(path))
@@ -384,7 +384,7 @@ class Journal:
         self._shrink_entry_cache()
 
     def deleteEntriesFrom(self, entryFrom: int) -> None:
-        self._truncate(self._first_index + entryFrom)
+        self._truncate_in_memory(self._first_index + entryFrom)
 
     def deleteEntriesTo(self, entryTo: int) -> None:
         raise NotImplementedError("the log's beginning is cut by whole segments, never by PySyncObj")
@@ -456,7 +456,7 @@ class Journal:
             self._term_starts.append(index)
             self._terms.append(term)
 
-    def _truncate(self, index: int) -> None:
+    def _truncate_in_memory(self, index: int) -> None:
         """Drop entry ``index`` and all later ones from memory. Their records stay on disk until superseded."""
         while self._tail and self._tail_first + len(self._tail) > index:
             self._tail_bytes -= len(self._tail.pop()) + _TAIL_OVERHEAD_BYTES
@@ -495,7 +495,7 @@ class Journal:
 
     def _load(self) -> None:
         """Read all segments, make the last records durable, and check the log against ``commit_floor``."""
-        paths = self._current_segments()
+        paths = self._prune_and_list_segments()
         for path in paths:
             last = path is paths[-1]
             number = segments.segment_number(path)
@@ -531,7 +531,7 @@ class Journal:
                 f"index {self._commit_floor}; the end of the log was lost"
             )
 
-    def _current_segments(self) -> list[Path]:
+    def _prune_and_list_segments(self) -> list[Path]:
         """Return the log's segments, oldest first, and delete older ones that a state snapshot superseded."""
         paths = sorted(self._directory.glob("*.segment"), key=segments.segment_number)
         bases = [at for at, path in enumerate(paths) if segments.is_base_segment(path)]
@@ -553,7 +553,7 @@ class Journal:
             self._first_index = record.index
             self._tail_first = record.index
         elif record.index <= self.last_index:
-            self._truncate(record.index)
+            self._truncate_in_memory(record.index)
             # After compaction, the log may start with entries that this record supersedes.
             self._first_index = min(self._first_index, record.index)
         if record.term < self.last_term:

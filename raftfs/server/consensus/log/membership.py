@@ -91,7 +91,7 @@ def _check_configuration(configuration: Configuration) -> None:
         raise ValueError("a cluster needs a voting member")
 
 
-def check_transition(old: Configuration, new: Configuration) -> None:
+def check_configuration_transition(old: Configuration, new: Configuration) -> None:
     """Raise ValueError if changing the cluster's configuration from ``old`` to ``new`` in one step is not allowed."""
     _check_configuration(new)
     changed = old.voters ^ new.voters

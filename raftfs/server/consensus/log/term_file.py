@@ -29,7 +29,7 @@ _HEADER: Final = struct.Struct("<4sIQ")  # magic, crc, length of the encoded vot
 _MAGIC: Final = b"RFTV"
 
 
-class VoteRecord(NamedTuple):
+class TermAndVoteRecord(NamedTuple):
     """One of the two copies in the term file. ``sequence`` counts writes. ``voted_for`` is None if no vote was cast."""
 
     sequence: int
@@ -51,7 +51,7 @@ class TermFile:
                 f"{path}: the Raft term and vote are missing (from offset 0 on), although this node has run before. "
                 "It refuses to start, because it could vote twice in one term"
             )
-        self._vote = VoteRecord(0, 0, None)
+        self._vote = TermAndVoteRecord(0, 0, None)
         if fresh and read_only:
             self._fd = -1
             return
@@ -87,7 +87,7 @@ class TermFile:
             return
         if term < self._vote.term:
             raise ValueError(f"term must not go back from {self._vote.term} to {term}")
-        vote = VoteRecord(self._vote.sequence + 1, term, voted_for)
+        vote = TermAndVoteRecord(self._vote.sequence + 1, term, voted_for)
         self._write(vote)
         self._vote = vote
 
@@ -96,7 +96,7 @@ class TermFile:
             os.close(self._fd)
             self._fd = -1
 
-    def _write(self, vote: VoteRecord) -> None:
+    def _write(self, vote: TermAndVoteRecord) -> None:
         for slot in (0, 1):
             with fsync.guard_write(self._path):
                 os.pwrite(self._fd, _encode_slot(vote), slot * _SLOT_BYTES)
@@ -116,7 +116,7 @@ class TermFile:
             # One slot is torn or corrupt, and the other may exist only in the page cache: rewrite both before use.
             self._write(self._vote)
 
-    def _read_slot(self, slot: int) -> VoteRecord | None:
+    def _read_slot(self, slot: int) -> TermAndVoteRecord | None:
         raw = os.pread(self._fd, _SLOT_BYTES, slot * _SLOT_BYTES)
         if len(raw) < _HEADER.size:
             return None
@@ -125,11 +125,11 @@ class TermFile:
         if magic != _MAGIC or len(body) != length or google_crc32c.value(body) != crc:
             return None
         try:
-            return msgspec.msgpack.decode(body, type=VoteRecord)
+            return msgspec.msgpack.decode(body, type=TermAndVoteRecord)
         except UNDECODABLE:
             return None
 
 
-def _encode_slot(vote: VoteRecord) -> bytes:
+def _encode_slot(vote: TermAndVoteRecord) -> bytes:
     body = msgspec.msgpack.encode(vote)
     return (_HEADER.pack(_MAGIC, google_crc32c.value(body), len(body)) + body).ljust(_SLOT_BYTES, b"\0")

@@ -27,7 +27,7 @@ _FILE_BYTES: Final = 4096  # padded with spaces, so that an overwrite needs no f
 _WRITE_INTERVAL_S: Final = 0.1
 
 
-class _PositionsContent(msgspec.Struct, frozen=True):
+class _PositionFileContent(msgspec.Struct, frozen=True):
     positions: list[LogPosition] = []
     rollback_ms: int = 0
 
@@ -35,15 +35,15 @@ class _PositionsContent(msgspec.Struct, frozen=True):
 class _ChecksummedContent(msgspec.Struct, frozen=True):
     """The file's format. ``crc`` is the CRC32C of the JSON encoding of ``content``."""
 
-    content: _PositionsContent
+    content: _PositionFileContent
     crc: int
 
     @classmethod
-    def from_content(cls, content: _PositionsContent) -> _ChecksummedContent:
+    def from_content(cls, content: _PositionFileContent) -> _ChecksummedContent:
         return cls(content, google_crc32c.value(msgspec.json.encode(content)))
 
 
-class PositionFile:
+class LogPositionFile:
     """Loads and saves ``known``, the log position that each member has reached. ``own`` identifies this node's data."""
 
     def __init__(self, data_dir: Path, own: str) -> None:
@@ -52,16 +52,16 @@ class PositionFile:
         self.known = KnownLogPositions(own, content.positions)
         self.known.rollback_ms = content.rollback_ms
 
-    def _read(self) -> _PositionsContent:
+    def _read(self) -> _PositionFileContent:
         try:
             stored = msgspec.json.decode(self._path.read_bytes(), type=_ChecksummedContent)
         except (FileNotFoundError, *UNDECODABLE):
-            return _PositionsContent()
-        return stored.content if stored == _ChecksummedContent.from_content(stored.content) else _PositionsContent()
+            return _PositionFileContent()
+        return stored.content if stored == _ChecksummedContent.from_content(stored.content) else _PositionFileContent()
 
     def encode(self) -> bytes:
         return msgspec.json.encode(
-            _ChecksummedContent.from_content(_PositionsContent(self.known.all(), self.known.rollback_ms))
+            _ChecksummedContent.from_content(_PositionFileContent(self.known.all(), self.known.rollback_ms))
         ).ljust(_FILE_BYTES)
 
     def write(self, data: bytes) -> None:

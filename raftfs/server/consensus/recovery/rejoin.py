@@ -156,9 +156,9 @@ class Rejoin:
     def _describe_stage(self) -> str:
         if self.stage == "terms":
             cause = "" if self._mark.rolled_back else "the term file was lost; "
-            voters = ", ".join(sorted(self._voters_without_term()))
+            voters = ", ".join(sorted(self._voters_with_unknown_term()))
             return f"{cause}waiting for {voters} to report the current Raft term"
-        target = self._current_target()
+        target = self._current_catch_up_target()
         if target is None:
             return "waiting for a leader"
         if self.stage == "log":
@@ -185,11 +185,11 @@ class Rejoin:
         self._advance_stage()
         if self.stage == "log" and self._mark.rolled_back:
             self._poll_voters()
-            self._update_min_log_for_vote()
+            self._update_vote_floor()
 
     def _collect_voter_terms(self) -> None:
-        if self._has_enough_voter_terms() or self._compute_min_log_for_vote() is not None:
-            self._finish_terms_stage(
+        if self._has_enough_voter_terms() or self._compute_vote_floor() is not None:
+            self._adopt_term_and_start_catch_up(
                 max(self._state.term, self._min_term, *(response.term for response in self._responses.values()))
             )
         else:
@@ -211,7 +211,7 @@ class Rejoin:
         voters = {name for one in logs if one.configuration_index >= committed for name in one.voters}
         return frozenset(voters - {self._state.me})
 
-    def _compute_min_log_for_vote(self) -> tuple[int, int] | None:
+    def _compute_vote_floor(self) -> tuple[int, int] | None:
         """Return the (term, index) that a candidate's log must reach: the end of the newest log among the voters.
         Return None unless this member was rolled back, all voters have responded, none is corrupt, and the intact
         voters are not a majority."""
@@ -224,10 +224,10 @@ class Rejoin:
             return None
         return max([self._state.last_entry, *((one.last_term, one.last_index) for one in logs)])
 
-    def _update_min_log_for_vote(self) -> None:
+    def _update_vote_floor(self) -> None:
         """Set or lower the minimum log that this member requires of candidates, and resume voting. The minimum can fall
         because the newest log may have ended with entries that were not durable."""
-        newest = self._compute_min_log_for_vote()
+        newest = self._compute_vote_floor()
         if newest is None:
             return
         if self._vote_floor is None:
@@ -240,7 +240,7 @@ class Rejoin:
         self._vote_floor = min(newest, self._vote_floor or newest)
         self._state.is_participating = True
 
-    def _voters_without_term(self) -> frozenset[str]:
+    def _voters_with_unknown_term(self) -> frozenset[str]:
         """Return the members whose term is still needed: they have not responded, or were not certain of it."""
         if self._mark.rolled_back and (silent := self._possible_voters() - self._responses.keys()):
             return silent
@@ -255,7 +255,7 @@ class Rejoin:
         certain = sum(self._responses[peer].term_is_certain for peer in voters & self._responses.keys())
         return voters <= self._responses.keys() and certain > len(voters) // 2
 
-    def _finish_terms_stage(self, term: int) -> None:
+    def _adopt_term_and_start_catch_up(self, term: int) -> None:
         self._adopt_term(term)
         self._enter_stage("log")
 
@@ -267,19 +267,19 @@ class Rejoin:
         if self._requested_from != (leader, term):
             self._requested_from, self._requested_s = (leader, term), float("-inf")
             self._request_number += 1
-        target = self._current_target()
+        target = self._current_catch_up_target()
         needs = target is None or (self.stage == "state" and target.commit_index is None)
-        if needs and self._should_send_request():
+        if needs and self._try_start_request():
             self._emit(leader, m.RejoinQuestion(term, self._request_number))
 
-    def _should_send_request(self) -> bool:
+    def _try_start_request(self) -> bool:
         """Return True, and record the time, if a request is due: the first one, or a retry because it may be lost."""
         if self._clock() - self._requested_s < self._retry_interval_s:
             return False
         self._requested_s = self._clock()
         return True
 
-    def _current_target(self) -> _CatchUpTarget | None:
+    def _current_catch_up_target(self) -> _CatchUpTarget | None:
         """Return the indexes to catch up to, if the current leader has reported them in the current term."""
         target = self._target
         if target is None or (target.leader, target.term) != (self._state.leader_id, self._state.term):
@@ -287,7 +287,7 @@ class Rejoin:
         return target
 
     def _advance_stage(self) -> None:
-        target = self._current_target()
+        target = self._current_catch_up_target()
         if self._vote_floor is not None and self._state.is_leader:
             self._enter_stage(None)  # it has the newest log, so there is nothing to catch up with
         if self.stage == "log" and target is not None and self._verified_index() >= self._log_target_index(target):
@@ -317,7 +317,9 @@ class Rejoin:
         self._responses[peer] = message
         if self.stage == "terms" or self._requested_from != (peer, message.term) or message.last_index is None:
             return
-        if self.stage == "state" or self._current_target() is None:  # under load, a moving target is never reached
+        if (
+            self.stage == "state" or self._current_catch_up_target() is None
+        ):  # under load, a moving target is never reached
             self._target = _CatchUpTarget(peer, message.term, message.last_index, message.commit_index)
 
     # --- responses to other members' requests --------------------------------------------------------------------

@@ -29,7 +29,7 @@ class RollbackDetector:
         self._directories: dict[str, str] = {}  # member → key of its data directory
         self._last_sent: dict[str, tuple[int, int, float]] = {}  # member → (term, change count, time)
         self._detected_position: LogPosition | None = None
-        known.on_own_position = self.check_position
+        known.on_own_position = self.start_rejoin_if_rolled_back
 
     def set_configuration(self, configuration: Configuration, *, require_uuids: bool) -> None:
         """Track the data directory of each member: by its UUID or, unless ``require_uuids``, by name if it has none."""
@@ -40,12 +40,12 @@ class RollbackDetector:
         if (directory := self._directories.get(peer)) is not None:
             self.known_positions.advance(LogPosition(directory, self._state.term))
 
-    def record_match(self, peer: str, match_index: int) -> None:
+    def record_match_index(self, peer: str, match_index: int) -> None:
         """As leader, record that the durable log of ``peer`` matches this log up to ``match_index``."""
         if match_index and (directory := self._directories.get(peer)) is not None:
-            self.known_positions.advance(self._position_at(directory, match_index))
+            self.known_positions.advance(self._log_position_at_index(directory, match_index))
 
-    def _position_at(self, directory: str, index: int) -> LogPosition:
+    def _log_position_at_index(self, directory: str, index: int) -> LogPosition:
         state, journal = self._state, self._journal
         of_this_term = index >= journal.first_index and journal.term(index) == state.term
         return LogPosition(directory, state.term, index if of_this_term else 0, min(index, state.commit_index))
@@ -57,7 +57,9 @@ class RollbackDetector:
         same_term, now_s = term == self._state.term, self._clock()
         if same_term and with_entries and now_s - sent_s < self._period_s:
             return None
-        self.known_positions.advance(self._position_at(self.known_positions.own_key, self._journal.durable_index))
+        self.known_positions.advance(
+            self._log_position_at_index(self.known_positions.own_key, self._journal.durable_index)
+        )
         if same_term and changes == self.known_positions.change_count:
             return None
         self._last_sent[peer] = self._state.term, self.known_positions.change_count, now_s
@@ -67,7 +69,7 @@ class RollbackDetector:
         """Forget which positions were sent to ``peer``, because they may have been lost."""
         self._last_sent.pop(peer, None)
 
-    def check_position(self, position: LogPosition) -> bool:
+    def start_rejoin_if_rolled_back(self, position: LogPosition) -> bool:
         """Start a rejoin if this member is behind a position that it once reached, and return True if one was started.
         Raises OSError if the rejoin cannot be recorded on disk."""
         state, rejoin = self._state, self._rejoin

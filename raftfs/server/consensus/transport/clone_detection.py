@@ -26,22 +26,22 @@ LIVENESS_TIMEOUT_S: Final = 1.0
 _CLONE_TTL_S: Final = 5.0  # a rejected process retries about once a second
 
 
-class ProcessInstance(msgspec.Struct, frozen=True, array_like=True):
+class ProcessIdentity(msgspec.Struct, frozen=True, array_like=True):
     """A process's identity in the handshake."""
 
     id: Annotated[str, msgspec.Meta(max_length=64)]
     uptime_s: float
 
 
-class LocalInstance:
+class LocalProcessIdentity:
     def __init__(self) -> None:
         self._id, self._started_s = os.urandom(8).hex(), time.monotonic()
 
-    def describe(self) -> ProcessInstance:
-        return ProcessInstance(self._id, time.monotonic() - self._started_s)
+    def describe(self) -> ProcessIdentity:
+        return ProcessIdentity(self._id, time.monotonic() - self._started_s)
 
 
-class _Clone(msgspec.Struct):
+class _RejectedClone(msgspec.Struct):
     """A process rejected as a clone. It is ``reported`` only if it reconnects, which proves that it is alive."""
 
     host: str
@@ -57,11 +57,11 @@ class CloneGuard:
         self._name, self._check = name, check
         self._instance_id, self._started_s = "", 0.0  # the instance that owns the connections, and its start time
         self._connections: dict[Connection, bool] = {}  # connection → whether this node opened it
-        self._clones: dict[str, _Clone] = {}  # by instance id
+        self._clones: dict[str, _RejectedClone] = {}  # by instance id
         self._yield_until_s = 0.0
 
     @property
-    def clone_host(self) -> str | None:
+    def host_of_clone(self) -> str | None:
         """The host from which a clone of the member keeps connecting, if any."""
         return next((clone.host for clone in self._recent_clones().values() if clone.reported), None)
 
@@ -74,25 +74,25 @@ class CloneGuard:
     def _has_outgoing_connection(self) -> bool:
         return bool(self._instance_id) and any(dialed and not one.closed for one, dialed in self._connections.items())
 
-    def _recent_clones(self) -> dict[str, _Clone]:
+    def _recent_clones(self) -> dict[str, _RejectedClone]:
         oldest_s = time.monotonic() - _CLONE_TTL_S
         self._clones = {key: clone for key, clone in self._clones.items() if clone.seen_s > oldest_s}
         return self._clones
 
-    def may_be_clone(self, instance: ProcessInstance | None) -> bool:
-        """Return True if ``instance`` is not the member's established process and needs the ``is_clone`` check. False
-        for older releases, which send no instance."""
+    def may_be_clone(self, instance: ProcessIdentity | None) -> bool:
+        """Return True if ``instance`` is not the member's established process and needs the ``probe_for_clone`` check.
+        False for older releases, which send no instance."""
         if instance is None or instance.id == self._instance_id:
             return False
         return self._has_outgoing_connection or instance.id in self._recent_clones()
 
-    def record_process_at_address(self, instance: ProcessInstance | None) -> None:
+    def trust_process_at_address(self, instance: ProcessIdentity | None) -> None:
         """Record that ``instance`` responded at the member's address. Unless this node is already connected to another
         process there, ``instance`` is accepted as the member, even if it was rejected as a clone before."""
         if instance is not None and not self._has_outgoing_connection:
             self._clones.pop(instance.id, None)
 
-    async def is_clone(self, instance: ProcessInstance | None, host: str) -> bool:
+    async def probe_for_clone(self, instance: ProcessIdentity | None, host: str) -> bool:
         """Return True if the process on ``host`` is a clone. If the established process does not respond, it is frozen
         or its connections are half-open. They are then closed, and the next process to respond at the address wins."""
         if instance is None or not self.may_be_clone(instance):
@@ -102,36 +102,36 @@ class CloneGuard:
             if not clone.reported:
                 clone.reported = True
                 log.error("rejected a clone of member %s: %s", self._name, describe_clone(self._name, host))
-                await self._is_responsive(host.encode())
+                await self._responds_to_liveness_request(host.encode())
             return True
         established = self._instance_id
-        responds = await self._is_responsive(b"")
+        responds = await self._responds_to_liveness_request(b"")
         if self._instance_id != established:
-            return await self.is_clone(instance, host)
+            return await self.probe_for_clone(instance, host)
         if responds:
-            self._clones.setdefault(instance.id, _Clone(host, time.monotonic()))
+            self._clones.setdefault(instance.id, _RejectedClone(host, time.monotonic()))
         else:
-            self._close_all()
+            self._close_all_connections()
         return responds
 
-    async def _is_responsive(self, payload: bytes) -> bool:
+    async def _responds_to_liveness_request(self, payload: bytes) -> bool:
         try:
             await self._check(payload)
         except RaftfsError:
             return False
         return True
 
-    def add_connection(self, connection: Connection, instance: ProcessInstance | None, *, dialed: bool) -> None:
+    def add_connection(self, connection: Connection, instance: ProcessIdentity | None, *, dialed: bool) -> None:
         """Register an admitted connection, and close all connections with any other instance."""
         found = "" if instance is None else instance.id
         if found != self._instance_id:
-            self._close_all()
+            self._close_all_connections()
             self._instance_id = found
             self._started_s = time.monotonic() - (0.0 if instance is None else instance.uptime_s)
         self._connections = {one: ours for one, ours in self._connections.items() if not one.closed}
         self._connections[connection] = dialed
 
-    def _close_all(self) -> None:
+    def _close_all_connections(self) -> None:
         connections, self._connections = self._connections, {}
         for connection in connections:
             connection.abort()
@@ -142,7 +142,7 @@ class CloneGuard:
         accepts no connections, so that two processes at one address are not each counted by part of the cluster."""
         return time.monotonic() < self._yield_until_s
 
-    def record_own_clone_uptime(self, rival_uptime_s: float | None, own: ProcessInstance) -> None:
+    def record_rival_uptime(self, rival_uptime_s: float | None, own: ProcessIdentity) -> None:
         """Set ``must_yield_to_older_clone`` for a while if the member rejected this process in favour of an older one.
         ``rival_uptime_s``: the uptime of that other process, from the handshake response; None if there is none."""
         is_older = rival_uptime_s is not None and rival_uptime_s > own.uptime_s

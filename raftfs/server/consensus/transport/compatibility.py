@@ -33,13 +33,14 @@ def find_incompatibility(me: str, mine: SupportedVersions, other: str, theirs: S
     newer of the two databases' formats: a database can lag behind the cluster, but is never ahead of it."""
     if mine.protocol_min > theirs.protocol_max or theirs.protocol_min > mine.protocol_max:
         return (
-            f"{me} supports peer protocol {_format_range(mine.protocol_min, mine.protocol_max)}, but {other} supports "
-            f"{_format_range(theirs.protocol_min, theirs.protocol_max)}: upgrade "
-            f"{_older_member(me, mine, other, theirs)}"
+            f"{me} supports peer protocol "
+            f"{_format_version_range(mine.protocol_min, mine.protocol_max)}, but {other} supports "
+            f"{_format_version_range(theirs.protocol_min, theirs.protocol_max)}: upgrade "
+            f"{_member_to_upgrade(me, mine, other, theirs)}"
         )
     active = max(mine.format, theirs.format)
     for name, versions in ((me, mine), (other, theirs)):
-        understood = _format_range(versions.format_min, versions.format_max)
+        understood = _format_version_range(versions.format_min, versions.format_max)
         if active > versions.format_max:
             return (
                 f"the cluster has switched to data format {active}, but the release on {name} supports format "
@@ -52,15 +53,17 @@ def find_incompatibility(me: str, mine: SupportedVersions, other: str, theirs: S
             )
     if mine.format_min > theirs.format_max or theirs.format_min > mine.format_max:
         return (
-            f"{me} supports data format {_format_range(mine.format_min, mine.format_max)}, but {other} supports "
-            f"{_format_range(theirs.format_min, theirs.format_max)}: upgrade {_older_member(me, mine, other, theirs)}"
+            f"{me} supports data format {_format_version_range(mine.format_min, mine.format_max)}, "
+            f"but {other} supports "
+            f"{_format_version_range(theirs.format_min, theirs.format_max)}: upgrade "
+            f"{_member_to_upgrade(me, mine, other, theirs)}"
         )
     return None
 
 
-def _format_range(low: int, high: int) -> str:
+def _format_version_range(low: int, high: int) -> str:
     return str(low) if low == high else f"{low} to {high}"
 
 
-def _older_member(me: str, mine: SupportedVersions, other: str, theirs: SupportedVersions) -> str:
+def _member_to_upgrade(me: str, mine: SupportedVersions, other: str, theirs: SupportedVersions) -> str:
     return me if (mine.protocol_max, mine.format_max) < (theirs.protocol_max, theirs.format_max) else other

@@ -18,7 +18,7 @@ _WARN_AFTER_S: Final = 5.0  # a shorter outage is a restart, or the start of the
 _WARN_INTERVAL_S: Final = 60.0
 
 
-class LinkState(NamedTuple):
+class BulkTransferState(NamedTuple):
     """Progress of chunk and state snapshot transfers between this node and one member. The default is an idle link."""
 
     last_activity_s: float = -math.inf

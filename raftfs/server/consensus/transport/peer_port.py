@@ -32,11 +32,11 @@ from raftfs.net.tls import Contexts, dns_names, explain
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.log.membership import Configuration
 from raftfs.server.consensus.transport import clone_detection
-from raftfs.server.consensus.transport.clone_detection import CloneGuard, LocalInstance, ProcessInstance
+from raftfs.server.consensus.transport.clone_detection import CloneGuard, LocalProcessIdentity, ProcessIdentity
 from raftfs.server.consensus.transport.compatibility import SupportedVersions, find_incompatibility, local_versions
-from raftfs.server.consensus.transport.link_state import LinkState, OutageTracker
+from raftfs.server.consensus.transport.link_state import BulkTransferState, OutageTracker
 from raftfs.server.consensus.transport.roster import Roster
-from raftfs.server.consensus.transport.rpc import BulkClient, BulkServer, RequestHandler
+from raftfs.server.consensus.transport.rpc import PeerRpcClient, PeerRpcServer, RequestHandler
 
 log = logging.getLogger(__name__)
 
@@ -70,7 +70,7 @@ class PeerHello(msgspec.Struct, frozen=True):
     """UUID of the sender's data directory"""
     fresh: bool = False
     """whether that directory has no data yet"""
-    instance: ProcessInstance | None = None
+    instance: ProcessIdentity | None = None
     configuration_index: m.Count = 0
     receiver_uuid: str = ""
     """UUID of the receiver's data directory according to the sender's configuration at ``configuration_index``"""
@@ -91,7 +91,7 @@ class PeerWelcome(msgspec.Struct, frozen=True):
     fresh: bool = False
     configuration_index: int = 0
     configuration: Configuration | None = None
-    instance: ProcessInstance | None = None
+    instance: ProcessIdentity | None = None
     positions: list[m.LogPosition] = []
     rival_uptime_s: float | None = None
     paced: bool = False
@@ -109,8 +109,8 @@ class _Peer(msgspec.Struct):
     """one task per channel, which keeps the outgoing connection open"""
     raft: PacedConnection | None = None
     """the outgoing connection for Raft messages, if connected"""
-    bulk: BulkClient | None = None
-    control: BulkClient | None = None
+    bulk: PeerRpcClient | None = None
+    control: PeerRpcClient | None = None
     """while this is None, control requests use the bulk connection"""
     has_control: asyncio.Event = msgspec.field(default_factory=asyncio.Event)
     """set while the bulk connection shows that the member's release accepts a control connection"""
@@ -176,9 +176,9 @@ class PeerTransport:
         """name → why its last handshake was rejected here; bounded, newest last"""
         self._awaiting_hello: list[Connection] = []  # incoming connections without a handshake yet, oldest first
         self._cancelled_tasks: set[asyncio.Task[None]] = set()  # ``stop`` waits for these
-        self._bulk_server = BulkServer()
+        self._bulk_server = PeerRpcServer()
         self._bulk_server.handlers[clone_detection.LIVENESS_REQUEST] = clone_detection.handle_liveness_request
-        self._instance = LocalInstance()
+        self._instance = LocalProcessIdentity()
         self._handshake_tasks: dict[object, asyncio.Task[None]] = {}  # by connection or member name
         self.on = PeerCallbacks()
 
@@ -261,7 +261,7 @@ class PeerTransport:
 
     def clone_host(self, peer: str) -> str | None:
         found = self._peers.get(peer)
-        return None if found is None else found.guard.clone_host
+        return None if found is None else found.guard.host_of_clone
 
     def send(self, peer: str, message: m.Message) -> None:
         """Send a Raft message, or drop it if there is no connection. Never blocks."""
@@ -283,11 +283,11 @@ class PeerTransport:
             return PEER_FRAME_BYTES_MAX
         return max(2 * found.raft.window.size_bytes, _QUEUED_ENTRY_BYTES_MIN) - found.raft.queued_bytes
 
-    def link_state(self, peer: str) -> LinkState:
+    def link_state(self, peer: str) -> BulkTransferState:
         found = self._peers.get(peer)
         if found is None or found.bulk is None:
-            return LinkState()
-        return LinkState.from_connections(
+            return BulkTransferState()
+        return BulkTransferState.from_connections(
             found.bulk.connection, [found.incoming["bulk"]] if "bulk" in found.incoming else []
         )
 
@@ -341,7 +341,7 @@ class PeerTransport:
         if connection in self._awaiting_hello:
             self._awaiting_hello.remove(connection)
 
-    def _on_admitted_lost(self, connection: Connection, peer: _Peer, channel: Channel) -> None:
+    def _on_admitted_connection_lost(self, connection: Connection, peer: _Peer, channel: Channel) -> None:
         """Handle the loss of an incoming connection after its handshake. Only a channel's newest one matters."""
         self._on_incoming_lost(connection)
         if peer.incoming.get(channel) is connection:
@@ -375,7 +375,7 @@ class PeerTransport:
     async def _admit_unless_clone(self, connection: PacedConnection, peer: _Peer, hello: PeerHello) -> None:
         """Accept the handshake of a member's new process if the member restarted; reject it if it is a clone."""
         host = _remote_host(connection)
-        if await peer.guard.is_clone(hello.instance, host):
+        if await peer.guard.probe_for_clone(hello.instance, host):
             self._reject_hello(connection, clone_detection.describe_clone(peer.id, host), peer.guard.uptime_s)
         elif connection.closed or self._peers.get(peer.id) is not peer:
             connection.abort()
@@ -422,7 +422,7 @@ class PeerTransport:
         self._logged_rejections.pop(peer.id, None)
         _set_unacked_timeout(connection)
         connection.frame_bytes_max = PEER_FRAME_BYTES_MAX
-        connection.on_lost = lambda c: self._on_admitted_lost(c, peer, channel)
+        connection.on_lost = lambda c: self._on_admitted_connection_lost(c, peer, channel)
         if channel == "raft":
             connection.on_frame = lambda c, raw: self._on_raft_frame(c, peer.id, raw)
             connection.on_alive = partial(self._report_alive, peer)
@@ -447,18 +447,18 @@ class PeerTransport:
         if incompatibility is not None:
             return incompatibility
         reason = self._roster.admit(hello.sender, hello.uuid, hello.fresh)
-        if reason and self._roster.record_newer_config_rejection(
+        if reason and self._roster.detect_outdated_configuration(
             hello.sender, hello.configuration_index, hello.receiver_uuid
         ):
             trusted = hello.sender in self._configured_addresses and not self._roster.has_leader_contact()
             if trusted and hello.sender not in self._handshake_tasks:
-                self._spawn_handshake_task(hello.sender, self._fetch_configuration(hello.sender))
+                self._spawn_handshake_task(hello.sender, self._fetch_configuration_from(hello.sender))
             return self._roster.outdated_reason
         if reason is None and any(peer.guard.must_yield_to_older_clone for peer in self._peers.values()):
             return f"the process at this address is a clone of {self._me}, which runs elsewhere; stop the clone"
         return reason
 
-    async def _fetch_configuration(self, name: str) -> None:
+    async def _fetch_configuration_from(self, name: str) -> None:
         """Learn the current configuration through a handshake with a member that joined while this node was offline.
         That member is trusted because the configuration file lists it."""
         address = self._configured_addresses[name]
@@ -522,14 +522,16 @@ class PeerTransport:
             connection = await self._connect(peer, address, frames)
             async with asyncio.timeout(PEER_HELLO_S_MAX):
                 welcome = await self._send_hello(peer, channel, connection, frames)
-            reason, side = await self._check_welcome(peer, welcome, connection)
+            reason, side = await self._process_welcome(peer, welcome, connection)
         except BaseException as error:
             if connection is not None:
                 connection.abort()
             if not isinstance(error, (OSError, ValueError, *UNDECODABLE)):  # ValueError: an id that TLS cannot name
                 raise
             if address == peer.address:
-                self._log_unreachable(peer, (None if connection is None else connection.error) or error, started_s)
+                self._record_connect_failure(
+                    peer, (None if connection is None else connection.error) or error, started_s
+                )
             return None
         if reason is not None and address != peer.address:  # another member may have taken over an old address
             connection.abort()
@@ -545,10 +547,12 @@ class PeerTransport:
         connection.frame_bytes_max, connection.paced = PEER_FRAME_BYTES_MAX, welcome.paced
         return connection
 
-    async def _check_welcome(self, peer: _Peer, welcome: PeerWelcome, connection: Connection) -> tuple[str | None, str]:
+    async def _process_welcome(
+        self, peer: _Peer, welcome: PeerWelcome, connection: Connection
+    ) -> tuple[str | None, str]:
         """Handle a handshake response. Return the rejection reason or None, and a phrase saying who rejected whom."""
-        peer.guard.record_process_at_address(welcome.instance)
-        peer.guard.record_own_clone_uptime(welcome.rival_uptime_s, self._instance.describe())
+        peer.guard.trust_process_at_address(welcome.instance)
+        peer.guard.record_rival_uptime(welcome.rival_uptime_s, self._instance.describe())
         if peer.guard.must_yield_to_older_clone:
             for incoming in [one for other in self._peers.values() for one in other.incoming.values()]:
                 incoming.abort()
@@ -560,7 +564,7 @@ class PeerTransport:
         if reason is not None:
             return reason, "rejected this node"
         reason, host = self._roster.admit(peer.id, welcome.uuid, welcome.fresh), _remote_host(connection)
-        if reason is None and await peer.guard.is_clone(welcome.instance, host):
+        if reason is None and await peer.guard.probe_for_clone(welcome.instance, host):
             reason = clone_detection.describe_clone(peer.id, host)
         return reason, "was rejected by this node"
 
@@ -601,7 +605,7 @@ class PeerTransport:
             raise ConnectionError("the connection was closed during the peer handshake")
         return msgspec.msgpack.decode(raw, type=PeerWelcome)
 
-    def _log_unreachable(self, peer: _Peer, error: BaseException, started_s: float) -> None:
+    def _record_connect_failure(self, peer: _Peer, error: BaseException, started_s: float) -> None:
         """Log why a connection attempt failed. A TLS trust failure is logged once and shown as a rejection."""
         host, port = peer.address
         reason = explain(error) if self._tls is not None else None
@@ -615,9 +619,9 @@ class PeerTransport:
     def _on_outgoing_opened(self, peer: _Peer, channel: Channel, connection: PacedConnection) -> None:
         peer.outage.record_success(peer.id)
         if channel == "control":
-            peer.control = BulkClient(peer.id, connection, immediate=True)
+            peer.control = PeerRpcClient(peer.id, connection, immediate=True)
         elif channel == "bulk":
-            peer.bulk = BulkClient(peer.id, connection)
+            peer.bulk = PeerRpcClient(peer.id, connection)
             if connection.paced:
                 peer.has_control.set()
         else:

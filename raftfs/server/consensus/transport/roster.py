@@ -113,7 +113,7 @@ class Roster:
             self._peer_configuration = index, configuration
             self.on_change()
 
-    def record_newer_config_rejection(self, name: str, index: int, own_uuid: str) -> bool:
+    def detect_outdated_configuration(self, name: str, index: int, own_uuid: str) -> bool:
         """Record a rejected handshake from ``name``, whose configuration at ``index`` binds this node's name to
         ``own_uuid``. Return True if this shows that the local configuration is outdated."""
         if (
@@ -176,7 +176,7 @@ class Roster:
         acknowledge a write, lose its disk and return unnoticed."""
         return not self.checks_uuids or all(m.uuid or not m.voter for m in self.configuration.members)
 
-    def try_bootstrap_as_founder(self) -> None:
+    def become_founder_if_all_empty(self) -> None:
         """Durably let this node vote if it and all other bootstrap members were seen empty. May raise OSError."""
         if not self.may_vote and self.is_fresh() and not self.awaited_bootstrap_members:
             self._save_founder()

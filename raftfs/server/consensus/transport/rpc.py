@@ -43,7 +43,7 @@ class _ResponseHeader(msgspec.Struct, frozen=True, array_like=True):
     detail: str = ""
 
 
-class BulkClient:
+class PeerRpcClient:
     """Sends requests to a member over one connection. ``immediate`` means that its handlers respond without delay, so
     response times measure the network latency, and the timeouts adapt to them."""
 
@@ -99,7 +99,7 @@ class BulkClient:
         self._pending.resolve(header.number, bytes(payload) if error is None else error)
 
 
-class BulkServer:
+class PeerRpcServer:
     def __init__(self) -> None:
         self.handlers: dict[str, RequestHandler] = {}
         self._tasks: set[asyncio.Task[None]] = set()

@@ -60,7 +60,7 @@ class AckAllWaiter:
 
     async def _voters_missing_chunks(self, digests: list[bytes]) -> list[str]:
         present, _ = await self._replicas.locate_replicas(digests)
-        here = await self._workers.run(self._replicas.presence_flags, [*present])
+        here = await self._workers.run(self._replicas.local_presence_flags, [*present])
         table, voters = self._reader.placement(), self._consensus.configuration.voters
         peers, lacking = voters & self._consensus.status().peers.keys(), set[str]()
         for (digest, names), is_here in zip(present.items(), here, strict=True):
@@ -74,7 +74,7 @@ class AckAllWaiter:
         passed and not all lagging members are still receiving chunks over slow links."""
         links = self._replicas.pusher.health.links
         is_late = asyncio.get_running_loop().time() >= deadline_s
-        if not self._consensus.is_leader or (is_late and not all(map(links.is_slow_and_active, lagging))):
+        if not self._consensus.is_leader or (is_late and not all(map(links.is_link_slow_and_active, lagging))):
             detail = f"the write was applied, but {', '.join(lagging)} did not confirm it"
             raise errors.Unavailable(detail, outcome="applied", retry_after_s=1.0)
         with links.track_transfer_wait(lambda: lagging):

@@ -134,7 +134,7 @@ class Backfill:
         known = MissingChunkTotals.from_chunks(
             [*self._still_missing.values(), *self._newly_missing.values(), *self._lost_chunks.values()]
         )
-        new = self._reader.estimate_chunks_since(self._scanned_seq, self._owned_slots)
+        new = self._reader.estimate_chunks_after_seq(self._scanned_seq, self._owned_slots)
         return known.plus(self._queue_overflow).plus(new).plus((len(self._corrupt_digests), 0))
 
     @property
@@ -180,12 +180,12 @@ class Backfill:
         """Fetch the chunks that are still missing since the last round, for at most one period, then scan for more."""
         self._restart_scan_if_needed()
         await self._queue_corrupt_chunks()
-        await self._query_peers_for_lost()
+        await self._query_peers_for_lost_chunks()
         self._still_missing |= self._newly_missing
         self._newly_missing = {}
-        await self._fetch_missing()
+        await self._fetch_missing_chunks()
         self._update_backfilled_index()
-        await self._scan_for_missing()
+        await self._scan_for_missing_chunks()
         self._update_backfilled_index()
 
     def _update_backfilled_index(self) -> None:
@@ -210,29 +210,29 @@ class Backfill:
 
     # --- finding missing chunks ----------------------------------------------------------------------------------
 
-    async def _scan_for_missing(self) -> None:
+    async def _scan_for_missing_chunks(self) -> None:
         """Scan all chunks the first time and after a queue overflow, otherwise only the newly referenced ones."""
         if self._scanned_seq is None or (self._queue_overflow.chunks and not self._still_missing):
             found = await self._thread.call(
                 partial(_scan_all_chunks, self._replicas.store, self._lost_chunks.keys(), self._owned_slots)
             )
             self._scanned_index, self._scanned_seq, newest, self._queue_overflow = found
-            self._record_newly_missing(newest)
+            self._set_newly_missing_chunks(newest)
         else:
             index = await self._thread.call(lambda reader: reader.applied_position().index)
             newest = []
-            while changes := await self._thread.call(partial(_read_new_references, self._scanned_seq)):
+            while changes := await self._thread.call(partial(_read_new_chunk_references, self._scanned_seq)):
                 owned = [ref for _, ref in changes if ref.digest[0] in self._owned_slots]
-                absent = set(await self._filter_absent(owned))
+                absent = set(await self._filter_absent_chunks(owned))
                 newest, others = _select_newest_missing(
                     [*newest, *(_MissingChunk(*change) for change in changes if change[1] in absent)]
                 )
                 self._scanned_seq, self._queue_overflow = changes[-1][0], self._queue_overflow.plus(others)
                 # No await in between: ``missing`` adds the chunks after ``_scanned_seq`` to the recorded ones.
-                self._record_newly_missing(newest)
+                self._set_newly_missing_chunks(newest)
             self._scanned_index = index
 
-    def _record_newly_missing(self, newest: list[_MissingChunk]) -> None:
+    def _set_newly_missing_chunks(self, newest: list[_MissingChunk]) -> None:
         self._newly_missing = {one.ref.digest: one for one in newest if one.ref.digest not in self._still_missing}
 
     async def _queue_corrupt_chunks(self) -> None:
@@ -245,28 +245,28 @@ class Backfill:
             for digest in corrupt - needed.keys():
                 self._replicas.resolve_corruption(digest, None)
 
-    async def _filter_absent(self, refs: list[ChunkRef]) -> list[ChunkRef]:
-        present = await self._workers.run(self._replicas.presence_flags, [ref.digest for ref in refs])
+    async def _filter_absent_chunks(self, refs: list[ChunkRef]) -> list[ChunkRef]:
+        present = await self._workers.run(self._replicas.local_presence_flags, [ref.digest for ref in refs])
         return [ref for ref, have in zip(refs, present, strict=True) if not have]
 
-    async def _query_peers_for_lost(self) -> None:
+    async def _query_peers_for_lost_chunks(self) -> None:
         directories = self._replicas.peer_data_dir_uuids()
         if not self._lost_chunks:
             self._queried_peers, self._disconnected_peers = directories, set()
             return
         self._disconnected_peers |= {name for name, _ in directories if not self._transport.connected(name)}
         for name, uuid in sorted(self._unqueried_peers()):
-            if await self._query_peer_for_lost(name):
+            if await self._try_query_peer_for_lost_chunks(name):
                 self._queried_peers.add((name, uuid))
                 self._disconnected_peers.discard(name)
 
-    async def _query_peer_for_lost(self, peer: str) -> bool:
+    async def _try_query_peer_for_lost_chunks(self, peer: str) -> bool:
         """Queue the lost chunks that a peer has or can restore. Return False if the peer does not respond."""
         lost = list(self._lost_chunks)
         for start in range(0, len(lost), limits.BACKFILL_FETCH_CHUNKS):
             page = lost[start : start + limits.BACKFILL_FETCH_CHUNKS]
             await self._request_replica_restore(peer, b"".join(page))
-            found = await self._replicas.query_presence(peer, b"".join(page))
+            found = await self._replicas.query_chunk_presence(peer, b"".join(page))
             if found is None:
                 return False
             self._requeue_lost_chunks(digest for digest, there in zip(page, found, strict=False) if there)
@@ -279,7 +279,7 @@ class Backfill:
 
     # --- fetching missing chunks ---------------------------------------------------------------------------------
 
-    async def _fetch_missing(self) -> None:
+    async def _fetch_missing_chunks(self) -> None:
         """Fetch missing chunks for at most one period, and determine which chunks no member has."""
         loop = asyncio.get_running_loop()
         deadline_s, before = loop.time() + self._period_s, len(self._still_missing)
@@ -289,7 +289,7 @@ class Backfill:
         nowhere, oldest = set[bytes](), next(iter(retried), None)
         while waiting:
             page = [waiting.pop().ref for _ in range(min(len(waiting), limits.BACKFILL_FETCH_CHUNKS))]
-            needed = await self._filter_still_needed(await self._replicas.fetcher.filter_not_in_flight(page))
+            needed = await self._untrack_unneeded_chunks(await self._replicas.fetcher.filter_not_in_flight(page))
             sources, all_responded = await self._replicas.locate_replicas([ref.digest for ref in needed])
             if found := [digest for digest, peers in sources.items() if peers and digest in self._lost_chunks]:
                 self._requeue_lost_chunks(found)
@@ -300,20 +300,20 @@ class Backfill:
                     self._stop_tracking_missing_chunk(digest)
                 elif all_responded and digest not in retried:
                     nowhere.add(digest)
-            has_space = await self._fetch_page([ref for ref in needed if sources[ref.digest]], sources)
+            has_space = await self._try_fetch_chunks([ref for ref in needed if sources[ref.digest]], sources)
             if not has_space or loop.time() >= deadline_s:
                 break
         if (missing := len(self._still_missing)) < before:
             _log.info("backfill: fetched %d chunks, %d are still missing on this node", before - missing, missing)
-        await self._record_lost_chunks(nowhere)
+        await self._confirm_and_record_lost_chunks(nowhere)
         for digest in retried.keys() & self._lost_chunks.keys():
             self._lost_chunks[digest] = self._lost_chunks.pop(
                 digest
             )  # move to the end, so the next round retries others
 
-    async def _filter_still_needed(self, page: list[ChunkRef]) -> list[ChunkRef]:
+    async def _untrack_unneeded_chunks(self, page: list[ChunkRef]) -> list[ChunkRef]:
         """Return the chunks that are still absent and referenced, and stop tracking the others."""
-        absent = await self._filter_absent(page)
+        absent = await self._filter_absent_chunks(page)
         needed = await self._thread.call(
             lambda reader: [ref for ref in absent if reader.is_chunk_referenced(ref.digest)]
         )
@@ -322,7 +322,7 @@ class Backfill:
                 self._stop_tracking_missing_chunk(ref.digest, None if ref in absent else "an upload")
         return needed
 
-    async def _fetch_page(self, refs: list[ChunkRef], sources: dict[bytes, list[str]]) -> bool:
+    async def _try_fetch_chunks(self, refs: list[ChunkRef], sources: dict[bytes, list[str]]) -> bool:
         """Fetch chunks from the peers that have them. Return False if the disk is full, which ends the round."""
         if self._replicas.store.full:
             return False
@@ -341,7 +341,7 @@ class Backfill:
                 except RaftfsError as error:
                     _log.debug("cannot backfill yet: %s", error.detail)
                     return
-                if await self._filter_absent([ref]):
+                if await self._filter_absent_chunks([ref]):
                     has_space = False  # fetched, but it could not be stored
                 else:
                     self._stop_tracking_missing_chunk(ref.digest)
@@ -381,19 +381,19 @@ class Backfill:
         digests = parse_digests(payload, limits.BACKFILL_FETCH_CHUNKS)
         return bytes([await self._replicas.restore_local_replica(digest) for digest in digests])
 
-    async def _record_lost_chunks(self, nowhere: Set[bytes]) -> None:
+    async def _confirm_and_record_lost_chunks(self, nowhere: Set[bytes]) -> None:
         """Mark the chunks that no member has as lost, and log the affected files once."""
         if nowhere:
             # The local state may lag and still reference chunks that the other members have correctly deleted.
             await self._consensus.barrier(timeout_s=self._timeout_s)
             restored = await self._restore_replicas_on_all_peers(sorted(nowhere)) if self._table_number else set()
             refs = [self._still_missing[digest].ref for digest in nowhere - restored if digest in self._still_missing]
-            lost = [ref.digest for ref in await self._filter_still_needed(refs)]
+            lost = [ref.digest for ref in await self._untrack_unneeded_chunks(refs)]
             self._lost_chunks |= {digest: self._still_missing.pop(digest) for digest in lost}
         if self._lost_chunks.keys() == self._logged_lost_digests:
             return
         digests, more = frozenset(self._lost_chunks), self._lost_chunks.keys() - self._logged_lost_digests
-        self.lost_files = await self._thread.call(lambda reader: reader.chunk_uses(digests)) if digests else []
+        self.lost_files = await self._thread.call(lambda reader: reader.find_chunk_uses(digests)) if digests else []
         self._logged_lost_digests = digests
         if more:
             files = [f"{each.path} ({each.kind} of revision {each.revision})" for each in self.lost_files]
@@ -433,5 +433,5 @@ def _select_newest_missing(missing: Iterable[_MissingChunk]) -> tuple[list[_Miss
     return newest, MissingChunkTotals(count - len(newest), size - MissingChunkTotals.from_chunks(newest).bytes)
 
 
-def _read_new_references(after: int, reader: Reader) -> list[tuple[int, ChunkRef]]:
-    return reader.chunks_by_seq(after, limits.BACKFILL_PAGE_CHUNKS)
+def _read_new_chunk_references(after: int, reader: Reader) -> list[tuple[int, ChunkRef]]:
+    return reader.chunks_in_sequence_order(after, limits.BACKFILL_PAGE_CHUNKS)

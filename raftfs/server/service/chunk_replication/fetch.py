@@ -42,7 +42,7 @@ class ChunkFetcher:
         )
         return response[DIGEST_BYTES:]
 
-    def rank_peers(self, digest: bytes, sources: Collection[str] = ()) -> list[str]:
+    def peers_by_ascending_preference(self, digest: bytes, sources: Collection[str] = ()) -> list[str]:
         peers = [member.id for member in self._consensus.configuration.members if member.id != self._me]
         owners = self._reader.placement().replica_owners(digest)
         # Rotate the list to spread the load over peers that have the same chunks.
@@ -51,7 +51,7 @@ class ChunkFetcher:
             avoided = {peer for peer in peers if not self._transport.connected(peer)}
         else:
             avoided = self._health.unresponsive_members()
-        is_slow = self._health.links.is_slow
+        is_slow = self._health.links.is_link_slow
         return sorted(
             peers[shift:] + peers[:shift],
             key=lambda peer: (peer in avoided, peer not in sources, peer not in (owners or ()), is_slow(peer)),
@@ -78,7 +78,7 @@ class ChunkFetcher:
     ) -> tuple[bytes, str]:
         """Return the first valid response and the peer that sent it. Query the next peer when the previous ones have
         failed or, if a placement table is active, have not responded in time."""
-        waiting, reasons = self.rank_peers(digest, sources), list[str]()
+        waiting, reasons = self.peers_by_ascending_preference(digest, sources), list[str]()
         is_sharded = self._reader.placement().replica_owners(digest) is not None
         pending: dict[asyncio.Task[bytes], str] = {}
         try:

@@ -37,7 +37,7 @@ class GroupCommit:
         if len(chunks) == 1:
             ((digest, data),) = chunks.items()
             if grouped:
-                await self.put_grouped(digest, data, verified=verified)
+                await self.put_with_shared_fsync(digest, data, verified=verified)
                 return
             self.close_group()  # this may be the last chunk of its body, so the group need not wait for more
             await self._workers.run(self._store.put, digest, data, verified=verified)
@@ -47,7 +47,7 @@ class GroupCommit:
         parts = ({d: chunks[d] for d in digests[at : at + limits.CHUNKS_SYNCED_TOGETHER]} for at in starts)
         await asyncio.gather(*(self._workers.run(self._store.put_many, part, verified=verified) for part in parts))
 
-    async def put_grouped(self, digest: bytes, data: Data, *, verified: bool) -> None:
+    async def put_with_shared_fsync(self, digest: bytes, data: Data, *, verified: bool) -> None:
         """Store a chunk like ``ChunkStore.put``, but share the fsync with the other chunks of the open group."""
         group = self._open_group = self._open_group or self._start_group()
         group.writes.append(
@@ -79,15 +79,17 @@ class GroupCommit:
                 self._open_group = None
         await asyncio.wait(group.writes)
         group.store_owns_files = True
-        await self._workers.run(self._store.sync, [one for write in group.writes for one in _written_chunks(write)])
+        await self._workers.run(
+            self._store.sync, [one for write in group.writes for one in _staged_chunks_if_succeeded(write)]
+        )
 
     def _discard_unsynced_files(self, group: _FsyncGroup) -> None:
         """Remove the temporary files if the node stopped before the fsync, since no caller waits for them."""
         if not group.store_owns_files:
             for write in group.writes:
-                write.add_done_callback(lambda write: self._store.discard(_written_chunks(write)))
+                write.add_done_callback(lambda write: self._store.discard(_staged_chunks_if_succeeded(write)))
 
 
-def _written_chunks(write: asyncio.Task[list[StagedChunk]]) -> list[StagedChunk]:
+def _staged_chunks_if_succeeded(write: asyncio.Task[list[StagedChunk]]) -> list[StagedChunk]:
     """Return the chunks that a write stored. A failed write has none; its caller has already received the error."""
     return [] if write.cancelled() or write.exception() is not None else write.result()

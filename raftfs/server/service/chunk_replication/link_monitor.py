@@ -55,7 +55,7 @@ class LinkMonitor:
             del self._waits[moved_s]
 
     @property
-    def is_transferring(self) -> bool:
+    def is_awaiting_active_transfer(self) -> bool:
         """True if a request is delayed by a transfer that makes progress. Clients then wait instead of retrying."""
         now_s = self._now()
         return any(
@@ -63,12 +63,12 @@ class LinkMonitor:
             for moved_s, started_s in self._waits.items()
         )
 
-    def is_slow(self, member: str) -> bool:
+    def is_link_slow(self, member: str) -> bool:
         """Return True if sending a chunk to the member takes longer than the timeout for unresponsive members."""
         return (self._transport.link_state(member).bytes_per_s or math.inf) < _SLOW_LINK_BYTES_PER_S
 
-    def slow_members(self) -> list[str]:
-        return [*filter(self.is_slow, self._peers())]
+    def members_with_slow_link(self) -> list[str]:
+        return [*filter(self.is_link_slow, self._peers())]
 
     def comparatively_slow_members(self) -> set[str]:
         """Return the members whose link is slow and much slower than another member's link."""
@@ -83,8 +83,8 @@ class LinkMonitor:
     def is_link_active(self, member: str) -> bool:
         return self._now() - self.last_activity_s([member]) < _ACTIVITY_WINDOW_S
 
-    def is_slow_and_active(self, member: str) -> bool:
-        return self.is_link_active(member) and self.is_slow(member)
+    def is_link_slow_and_active(self, member: str) -> bool:
+        return self.is_link_active(member) and self.is_link_slow(member)
 
     def max_concurrent_fetches(self) -> int:
         """Return how many chunks to fetch concurrently in the background. A read queues behind all of them."""

@@ -68,7 +68,7 @@ class PeerHealth:
     def _last_progress_s(self, member: str) -> float:
         return max(self._silent_since_s[member], self.links.last_activity_s([member]))
 
-    def record_fastest_response(self, took_s: float) -> None:
+    def adapt_silence_timeout(self, took_s: float) -> None:
         """Adapt ``silence_timeout_s`` to the latency of the first member to store a chunk that was sent to several."""
         self._recent_latency.record_delay(took_s)
 
@@ -77,7 +77,7 @@ class PeerHealth:
         all members are slow or its link is slow (links are compared separately)."""
         if (
             limits.LATE_TIMES * self._recent_latency.recent_delay_s() < self.silence_timeout_s
-            and not self.links.is_slow(member)
+            and not self.links.is_link_slow(member)
         ):
             self.mark_unresponsive(member)
 

@@ -28,15 +28,15 @@ class ChunkRequestHandlers:
     def __init__(self, context: ServiceContext, store: ChunkStore, groups: GroupCommit) -> None:
         self._workers, self._store, self._groups = context.workers, store, groups
         handle = context.transport.set_handler
-        handle("chunk.get", self._on_get)
-        handle("chunk.part", self._on_get_range)
+        handle("chunk.get", self._on_get_chunk)
+        handle("chunk.part", self._on_get_chunk_range)
         handle("chunk.have", self._on_presence_query)
-        handle("chunk.put", self._on_put)
-        handle("chunk.add", self._on_put_grouped)
-        handle("chunk.puts", self._on_put_batch)
+        handle("chunk.put", self._on_put_chunk)
+        handle("chunk.add", self._on_put_chunk_grouped)
+        handle("chunk.puts", self._on_put_chunk_batch)
         handle("chunk.end", self._on_close_fsync_group)
 
-    async def _on_get(self, peer: str, payload: memoryview) -> bytes:
+    async def _on_get_chunk(self, peer: str, payload: memoryview) -> bytes:
         """Return the chunk, or an empty response if it is missing or corrupt (a chunk is never empty)."""
         if len(payload) != DIGEST_BYTES:
             raise InvalidRequest(f"invalid request: expected a digest, got {len(payload)} bytes")
@@ -45,7 +45,7 @@ class ChunkRequestHandlers:
         except (ChunkMissing, ChunkCorrupt):
             return b""
 
-    async def _on_get_range(self, peer: str, payload: memoryview) -> bytes:
+    async def _on_get_chunk_range(self, peer: str, payload: memoryview) -> bytes:
         """Respond with the digest and the bytes of a range of a verified chunk; empty if it is unavailable."""
         if len(payload) != DIGEST_BYTES + PART_RANGE.size:
             raise InvalidRequest(f"invalid request: expected a digest and a range, got {len(payload)} bytes")
@@ -66,17 +66,17 @@ class ChunkRequestHandlers:
         digests = parse_digests(payload, limits.BACKFILL_PAGE_CHUNKS)
         return await self._workers.run(lambda: bytes(map(self._store.has, digests)))
 
-    async def _on_put(self, peer: str, payload: memoryview) -> bytes:
+    async def _on_put_chunk(self, peer: str, payload: memoryview) -> bytes:
         """Respond once the chunk is durable. DigestMismatch and StorageFull reach the peer as rejections."""
         await self._groups.store(_parse_chunk(payload), verified=False)
         return b""
 
-    async def _on_put_grouped(self, peer: str, payload: memoryview) -> bytes:
-        """Like ``_on_put``, but more chunks will follow, so the fsync may wait for them."""
+    async def _on_put_chunk_grouped(self, peer: str, payload: memoryview) -> bytes:
+        """Like ``_on_put_chunk``, but more chunks will follow, so the fsync may wait for them."""
         await self._groups.store(_parse_chunk(payload), verified=False, grouped=True)
         return b""
 
-    async def _on_put_batch(self, peer: str, payload: memoryview) -> bytes:
+    async def _on_put_chunk_batch(self, peer: str, payload: memoryview) -> bytes:
         try:
             chunks = _chunks_decoder.decode(payload)
         except UNDECODABLE as error:

@@ -34,7 +34,7 @@ class PushResult(msgspec.Struct, frozen=True, eq=False):
     in_flight: dict[asyncio.Task[None], str]
 
 
-class _Push(msgspec.Struct, eq=False):
+class _PushState(msgspec.Struct, eq=False):
     chunks: ChunksByDigest
     quorum: WriteQuorum
     retry: Callable[[], bool]  # whether to retry a peer after a failure
@@ -93,7 +93,7 @@ class ChunkPusher:
         Unavailable if the quorum is not reached and no bytes have moved for ``timeout_s``. Both mean "not applied".
         """
         quorum = WriteQuorum(self._reader.placement(), self._consensus.configuration, self._me, chunks, goal)
-        put = _Push(chunks, quorum, retry, grouped)
+        put = _PushState(chunks, quorum, retry, grouped)
         try:
             with self.health.links.track_transfer_wait(put.pending_members) as moved_s:
                 async with stall_timeout(timeout_s, moved_s):
@@ -105,7 +105,7 @@ class ChunkPusher:
             enough = quorum.is_reached()
             for task, (member, size) in put.tasks.items():
                 if not task.done():
-                    self._background_or_cancel_transfer(enough, len(chunks), member, size, task)
+                    self._detach_or_cancel_transfer(enough, len(chunks), member, size, task)
         if not quorum.allows_substitutes or not quorum.under_replicated_digests():
             return PushResult(quorum.oldest_send_time_s(), quorum, {})
         in_flight = {
@@ -122,7 +122,7 @@ class ChunkPusher:
         members = self._consensus.configuration.ids
         return [member for member in result.quorum.members_with_replica(digest, result.since) if member in members]
 
-    async def _send_until_quorum(self, put: _Push) -> None:
+    async def _send_until_quorum(self, put: _PushState) -> None:
         quorum, loop, started_s = put.quorum, asyncio.get_running_loop(), 0.0
         while True:
             unhealthy = self.health.unhealthy_members() | put.errors.keys() if quorum.allows_substitutes else ()
@@ -134,7 +134,7 @@ class ChunkPusher:
                     self._close_fsync_groups_if_due(put)
             elif quorum.allows_substitutes and not put.has_first_replica and quorum.has_any_replica():
                 put.has_first_replica = True
-                self.health.record_fastest_response(loop.time() - started_s)
+                self.health.adapt_silence_timeout(loop.time() - started_s)
             if quorum.is_reached():
                 return
             in_flight = set[str]()
@@ -143,14 +143,14 @@ class ChunkPusher:
                     in_flight.add(member)
                 elif not task.cancelled():
                     task.result()
-            if not quorum.is_still_reachable(in_flight):
+            if not quorum.is_reachable_with_in_flight(in_flight):
                 raise self._quorum_error(put)
             put.changed.clear()
             with suppress(TimeoutError):
                 async with asyncio.timeout(self.health.silence_timeout_s if quorum.allows_substitutes else None):
                     await put.changed.wait()
 
-    def _start_transfer(self, put: _Push, member: str, chunks: ChunksByDigest) -> None:
+    def _start_transfer(self, put: _PushState, member: str, chunks: ChunksByDigest) -> None:
         work = self._put_locally(put, chunks) if member == self._me else self._put_on_peer(put, member, chunks)
         task = self._background.spawn(work, f"{len(chunks)} chunks to {member}")
         put.tasks[task] = member, sum(map(len, chunks.values()))
@@ -163,7 +163,7 @@ class ChunkPusher:
         in_flight = {digest for chunks in self._in_flight[peer].values() for digest in chunks}
         return bytes(digest in in_flight for digest in parse_digests(payload, limits.BACKFILL_FETCH_CHUNKS))
 
-    def _quorum_error(self, put: _Push) -> RaftfsError:
+    def _quorum_error(self, put: _PushState) -> RaftfsError:
         if not put.quorum.is_reachable_without(put.full):
             full = ", ".join(sorted(put.full))
             return StorageFull(
@@ -175,7 +175,7 @@ class ChunkPusher:
             f"{put.quorum.describe_shortfall()} ({'; '.join(reasons)})", outcome="not_applied", retry_after_s=1.0
         )
 
-    def _background_or_cancel_transfer(
+    def _detach_or_cancel_transfer(
         self, enough: bool, count: int, member: str, size: int, task: asyncio.Task[None]
     ) -> None:
         """Let an unfinished transfer of ``count`` chunks continue in the background if the write reached its quorum
@@ -188,13 +188,13 @@ class ChunkPusher:
         self._trailing_bytes[member] += size
         task.add_done_callback(lambda _: self._trailing_bytes.subtract({member: size}))
 
-    async def _report_under_replicated(self, put: _Push, in_flight: Sequence[asyncio.Task[None]]) -> None:
+    async def _report_under_replicated(self, put: _PushState, in_flight: Sequence[asyncio.Task[None]]) -> None:
         if in_flight:
             await asyncio.wait(in_flight)
         for digest in put.quorum.under_replicated_digests():
             self.on_under_replicated(digest, len(put.chunks[digest]))
 
-    async def _put_locally(self, put: _Push, chunks: ChunksByDigest) -> None:
+    async def _put_locally(self, put: _PushState, chunks: ChunksByDigest) -> None:
         started = self._clock.monotonic()
         try:
             with self.health.track_request(self._me):
@@ -208,7 +208,7 @@ class ChunkPusher:
             return
         put.quorum.record_stored(self._me, chunks, started)
 
-    async def _put_on_peer(self, put: _Push, peer: str, chunks: ChunksByDigest) -> None:
+    async def _put_on_peer(self, put: _PushState, peer: str, chunks: ChunksByDigest) -> None:
         backoff_s = limits.CHUNK_RETRY_S_MIN
         while True:
             try:
@@ -263,7 +263,7 @@ class ChunkPusher:
 
     # --- fsync groups, when each member gets only some chunks of a body ------------------------------------------
 
-    def _close_fsync_groups_if_due(self, put: _Push) -> None:
+    def _close_fsync_groups_if_due(self, put: _PushState) -> None:
         """Close the members' fsync groups after GROUP_CHUNKS_MAX chunks or at the end of a body. The groups would
         otherwise wait for chunks that go to other members."""
         members = {member for member, _ in put.tasks.values()}

@@ -98,15 +98,17 @@ class Replicas(CorruptChunkTracker):
             return await self.fetcher.fetch_range(digest, start, stop)
         return None
 
-    async def load_local(self, ref: ChunkRef, buffer: memoryview | None) -> memoryview | None:
+    async def read_local_into_buffer(self, ref: ChunkRef, buffer: memoryview | None) -> memoryview | None:
         """Read and verify a full-size local chunk into ``buffer``, or a new one. On None, fall back to ``get``."""
         return await self._workers.run(self.store.read_into, ref.digest, buffer)
 
     async def open_local_range(self, ref: ChunkRef, start: int, stop: int) -> FilePart | None:
         """Return bytes [start, stop) of a chunk as a range of its local file; None unless it is already verified."""
-        if not self.store.has_verified(ref.digest):
+        if not self.store.is_known_intact(ref.digest):
             return None
-        file = await self._workers.run(self.store.open_verified, ref.digest, read_ahead=stop - start == ref.length)
+        file = await self._workers.run(
+            self.store.open_if_known_intact, ref.digest, read_ahead=stop - start == ref.length
+        )
         if file is None:
             return None
         return FilePart(file, start, stop - start, lambda: self.store.clear_verified_mark(ref.digest))
@@ -132,14 +134,14 @@ class Replicas(CorruptChunkTracker):
         self.counters.fetched_bytes += len(data)
         if not self._is_assigned_here(ref.digest):
             self._chunk_cache.add(ref.digest, data)
-        elif await self._workers.run(self._try_store, ref, data):
+        elif await self._workers.run(self._try_store_locally, ref, data):
             self.resolve_corruption(ref.digest, peer)
         return data
 
     async def restore_local_replica(self, digest: bytes) -> bool:
         """Restore this node's evicted or quarantined replica of a chunk if it is intact. Return True on success."""
         try:
-            if not await self._workers.run(self.store.restore_evicted_or_quarantined, digest):
+            if not await self._workers.run(self.store.try_restore_replica, digest):
                 return False
         except (OSError, MemoryError) as error:
             _log.warning("cannot read an evicted replica: %s", error)
@@ -147,7 +149,7 @@ class Replicas(CorruptChunkTracker):
         self.resolve_corruption(digest, self._me)
         return True
 
-    def _try_store(self, ref: ChunkRef, data: bytes) -> bool:
+    def _try_store_locally(self, ref: ChunkRef, data: bytes) -> bool:
         try:
             self.store.put(ref.digest, data, verified=True)
         except StorageFull:  # already logged by the disk space monitor
@@ -161,7 +163,7 @@ class Replicas(CorruptChunkTracker):
         """Return the peers that have each chunk, and whether every peer with a data directory responded."""
         sources: dict[bytes, list[str]] = {digest: [] for digest in digests}
         peers = self._peers
-        responses = await asyncio.gather(*(self.query_presence(peer, b"".join(digests)) for peer in peers))
+        responses = await asyncio.gather(*(self.query_chunk_presence(peer, b"".join(digests)) for peer in peers))
         for peer, response in zip(peers, responses, strict=True):
             for digest, there in zip(digests, response or b"", strict=False):
                 if there:
@@ -174,13 +176,13 @@ class Replicas(CorruptChunkTracker):
         members = self._consensus.configuration.members
         return {(one.id, one.uuid) for one in members if one.id != self._me and (one.voter or one.uuid)}
 
-    async def query_presence(self, peer: str, digests: bytes) -> bytes | None:
-        """Return the result of ``presence_flags`` on a peer, or None if the peer does not respond."""
+    async def query_chunk_presence(self, peer: str, digests: bytes) -> bytes | None:
+        """Return the result of ``local_presence_flags`` on a peer, or None if the peer does not respond."""
         try:
             return await self._transport.request(peer, "chunk.have", digests, timeout_s=limits.CHUNK_GET_S_MAX)
         except RaftfsError:
             return None
 
-    def presence_flags(self, digests: Sequence[bytes]) -> bytes:
+    def local_presence_flags(self, digests: Sequence[bytes]) -> bytes:
         """Return one byte for each digest: 1 if this node has the chunk, otherwise 0. Blocks on disk I/O."""
         return bytes(map(self.store.has, digests))

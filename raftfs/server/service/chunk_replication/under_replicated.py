@@ -18,7 +18,7 @@ from raftfs.server.state.commands import ChunkRef
 _log = logging.getLogger(__name__)
 
 
-class UnderReplicatedChunks:
+class UnderReplicatedChunkRepairer:
     """Queues chunks that need more replicas, and adds them. A restart loses the queue; backfill then repairs them."""
 
     def __init__(self, context: ServiceContext, replicas: Replicas) -> None:
@@ -30,7 +30,7 @@ class UnderReplicatedChunks:
         replicas.pusher.on_under_replicated = self._enqueue
 
     def __repr__(self) -> str:
-        return f"<UnderReplicatedChunks, {len(self._chunks)}>"
+        return f"<UnderReplicatedChunkRepairer, {len(self._chunks)}>"
 
     def __len__(self) -> int:
         return len(self._chunks)
@@ -46,14 +46,14 @@ class UnderReplicatedChunks:
         if not page:
             return
         sources, _ = await self._replicas.locate_replicas(page)
-        here = await self._workers.run(self._replicas.presence_flags, page)
+        here = await self._workers.run(self._replicas.local_presence_flags, page)
         for digest, is_here in zip(page, here, strict=True):
             length, _ = self._chunks.pop(digest)
             stored_on = [*sources[digest], self._me] if is_here else sources[digest]
-            if stored_on and not await self._add_replicas(ChunkRef(digest, length), stored_on):
+            if stored_on and not await self._try_replicate_fully(ChunkRef(digest, length), stored_on):
                 self._enqueue(digest, length)
 
-    async def _add_replicas(self, ref: ChunkRef, stored_on: list[str]) -> bool:
+    async def _try_replicate_fully(self, ref: ChunkRef, stored_on: list[str]) -> bool:
         """Push a chunk to more members. Return True if it now meets the replication factor."""
         digest = ref.digest
         quorum = WriteQuorum(self._reader.placement(), self._consensus.configuration, self._me, [digest])

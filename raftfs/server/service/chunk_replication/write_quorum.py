@@ -98,7 +98,7 @@ class WriteQuorum:
     def is_reached(self) -> bool:
         return all(chunk.is_reached() for chunk in self._chunks.values())
 
-    def is_still_reachable(self, in_flight: Collection[str]) -> bool:
+    def is_reachable_with_in_flight(self, in_flight: Collection[str]) -> bool:
         """Return True if every chunk reaches its quorum once the transfers to the ``in_flight`` members succeed."""
         return all(
             len(chunk.counted & (chunk.sent_at_s.keys() | set(in_flight).intersection(chunk.tried))) >= chunk.size

@@ -28,10 +28,10 @@ class ClockMonitor:
         self._next_transfer_s = 0.0  # monotonic time before which no leadership transfer is retried
 
     async def run_round(self) -> None:
-        await self._check_local_clock()
-        await self._check_state_time()
+        await self._handle_wrong_local_clock()
+        await self._correct_state_time_if_ahead()
 
-    async def _check_local_clock(self) -> None:
+    async def _handle_wrong_local_clock(self) -> None:
         """Log a wrong local clock. On the leader, also transfer the leadership to a member with a correct clock."""
         ahead_ms = self._consensus.clocks.local_clock_ahead_ms()
         if abs(ahead_ms) <= limits.CLOCK_WRONG_MS:
@@ -47,14 +47,14 @@ class ClockMonitor:
                 "this node's clock is %s %s the cluster's time: check its time synchronization (NTP)", offset, side
             )
         due = self._wrong_clock_rounds >= limits.CLOCK_LOOKS and self._clock.monotonic() >= self._next_transfer_s
-        if due and self._consensus.is_leader and (to := await self._choose_successor()) is not None:
+        if due and self._consensus.is_leader and (to := await self._choose_next_leader()) is not None:
             log.warning("transferring the leadership to %s, whose clock is correct", to)
             if not await self._consensus.transfer_leadership(timeout_s=limits.CLOCK_HAND_OVER_S_MAX, to=to):
                 self._next_transfer_s = self._clock.monotonic() + limits.CLOCK_HAND_OVER_PAUSE_S
 
-    async def _choose_successor(self) -> str | None:
+    async def _choose_next_leader(self) -> str | None:
         """Return the voter with the newest log among those with a correct clock, free space and intact data, if any."""
-        if not (correct := self._consensus.clocks.peers_with_good_clock()):
+        if not (correct := self._consensus.clocks.peers_with_accurate_clock()):
             return None
         statuses, peers = await self._cluster.query_statuses(), self._consensus.status().peers
         eligible = {
@@ -64,7 +64,7 @@ class ClockMonitor:
         }
         return max(eligible, key=lambda name: eligible[name], default=None)
 
-    async def _check_state_time(self) -> None:
+    async def _correct_state_time_if_ahead(self) -> None:
         """If the time in the state is ahead of the cluster time, keep it advancing so that leases expire, and set it
         back once the members' clocks have been stable for long enough."""
         if not self._consensus.is_leader or not self._cluster.state_time_ahead_ms:
@@ -92,7 +92,7 @@ class ClockMonitor:
         if (
             can_set_clock
             and self._state_ahead_rounds >= limits.CLOCK_LOOKS
-            and self._consensus.clocks.since_last_step_s >= self._required_steady_s
+            and self._consensus.clocks.since_last_clock_step_s >= self._required_steady_s
         ):
             log.warning("setting the cluster's stored time back by %s", ahead)
             self._proposer.time_anchor = None

@@ -32,7 +32,7 @@ ALLOWED_WHEN_FULL = (
     commands.UploadCopy, commands.CompactAppends, commands.CompactPatches,
     commands.SwitchFormat, commands.TokenCreate, commands.TokenRevoke, commands.LeaseAcquire, commands.LeaseRenew,
     commands.LeaseRelease, commands.LockSet, commands.SetClock, commands.ShareCreate, commands.ShareRevoke,
-    commands.SetPlacement, commands.Delegate, commands.ReturnDelegation, commands.ReportLag, commands.Erase,
+    commands.SetPlacement, commands.Delegate, commands.ReturnDelegation, commands.ReportReplicationLag, commands.Erase,
     commands.TruncateContent, commands.ReplaceChunk,
 )  # fmt: skip
 """These commands free space, are needed by clients to free space safely, or reference data that is already stored."""
@@ -52,7 +52,7 @@ def _is_deletion(command: Command) -> bool:
     return isinstance(command, commands.Remove)
 
 
-def _is_needed_for_promotion(command: Command) -> bool:
+def _is_needed_to_promote_standby(command: Command) -> bool:
     """Return True for a replication transaction that undoes an unfinished step or stores only directories and metadata.
     A full standby cannot be promoted without such transactions."""
     if not isinstance(command, commands.Transaction) or command.marker is None:
@@ -69,7 +69,7 @@ def _inline_bytes(command: Command) -> int:
     return sum(map(_inline_bytes, command.operations)) if isinstance(command, commands.Transaction) else 0
 
 
-class DiskCapacity:
+class FullDiskPolicy:
     def __init__(self, context: ServiceContext, cluster: ClusterView) -> None:
         self._space, self._consensus, self._cluster = context.space, context.consensus, cluster
         self._workers, self._clock = context.workers, context.clock
@@ -83,28 +83,29 @@ class DiskCapacity:
         self._next_transfer_s = 0.0  # monotonic time before which no leadership transfer is retried
 
     def __repr__(self) -> str:
-        return f"<DiskCapacity, full: {sorted(self._full_peers)}>"
+        return f"<FullDiskPolicy, full: {sorted(self._full_peers)}>"
 
     @property
     def has_full_member(self) -> bool:
         return bool(self._full_peers) or self._space.full
 
     def require_space_for(self, command: Command) -> None:
-        """Raise the error of ``disk_full_write_error`` or ``_check_deletion`` if full disks prevent this command."""
+        """Raise the error of ``disk_full_write_error`` or ``_require_reserve_for_deletion`` if full disks prevent this
+        command."""
         if self._full_peers or self._space.full:
             needs_space = needs_free_space(command) and not (
-                _is_needed_for_promotion(command) and not self._full_voters_blocking_quorum()
+                _is_needed_to_promote_standby(command) and not self._full_voters_blocking_quorum()
             )
             if needs_space and (error := self.disk_full_write_error(chunks=isinstance(command, commands.UploadBegin))):
                 raise error
             if _is_deletion(command):
-                self._check_deletion()
+                self._require_reserve_for_deletion()
         self._bytes_until_poll -= _inline_bytes(command)
         if self._bytes_until_poll < 0:  # within one round, small files could exhaust the reserve of a small disk
             self._bytes_until_poll = math.inf
             self._background.spawn(self._poll_peer_disks(), "free space")
 
-    def _check_deletion(self) -> None:
+    def _require_reserve_for_deletion(self) -> None:
         """Reject a deletion (not applied) if it could use up the reserve. A deletion takes space until its history is
         pruned, and pruning needs the reserve."""
         if not (critical := self._full_voters_blocking_quorum()):
@@ -172,7 +173,7 @@ class DiskCapacity:
         )
         too_full = self._members_too_full_to_lead(self._reader.placement())
         if self._cluster.node_id in too_full and self._clock.monotonic() >= self._next_transfer_s:
-            await self._transfer_leadership(statuses, too_full)
+            await self._transfer_leadership_if_possible(statuses, too_full)
 
     async def _poll_peer_disks(self) -> dict[str, NodeStatus | None]:
         """Query the peers' disk status. A peer that does not respond keeps its last known status."""
@@ -193,7 +194,9 @@ class DiskCapacity:
         )
         return statuses
 
-    async def _transfer_leadership(self, statuses: dict[str, NodeStatus | None], too_full: Set[str]) -> None:
+    async def _transfer_leadership_if_possible(
+        self, statuses: dict[str, NodeStatus | None], too_full: Set[str]
+    ) -> None:
         voters, peers = self._consensus.configuration.voters, self._consensus.status().peers
         eligible = {
             name: peers[name].match_index or 0

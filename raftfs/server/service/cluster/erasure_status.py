@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftfs.server.state import AppliedPosition
+from raftfs.server.state import AppliedLogPosition
 from raftfs.server.state.erasure.batches import ERASURE_SINCE, ErasureLogIndexes
 
 WAITING_FOR_DELETION: Final = "waiting for the leader to delete the versions after the reads in progress have finished"
@@ -37,7 +37,7 @@ class ErasureStatus:
         self.versions_in_snapshots = 0  # forgotten versions that snapshots still contain
         self._reports: dict[str, ErasureReport | None] = {}
 
-    def local_report(self, applied: AppliedPosition, indexes: ErasureLogIndexes) -> ErasureReport | None:
+    def local_report(self, applied: AppliedLogPosition, indexes: ErasureLogIndexes) -> ErasureReport | None:
         """Return this member's report, or None if the data format predates erasure. The caller must read the erasure
         ``indexes`` from the state after it has read the applied log index ``applied``."""
         if applied.format < ERASURE_SINCE:
@@ -51,7 +51,7 @@ class ErasureStatus:
         """Store the members' reports. An unreachable member keeps its last report, because erasure is permanent."""
         self._reports = {name: report or self._reports.get(name) for name, report in reports.items()}
 
-    def all_erased_up_to(self, index: int) -> bool:
+    def have_all_members_erased_up_to(self, index: int) -> bool:
         return bool(self._reports) and all(one and one.erased_index >= index for one in self._reports.values())
 
     def member_status_fields(self, member: str, *, is_reachable: bool) -> dict[str, Any]:

@@ -36,7 +36,7 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 
-class _ConcurrentChange(Exception):
+class _ConcurrentMembershipChange(Exception):
     """Another membership change took effect first."""
 
 
@@ -65,7 +65,7 @@ class MembershipManager:
         present = self._consensus.configuration
         known = present.get(record.id)
         if known is not None and (known.peer, known.url) == (record.peer, record.url):
-            await self._confirm_committed(record.id, known, deadline_s)
+            await self._ensure_record_committed(record.id, known, deadline_s)
             return False
         for member in present.members:
             if member.id == record.id or member.peer == record.peer or member.url == record.url:
@@ -92,7 +92,7 @@ class MembershipManager:
     async def _remove(self, name: str, target_uuid: str | None, force: bool, deadline_s: float) -> None:
         record = self._consensus.configuration.get(name)
         if record is None:
-            await self._confirm_committed(name, None, deadline_s)
+            await self._ensure_record_committed(name, None, deadline_s)
             if target_uuid is None:
                 self._get_member(name)
             return
@@ -133,12 +133,12 @@ class MembershipManager:
         self._require_unused_addresses(new)
         if not moves and not old.voter and not old.uuid:
             # Already applied, and the new machine has not started yet.
-            return await self._confirm_committed(name, old, deadline_s)
+            return await self._ensure_record_committed(name, old, deadline_s)
         status, peer = (await self._cluster.query_statuses())[name], self._consensus.status().peers.get(name)
         alive = status is not None or (peer is not None and peer.connected)
         if old.uuid != target_uuid:
             if alive and target_uuid and not moves:
-                return await self._confirm_committed(
+                return await self._ensure_record_committed(
                     name, old, deadline_s
                 )  # already applied; the new machine is running
             raise _directory_mismatch_error(old, target_uuid)
@@ -168,15 +168,17 @@ class MembershipManager:
         old = self._get_member(name)
         new = _new_learner_record(name, peer or old.peer, url or old.url)
         target_uuid = old.uuid if uuid is None else uuid
-        await self._retry_on_concurrent_change(lambda ends_s: self._move(new, target_uuid, ends_s), timeout_s)
+        await self._retry_on_concurrent_change(
+            lambda ends_s: self._change_addresses(new, target_uuid, ends_s), timeout_s
+        )
 
-    async def _move(self, new: MemberRecord, target_uuid: str, deadline_s: float) -> None:
+    async def _change_addresses(self, new: MemberRecord, target_uuid: str, deadline_s: float) -> None:
         name, old = new.id, self._get_member(new.id)
         if old.uuid != target_uuid:
             raise _directory_mismatch_error(old, target_uuid)
         self._require_unused_addresses(new)
         if (old.peer, old.url) == (new.peer, new.url):
-            return await self._confirm_committed(name, old, deadline_s)
+            return await self._ensure_record_committed(name, old, deadline_s)
         status = (await self._cluster.query_statuses())[name]
         if status is not None and status.peer == old.peer != new.peer:
             raise Conflict(
@@ -228,7 +230,7 @@ class MembershipManager:
         """Promote a learner to voter. ``learner`` must be the record from before its status was queried, because that
         status says nothing about a data directory that replaced it since."""
         voter = msgspec.structs.replace(learner, voter=True)
-        with suppress(_ConcurrentChange):
+        with suppress(_ConcurrentMembershipChange):
             await self._commit_member_change(learner.id, learner, voter, _now_s() + self._proposer.timeout_s(None))
             log.info("%s has caught up and is now a voter", learner.id)
 
@@ -279,11 +281,11 @@ class MembershipManager:
             self._proposer.require_leader()
             try:
                 return await work(deadline_s)
-            except _ConcurrentChange as overtaken:
+            except _ConcurrentMembershipChange as overtaken:
                 if _now_s() >= deadline_s:
                     raise Conflict(str(overtaken), outcome="not_applied", retry_after_s=1.0) from None
 
-    async def _confirm_committed(self, name: str, known: MemberRecord | None, deadline_s: float) -> None:
+    async def _ensure_record_committed(self, name: str, known: MemberRecord | None, deadline_s: float) -> None:
         """Ensure that the member's record ``known`` is committed. The log may end with an earlier leader's change that
         can still be lost; committing an identical configuration after it makes it permanent."""
         await self._commit_member_change(name, known, known, deadline_s)
@@ -293,7 +295,8 @@ class MembershipManager:
         checked: Configuration | None = None,
     ) -> None:  # fmt: skip
         """Replace the member's record ``known`` with ``new`` (None: not a member) as soon as Raft allows it. Raise
-        ``_ConcurrentChange`` if the record has changed by then, or a data directory of ``checked`` has left."""
+        ``_ConcurrentMembershipChange`` if the record has changed by then, or a data directory of ``checked`` has
+        left."""
 
         def describe_conflict(now: Configuration) -> str:
             if now.get(name) != known:
@@ -312,7 +315,7 @@ class MembershipManager:
                 return await self._consensus.change_members(change, timeout_s=_remaining_s(deadline_s))
             except Conflict as conflict:
                 if reason := describe_conflict(self._consensus.configuration):
-                    raise _ConcurrentChange(reason) from conflict
+                    raise _ConcurrentMembershipChange(reason) from conflict
                 if _now_s() >= deadline_s:
                     raise
             await asyncio.sleep(limits.MEMBERS_POLL_S)
@@ -365,7 +368,9 @@ def _describe_missing_quorum(remaining: Configuration, statuses: Mapping[str, No
     need, alive = len(remaining.voters) // 2 + 1, {one for one in remaining.voters if statuses.get(one) is not None}
     if len(alive) >= need:
         return ""
-    return f"{need} of the remaining members must be running; reachable: {_join_names(alive)}. Start the others"
+    return (
+        f"{need} of the remaining members must be running; reachable: {_format_member_names(alive)}. Start the others"
+    )
 
 
 def _describe_missing_replicas(
@@ -394,7 +399,7 @@ def _describe_missing_replicas(
     if not lack:
         return ""
     lagging = [_describe_incomplete_member(one, statuses.get(one)) for one in sorted(counted - complete)]
-    sentences = ["; ".join([lack, *lagging, f"fully replicated: {_join_names(complete)}"])]
+    sentences = ["; ".join([lack, *lagging, f"fully replicated: {_format_member_names(complete)}"])]
     absent = sorted({one for owners in table.slots for one in owners if statuses.get(one) is None})
     if set(absent) - {name}:
         flags = " ".join(f"--without {one}" for one in absent if one == name or one in remaining.ids)
@@ -414,7 +419,7 @@ def _describe_incomplete_member(name: str, status: NodeStatus | None) -> str:
     return f"{name} lacks {plural(status.missing_chunks, 'chunk')}{' and its disk is full' if status.full else ''}"
 
 
-def _join_names(members: Set[str]) -> str:
+def _format_member_names(members: Set[str]) -> str:
     return ", ".join(sorted(members)) or "none"
 
 

@@ -42,7 +42,7 @@ class PlacementController:
     async def report(self, request: PlacementChange | None = None) -> models.PlacementReport:
         """Return the cluster's usage and capacity, and the effect of ``request``. Raises the errors of ``plan``."""
         table, used, statuses = self._reader.placement(), await self._used_bytes(), await self._cluster.query_statuses()
-        sizes = _disk_sizes(table, used, statuses)
+        sizes = _chunk_capacity_per_member(table, used, statuses)
         planned = None if request is None else await self.plan(request, table, sizes)
         return _build_report(table, planned, used, sizes, statuses, self._backfill_bytes_per_s)
 
@@ -59,7 +59,7 @@ class PlacementController:
                 f"cannot apply the new placement, because "
                 f"the placement table has changed: its number is now {table.number}, not {present}"
             )
-        sizes = _disk_sizes(table, used, statuses)
+        sizes = _chunk_capacity_per_member(table, used, statuses)
         planned = await self.plan(request, table, sizes)
         if (planned.replicas, planned.slots, planned.draining) != (table.replicas, table.slots, table.draining):
             command = SetPlacement(table.number, planned.replicas, planned.slots, planned.draining)
@@ -126,7 +126,9 @@ def _draining_members(request: PlacementChange, table: Placement, members: Set[s
     return [*removed, *sorted(drained & members)][-limits.MEMBERS_LEAVING_MAX :]
 
 
-def _disk_sizes(table: Placement, used: int, statuses: Mapping[str, NodeStatus | None]) -> dict[str, int | None]:
+def _chunk_capacity_per_member(
+    table: Placement, used: int, statuses: Mapping[str, NodeStatus | None]
+) -> dict[str, int | None]:
     """Return each member's capacity for chunks (stored bytes plus free space), or None if it did not respond."""
     counts = _slots_per_member(table, statuses)
     return {
@@ -159,7 +161,7 @@ def _build_report(
     statuses: Mapping[str, NodeStatus | None], rate: float,
 ) -> models.PlacementReport:  # fmt: skip
     now, later = _slots_per_member(table, sizes), None if planned is None else _slots_per_member(planned, sizes)
-    fetches = {} if planned is None else _slots_to_fetch(table, planned, sizes)
+    fetches = {} if planned is None else _gained_slot_counts(table, planned, sizes)
     members = [
         models.MemberPlacement(
             id=name, disk_bytes=size, slots=now.get(name, 0), leaving=name in table.draining,
@@ -183,7 +185,7 @@ def _build_report(
     )  # fmt: skip
 
 
-def _slots_to_fetch(table: Placement, planned: Placement, members: Mapping[str, object]) -> Counter[str]:
+def _gained_slot_counts(table: Placement, planned: Placement, members: Mapping[str, object]) -> Counter[str]:
     every = [members.keys()] * rebalance_plan.SLOT_COUNT
     return Counter(
         member

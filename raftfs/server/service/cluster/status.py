@@ -78,7 +78,7 @@ class ClusterView:
         self._identity: str | None = None
         self.traffic, self._revision_holds, self.erasure = TrafficCounters(), context.holds, ErasureStatus()
         self.count_corrupt_contents: Callable[[], int] = lambda: 0
-        context.transport.set_handler("status", self._on_status)
+        context.transport.set_handler("status", self._on_status_request)
 
     @property
     def is_leader(self) -> bool:
@@ -220,7 +220,7 @@ class ClusterView:
             reserve_low=self._space.is_reserve_low, reserve_critical=self._space.is_reserve_critical,
         )  # fmt: skip
 
-    async def _on_status(self, peer: str, payload: memoryview) -> bytes:
+    async def _on_status_request(self, peer: str, payload: memoryview) -> bytes:
         return _encoder.encode(self._own_status())
 
     async def _query_status(self, peer: str) -> NodeStatus | None:
@@ -238,8 +238,8 @@ class ClusterView:
         formed = version != UNDECIDED
         format_text = f"data format {version}" if formed else "the members have not agreed on a data format yet"
         return [
-            ("leader", status.leader_id is not None, f"leader: {status.leader_id or self._describe_election()}"),
-            ("quorum", *self._check_quorum_contact(status.quorum)),
+            ("leader", status.leader_id is not None, f"leader: {status.leader_id or self._describe_missing_leader()}"),
+            ("quorum", *self._quorum_contact_readiness(status.quorum)),
             ("lag", lag <= limits.READY_LAG_ENTRIES_MAX, f"{lag} committed entries are not applied yet"),
             ("format", formed, format_text),
             ("disk", not self._space.is_reserve_exhausted, self._space.describe()),
@@ -255,8 +255,8 @@ class ClusterView:
         text = f"{plural(missing.chunks, 'chunk')} ({missing.bytes} bytes) still to be fetched from other members"
         return f"{text}; no member has an intact replica of {lost} of them" if lost else text
 
-    def _describe_election(self) -> str:
-        awaited = self._consensus.awaited_members
+    def _describe_missing_leader(self) -> str:
+        awaited = self._consensus.members_awaited_before_voting
         if not awaited:
             return "none known"
         return (
@@ -264,8 +264,8 @@ class ClusterView:
             "either"
         )
 
-    def _check_quorum_contact(self, quorum: bool) -> tuple[bool, str]:
-        contact_s = self._consensus.last_contact_s()
+    def _quorum_contact_readiness(self, quorum: bool) -> tuple[bool, str]:
+        contact_s = self._consensus.since_leader_contact_s()
         limit_s = 2 * self._config.times.election_timeout_ms_max / 1000
         heard = "never" if contact_s is None else f"{contact_s:.1f} s ago"
         if self.is_leader:

@@ -27,7 +27,7 @@ from raftfs.server.service.options import WriteOptions
 from raftfs.server.state import Reader, Result
 from raftfs.server.state.commands import Command, Erase, ReplaceChunk, TruncateContent
 from raftfs.server.state.erasure import remnants
-from raftfs.server.state.erasure.remnants import PartialChunk, QueuedVersion
+from raftfs.server.state.erasure.remnants import PartiallyUsedChunk, QueuedVersion
 
 _log = logging.getLogger(__name__)
 
@@ -57,15 +57,17 @@ class ErasureCoordinator:
         if not self._consensus.is_leader or not any(self._reader.erasure_log_indexes()):
             self._erasure.batch_problem = None
             return
-        if self._clock.monotonic() >= self._next_batch_s and (batch := await self._query(remnants.find_next_batch)):
+        if self._clock.monotonic() >= self._next_batch_s and (
+            batch := await self._query_state(remnants.find_next_erasure_batch)
+        ):
             self._next_batch_s = self._clock.monotonic() + self._period_s
             await self._erase_batch(batch)
-        if not self._erasure.all_erased_up_to(self._reader.erasure_log_indexes().sealed):
+        if not self._erasure.have_all_members_erased_up_to(self._reader.erasure_log_indexes().sealed):
             statuses = await self._cluster.query_statuses()
             if any(one and one.erasure and one.erasure.needs_entry for one in statuses.values()):
                 await self._propose_throttled(Erase())
 
-    async def _query(self, query: Callable[..., T], *arguments: Any) -> T:
+    async def _query_state(self, query: Callable[..., T], *arguments: Any) -> T:
         return await self._housekeeping.call(lambda reader: reader.run_query(query, *arguments))
 
     async def _propose_throttled(self, command: Command) -> Result:
@@ -78,7 +80,7 @@ class ErasureCoordinator:
     async def _erase_batch(self, batch: list[QueuedVersion]) -> None:
         """Remove the remaining data of a batch of forgotten versions, and close the batch with a log entry. If new
         chunks cannot be stored, the versions stay queued, but members can already wipe what was removed."""
-        await self._remove_metadata(batch)
+        await self._redact_stored_results(batch)
         try:
             await self._remove_unreachable_bytes(batch)
         except RaftfsError as error:
@@ -87,25 +89,25 @@ class ErasureCoordinator:
             )
             _log.warning("erasure of permanently deleted versions: %s", self._erasure.batch_problem)
             if batch != self._unfinished_batch:
-                await self._finalize_batch([])
+                await self._erase_remnants_and_seal([])
                 self._unfinished_batch = batch
             return
-        await self._finalize_batch([one.id for one in batch])
+        await self._erase_remnants_and_seal([one.id for one in batch])
         self._erasure.batch_problem, self._unfinished_batch = None, []
 
-    async def _finalize_batch(self, versions: Sequence[int]) -> None:
-        while await self._query(remnants.has_deleted_content_remnants):
+    async def _erase_remnants_and_seal(self, versions: Sequence[int]) -> None:
+        while await self._query_state(remnants.has_freed_contents_to_delete):
             await self._propose_throttled(Erase())
         for first in range(0, len(versions) or 1, limits.PRUNE_ROWS_MAX):
             await self._propose_throttled(
                 Erase(versions=list(versions[first : first + limits.PRUNE_ROWS_MAX]), seal=True)
             )
 
-    async def _remove_metadata(self, batch: Sequence[QueuedVersion]) -> None:
+    async def _redact_stored_results(self, batch: Sequence[QueuedVersion]) -> None:
         versions = {(one.inode, one.revision) for one in batch if one.has_metadata}
         after = 0 if versions else None
         while after is not None:
-            found, after = await self._query(remnants.find_results_to_redact, versions, after)
+            found, after = await self._query_state(remnants.find_results_to_redact, versions, after)
             for first in range(0, len(found), limits.PRUNE_ROWS_MAX):
                 await self._propose_throttled(Erase(outcomes=found[first : first + limits.PRUNE_ROWS_MAX]))
 
@@ -123,12 +125,12 @@ class ErasureCoordinator:
             raise Unavailable("the files' patches (small writes stored separately) could not be compacted into chunks")
         after: tuple[int, int] | None = (0, 0)
         while after is not None:
-            pieces, after = await self._query(remnants.find_partial_chunks, after)
+            pieces, after = await self._query_state(remnants.find_partially_used_chunks, after)
             for piece in pieces:
                 with suppress(NotFound, Pruned):  # deleted in the meantime
                     await self._replace_partial_chunk(piece)
 
-    async def _replace_partial_chunk(self, piece: PartialChunk) -> None:
+    async def _replace_partial_chunk(self, piece: PartiallyUsedChunk) -> None:
         """Replace a reference to the start of a chunk with a new chunk that has only the referenced bytes."""
         write, sender = WriteOptions(), self._copier.sender
         source = msgspec.structs.replace(

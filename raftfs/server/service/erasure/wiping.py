@@ -22,8 +22,8 @@ from raftfs.server.service.cluster.erasure_status import WAITING_FOR_DELETION
 from raftfs.server.service.cluster.status import ClusterView
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.garbage_collection.collector import GarbageCollector
-from raftfs.server.state.erasure.batches import ErasureProgress, load_progress
-from raftfs.server.state.wiping import wipe_state
+from raftfs.server.state.erasure.batches import ErasureProgress, load_erasure_progress
+from raftfs.server.state.wiping import wipe_deleted_data
 
 _log = logging.getLogger(__name__)
 
@@ -31,7 +31,7 @@ WIPED_INDEX_FILE: Final = "wiped"
 """The file in the data directory that records the last fully wiped seal. Losing it only costs another pass."""
 
 
-class _LogTruncation(NamedTuple):
+class _PendingLogTruncation(NamedTuple):
     """A pending deletion of the log entries before index ``seal``, which has been waiting since ``since_s``."""
 
     seal: int
@@ -53,11 +53,11 @@ class ErasureWiper:
         self._data_dir, self._grace_s = context.config.data_dir, context.config.chunk_grace_s
         self._finished_index = self._state_index = self._chunks_index = self._load_wiped_log_index()
         self._covered_indexes: dict[int, int] = {}  # seal → log index up to which the seal covers forgotten versions
-        self._log_truncation: _LogTruncation | None = None
+        self._log_truncation: _PendingLogTruncation | None = None
         self._next_state_s = float("-inf")
         self._problem: str | None = None  # why the state could not be wiped
         if self._finished_index:
-            self._update_status(self._reader.run_query(load_progress))
+            self._update_status(self._reader.run_query(load_erasure_progress))
 
     def _load_wiped_log_index(self) -> int:
         """Return the log index of the last fully wiped seal, from WIPED_INDEX_FILE. Return 0 if the log or state has
@@ -65,7 +65,7 @@ class ErasureWiper:
         path = self._data_dir / WIPED_INDEX_FILE
         with suppress(OSError, ValueError):
             index = int(path.read_bytes())
-            is_valid = index <= min(self._reader.erasure_log_indexes().sealed, self._consensus.log_start)
+            is_valid = index <= min(self._reader.erasure_log_indexes().sealed, self._consensus.log_retained_from_index)
             if is_valid and self._consensus.rejoin_reason is None:
                 return index
             path.unlink()
@@ -77,14 +77,14 @@ class ErasureWiper:
         if self._consensus.rejoin_reason is not None:
             self._status.activity = "waiting until it has rejoined the cluster"
             return
-        progress = await self._housekeeping.call(lambda reader: reader.run_query(load_progress))
+        progress = await self._housekeeping.call(lambda reader: reader.run_query(load_erasure_progress))
         sealed = progress.sealed
         if sealed > self._finished_index:
             self._covered_indexes[sealed] = progress.covered
             self._update_status(progress)
             await self._truncate_log(sealed)
-            await self._wipe_state(sealed)
-            await self._delete_chunk_remnants()
+            await self._wipe_database_and_packs(sealed)
+            await self._purge_evicted_and_quarantined()
             await self._record_wiped_log_index()
         self._update_status(progress)
 
@@ -92,29 +92,31 @@ class ErasureWiper:
         """Close the current log segment, and delete it and all older ones once every member has their entries. A member
         that still lacks them after a timeout will need a state snapshot."""
         consensus, goal = self._consensus, self._log_truncation
-        if goal is None or consensus.log_start >= goal.seal:
-            goal = self._log_truncation = _LogTruncation(sealed, self._clock.monotonic())
-        first_retained = None if consensus.log_start >= goal.seal else consensus.end_log_segment(goal.seal)
-        self._status.needs_entry = first_retained is None and consensus.log_start < goal.seal
+        if goal is None or consensus.log_retained_from_index >= goal.seal:
+            goal = self._log_truncation = _PendingLogTruncation(sealed, self._clock.monotonic())
+        first_retained = (
+            None if consensus.log_retained_from_index >= goal.seal else consensus.seal_log_segment_containing(goal.seal)
+        )
+        self._status.needs_entry = first_retained is None and consensus.log_retained_from_index < goal.seal
         if first_retained is None or consensus.applied_index < first_retained:
             return
         if consensus.retained_index is not None and consensus.retained_index < first_retained:
             # A member is fetching a state snapshot. Give it time to install it, or it would keep needing a newer one.
-            self._log_truncation = _LogTruncation(goal.seal, self._clock.monotonic())
+            self._log_truncation = _PendingLogTruncation(goal.seal, self._clock.monotonic())
             return
         timeout_s = max(self._grace_s / 2, limits.ERASURE_LOG_RETENTION_S_MIN)
         if self._clock.monotonic() - goal.since_s < timeout_s:
             statuses = await self._cluster.query_statuses()
             if any(status is None or status.applied_index < first_retained for status in statuses.values()):
                 return
-        consensus.expire_log(first_retained)
+        consensus.schedule_log_expiry(first_retained)
 
-    async def _wipe_state(self, sealed: int) -> None:
+    async def _wipe_database_and_packs(self, sealed: int) -> None:
         if self._state_index >= sealed or self._clock.monotonic() < self._next_state_s:
             return
-        steps = await self._consensus.run_between_entries(wipe_state)
+        steps = await self._consensus.run_between_entries(wipe_deleted_data)
         try:
-            await self._run_steps(steps)
+            await self._run_steps_between_entries(steps)
         except (StorageFull, CorruptData, OSError) as error:
             self._problem = f"cannot wipe its database and packs: {error}"
             _log.warning("erasure of permanently deleted versions: %s", self._problem)
@@ -124,7 +126,7 @@ class ErasureWiper:
             self._state_index, self._problem = sealed, None
         self._next_state_s = self._clock.monotonic() + self._grace_s / limits.WIPES_PER_GRACE_MAX
 
-    async def _run_steps(self, steps: Iterator[bool]) -> None:
+    async def _run_steps_between_entries(self, steps: Iterator[bool]) -> None:
         backoff_s, activity = limits.RECLAIM_RETRY_S, self._status.activity
         while True:
             started_s = self._clock.monotonic()
@@ -141,7 +143,7 @@ class ErasureWiper:
                 await asyncio.sleep(backoff_s)
                 backoff_s = min(2 * backoff_s, limits.SPACE_POLL_S)
 
-    async def _delete_chunk_remnants(self) -> None:
+    async def _purge_evicted_and_quarantined(self) -> None:
         """Delete unreferenced quarantined and evicted replicas, once garbage collection has passed another seal."""
         index = max((seal for seal in self._covered_indexes if seal <= self._collector.collected_index), default=0)
         if index > self._chunks_index:
@@ -151,7 +153,7 @@ class ErasureWiper:
             self._chunks_index = index
 
     async def _record_wiped_log_index(self) -> None:
-        reached = min(self._consensus.log_start, self._state_index, self._chunks_index)
+        reached = min(self._consensus.log_retained_from_index, self._state_index, self._chunks_index)
         index = max((seal for seal in self._covered_indexes if seal <= reached), default=0)
         if index <= self._finished_index or self._leftover_directories():
             return
@@ -176,7 +178,7 @@ class ErasureWiper:
             status.erased_index, status.activity = progress.covered, WAITING_FOR_DELETION
         elif self._state_index < sealed:
             status.activity = "wiping its database and packs"
-        elif self._consensus.log_start < sealed:
+        elif self._consensus.log_retained_from_index < sealed:
             status.activity = (
                 "waiting to compact its Raft log until the other members have the entries or a state snapshot"
             )

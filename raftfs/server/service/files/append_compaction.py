@@ -52,13 +52,13 @@ class AppendCompactor:
             if found is None or len(found.data) < min_bytes:
                 return
             try:
-                await self._replace_with_chunk(found)
+                await self._move_appends_into_chunk(found)
             except RaftfsError as error:
                 message = "could not move %d appended bytes from the state database into a chunk yet: %s"
                 _log.info(message, len(found.data), error.detail)
                 return
 
-    async def _replace_with_chunk(self, found: InlineByteRun) -> None:
+    async def _move_appends_into_chunk(self, found: InlineByteRun) -> None:
         """Replace bytes in the database with a chunk. As in an upload, members store the chunk first, and the grace
         period protects it until the log references it. Every member had these bytes, so the chunk must reach the full
         replication factor, not just a write quorum."""

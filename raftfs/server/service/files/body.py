@@ -47,7 +47,7 @@ class UploadBody:
         """Read at most the first ``max_bytes + 1`` bytes, to find out whether the whole body fits ``max_bytes``."""
         if self._in_memory is not None and len(self._in_memory) <= max_bytes:
             self.ended = True
-            self._advance_position(len(self._in_memory))
+            self._advance_and_check_length(len(self._in_memory))
             return self._in_memory
         buffer = memoryview(bytearray(self.next_read_size(max_bytes) + 1))
         return bytes(buffer[: await self.fill(buffer)])
@@ -64,18 +64,18 @@ class UploadBody:
         """
         self.filled = 0
         while self.filled < len(buffer):
-            if not self._unread and not await self._receive_piece():
+            if not self._unread and not await self._try_receive_piece():
                 break
             part = self._unread[: len(buffer) - self.filled]
             buffer[self.filled : self.filled + len(part)] = part
             self._unread = self._unread[len(part) :]
             self.filled += len(part)
-        self._advance_position(self.filled)
+        self._advance_and_check_length(self.filled)
         return self.filled
 
-    async def expect_end(self) -> None:
-        if not self.ended and (self._unread or await self._receive_piece()):
-            self._advance_position(len(self._unread))
+    async def require_end_of_body(self) -> None:
+        if not self.ended and (self._unread or await self._try_receive_piece()):
+            self._advance_and_check_length(len(self._unread))
 
     def interrupt(self) -> None:
         """Make the running or the next ``fill`` raise IncompleteBody."""
@@ -83,7 +83,7 @@ class UploadBody:
         if self._read_timeout is not None:
             self._read_timeout.reschedule(asyncio.get_running_loop().time())
 
-    async def _receive_piece(self) -> bool:
+    async def _try_receive_piece(self) -> bool:
         """Wait for the next non-empty piece. Return False at the end of the body."""
         while not self.ended:
             try:
@@ -104,7 +104,7 @@ class UploadBody:
                 return True
         return False
 
-    def _advance_position(self, amount: int) -> None:
+    def _advance_and_check_length(self, amount: int) -> None:
         self.position += amount
         self.limit_size(self.size_max)
         if self.size is not None and self.position > self.size:

@@ -164,7 +164,7 @@ class ChunkSender:
             raise error from None
 
 
-class _ProposalState:
+class _ChunkProposalState:
     """The state of a chunk's proposal. The next chunk waits on it, so that chunks enter the log in order."""
 
     def __init__(self) -> None:
@@ -217,15 +217,15 @@ class ChunkWriter:
         Raises IncompleteBody, TooLarge, StorageFull or Unavailable (all not applied), or the error of ``verify``."""
         with self._sender.unwrap_exception_group():
             async with asyncio.TaskGroup() as chunks:
-                broken = await self._split_body(chunks, head)
+                broken = await self._split_and_send_body(chunks, head)
         if broken is not None:
             raise broken
         return await asyncio.shield(self._upload)
 
-    async def _split_body(self, chunks: asyncio.TaskGroup, head: bytes) -> errors.IncompleteBody | None:
+    async def _split_and_send_body(self, chunks: asyncio.TaskGroup, head: bytes) -> errors.IncompleteBody | None:
         """Split the body into chunks. If it is interrupted and ``keep_partial`` is set, return the error."""
         body, last, broken = self._body, None, None
-        verified = previous = _ProposalState()
+        verified = previous = _ChunkProposalState()
         verified.committed.set()
         if self._verify is None:
             verified.proposed.set()
@@ -233,14 +233,14 @@ class ChunkWriter:
             offset = body.position - len(head)
             size = len(head) + body.next_read_size(limits.CHUNK_BYTES - offset % limits.CHUNK_BYTES - len(head))
             if size == 0:
-                await body.expect_end()
+                await body.require_end_of_body()
                 break
             chunk, broken = await self._read_chunk(offset, size, head)
             if chunk is None:
                 break
             self._is_body_read = broken is not None or body.ended or body.next_read_size(1) == 0
-            after = _ProposalState()
-            task = chunks.create_task(self._send_chunk(chunk, previous, after))
+            after = _ChunkProposalState()
+            task = chunks.create_task(self._replicate_and_propose_chunk(chunk, previous, after))
             # Use a callback: a task that is cancelled before it starts never runs its ``finally`` block.
             task.add_done_callback(chunk.release)
             head, previous, last = b"", after, chunk
@@ -308,7 +308,9 @@ class ChunkWriter:
         self._in_flight_bytes.release(size)
         self._sender.memory.release(size)
 
-    async def _send_chunk(self, chunk: _PendingChunk, previous: _ProposalState, state: _ProposalState) -> None:
+    async def _replicate_and_propose_chunk(
+        self, chunk: _PendingChunk, previous: _ChunkProposalState, state: _ChunkProposalState
+    ) -> None:
         sender = self._sender
         if self._checksum is not None:
             async with self._checksum_lock:
@@ -327,7 +329,7 @@ class ChunkWriter:
             await self._propose_chunk(offset, ref, copies, previous, state)
 
     async def _propose_chunk(
-        self, offset: int, ref: ChunkRef, copies: PushResult, previous: _ProposalState, state: _ProposalState
+        self, offset: int, ref: ChunkRef, copies: PushResult, previous: _ChunkProposalState, state: _ChunkProposalState
     ) -> None:
         upload, sender = await asyncio.shield(self._upload), self._sender
         await previous.proposed.wait()

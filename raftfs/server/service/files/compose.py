@@ -17,7 +17,7 @@ from raftfs.errors import Conflict, InvalidRequest, NotFound, Pruned, TooLarge, 
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.authorization import require_role
 from raftfs.server.service.files.copy_ranges import RangeCopier, SourceRange
-from raftfs.server.service.files.patch_compaction import PatchCompactor, patch_fill_ratio
+from raftfs.server.service.files.patch_compaction import PatchCompactor, patch_series_fill_ratio
 from raftfs.server.service.files.uploads import UploadService
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.state import (
@@ -58,7 +58,7 @@ CompleteCommand: TypeAlias = CommitFile | PatchFile
 """A command for the new file, with its content filled in."""
 
 
-class Composer:
+class FileComposer:
     """Builds files from parts, on the leader."""
 
     def __init__(self, copier: RangeCopier, compactor: PatchCompactor, uploads: UploadService) -> None:
@@ -71,7 +71,7 @@ class Composer:
         file; and Conflict if the source files keep changing."""
         request_hash = hash_chunk(msgspec.msgpack.encode((command, parts), order="deterministic")) if write.key else b""
         result = await self.propose([(command, parts)], lambda ready: ready[0], request_hash, write)
-        await self._proposer.await_ack(write, result)
+        await self._proposer.await_ack_all_if_requested(write, result)
         return result
 
     async def propose(
@@ -92,7 +92,7 @@ class Composer:
             tries += 1
             try:
                 # Patch only on the first attempt: of two files in a transaction, only one can extend a patch series.
-                async with self._commands_with_content(compositions, write, may_patch=tries == 1) as ready:
+                async with self._prepare_commands_with_content(compositions, write, may_patch=tries == 1) as ready:
                     result = await self._proposer.propose(
                         command(ready), timeout_s=write.timeout_s, key=write.key, request_hash=request_hash
                     )
@@ -106,13 +106,13 @@ class Composer:
                 return result
 
     @asynccontextmanager
-    async def _commands_with_content(
+    async def _prepare_commands_with_content(
         self, compositions: Sequence[Composition], write: WriteOptions, *, may_patch: bool
     ) -> AsyncIterator[list[CompleteCommand]]:
         """Yield the commands with their content (inline, patches or an upload), to be proposed inside the ``with``
         block. If a source has changed by then, the proposal raises Conflict and composition must start over."""
         started, staged = list[int](), list[int]()
-        async with self._uploads.acquire_slot(write):
+        async with self._uploads.acquire_upload_slot(write):
             try:
                 ready, patch_budget = list[CompleteCommand](), limits.PATCH_BYTES_MAX if may_patch else 0
                 for command, parts in compositions:
@@ -159,7 +159,7 @@ class Composer:
             sources[command.sources[0]], timeout_s
         ):
             return PatchFile(command, patches)
-        await self._compact_sources(ranges, timeout_s)
+        await self._compact_patched_sources(ranges, timeout_s)
         async with self._sender.memory.hold(3 * limits.CHUNK_BYTES):
             started.append(upload := await self._uploads.start(command.path, write))
             await self._copier.copy_to_upload(upload, ranges, write, limits.COMPOSE_WRITTEN_BYTES_MAX)
@@ -172,13 +172,15 @@ class Composer:
 
         def is_patchable() -> bool:
             patched = self._reader.patched_content(source.content)
-            return patched is None or (patched.accepts_patches(source.stat.size) and patch_fill_ratio(patched) < 2)
+            return patched is None or (
+                patched.accepts_more_patches(source.stat.size) and patch_series_fill_ratio(patched) < 2
+            )
 
         if not is_patchable():
             await self._compactor.compact(source.content, timeout_s)
         return is_patchable()
 
-    async def _compact_sources(self, ranges: Sequence[SourceRange], timeout_s: float) -> None:
+    async def _compact_patched_sources(self, ranges: Sequence[SourceRange], timeout_s: float) -> None:
         """Compact the sources for which many patched chunks would have to be rewritten. Compaction does that work once
         for all copies of a source, and continues if the request ends."""
         lengths = Counter[int]()

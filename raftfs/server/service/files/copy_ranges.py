@@ -71,13 +71,13 @@ class _UploadBuilder:
         for one in ranges:
             await self._add_range(one)
         await self._flush_buffer()
-        await self._flush_references()
+        await self._flush_chunk_references()
 
     async def _add_range(self, source: SourceRange) -> None:
         """Reference the whole chunks of a range, and buffer the bytes between them."""
         at = scanned = source.start
         while scanned < source.stop:
-            chunks, scanned = self._reader.reusable_chunks(
+            chunks, scanned = self._reader.find_reusable_chunks(
                 source.version.content, scanned, source.stop, limits.COMPOSE_CHUNKS_MAX
             )
             for content, offset, chunk in chunks:
@@ -87,9 +87,9 @@ class _UploadBuilder:
                     await self._buffer_range(source, offset, at)
                 else:
                     await self._flush_buffer()
-                    self._add_reference(ContentRange(content, offset, chunk.length))
+                    self._queue_chunk_reference(ContentRange(content, offset, chunk.length))
             if scanned < source.stop:
-                await self._flush_references()
+                await self._flush_chunk_references()
         await self._buffer_range(source, at, source.stop)
 
     async def _buffer_range(self, source: SourceRange, start: int, stop: int) -> None:
@@ -111,7 +111,7 @@ class _UploadBuilder:
             del self._buffer[:length]
 
     async def _write_chunk(self, data: bytes) -> None:
-        await self._flush_references()
+        await self._flush_chunk_references()
         self._written += len(data)
         if self._written > self._written_max:
             raise TooLarge(
@@ -127,14 +127,14 @@ class _UploadBuilder:
             command = UploadChunk(self._upload, self._offset, ChunkRef(digest, len(data)))
             self._update_offset(await sender.propose_with_resend(command, await resend(), resend, self._write))
 
-    def _add_reference(self, more: ContentRange) -> None:
+    def _queue_chunk_reference(self, more: ContentRange) -> None:
         last = self._references[-1] if self._references else None
         if last is not None and (last.content, last.start + last.length) == (more.content, more.start):
             self._references[-1] = ContentRange(last.content, last.start, last.length + more.length)
         else:
             self._references.append(more)
 
-    async def _flush_references(self) -> None:
+    async def _flush_chunk_references(self) -> None:
         if self._references:
             ranges, self._references = self._references, []
             command = UploadCopy(self._upload, self._offset, ranges)

@@ -14,7 +14,7 @@ from raftfs.server.service.authorization import Caller
 
 
 @dataclass(eq=False, slots=True)
-class ActiveDownload:
+class ActiveZipDownload:
     """A ZIP download in progress. ``waiting_since_s``: the event loop time since which the client has not accepted the
     next piece; None while the node is producing that piece."""
 
@@ -23,35 +23,35 @@ class ActiveDownload:
     waiting_since_s: float | None = None
 
 
-class DownloadSlots:
+class ZipDownloadLimiter:
     """Admission control for ZIP downloads, so that no client can lock out the others. Each token gets only some of the
     slots, as do all share visitors together. A stalled download loses its slot when another download needs it."""
 
     def __init__(self) -> None:
         self.stall_timeout_s = ARCHIVE_STALL_S
-        self._slots: set[ActiveDownload] = set()
+        self._slots: set[ActiveZipDownload] = set()
 
     def __repr__(self) -> str:
-        return f"<DownloadSlots, {len(self._slots)} in use>"
+        return f"<ZipDownloadLimiter, {len(self._slots)} in use>"
 
     @contextmanager
-    def acquire(self, caller: Caller | None) -> Iterator[ActiveDownload]:
+    def acquire(self, caller: Caller | None) -> Iterator[ActiveZipDownload]:
         """Hold a slot for the current task, which is cancelled if it loses the slot. Raises Overloaded."""
         owner = None if caller is None else "visitors of shares" if caller.share is not None else repr(caller.name)
         if owner is not None:
             own = [slot for slot in self._slots if slot.owner == owner]
-            self._ensure_free_slot(own, ARCHIVES_PER_CALLER_MAX, f" to {owner}")
-        self._ensure_free_slot(list(self._slots), ARCHIVES_MAX, "")
+            self._evict_stalled_or_reject(own, ARCHIVES_PER_CALLER_MAX, f" to {owner}")
+        self._evict_stalled_or_reject(list(self._slots), ARCHIVES_MAX, "")
         task = asyncio.current_task()
         assert task is not None
-        slot = ActiveDownload(owner, task)
+        slot = ActiveZipDownload(owner, task)
         self._slots.add(slot)
         try:
             yield slot
         finally:
             self._slots.discard(slot)
 
-    def _ensure_free_slot(self, competing: list[ActiveDownload], limit: int, which: str) -> None:
+    def _evict_stalled_or_reject(self, competing: list[ActiveZipDownload], limit: int, which: str) -> None:
         if len(competing) < limit:
             return
         now_s = asyncio.get_running_loop().time()

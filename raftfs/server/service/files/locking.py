@@ -40,15 +40,17 @@ class LockService:
         self._proposer.require_leader()
         self._access.authorize(command)
         if command.kind != "none":
-            self._check_inode("writer" if command.kind == "write" else "reader", command.path, command.inode, revision)
+            self._require_inode_at_path(
+                "writer" if command.kind == "write" else "reader", command.path, command.inode, revision
+            )
             await self._recall_delegation(command.path, command.inode, self._proposer.timeout_s(write.timeout_s))
         return await self._proposer.write(command, write)
 
-    async def delegate(self, command: Delegate, write: WriteOptions, revision: int | None = None) -> Result:
+    async def delegate_locks(self, command: Delegate, write: WriteOptions, revision: int | None = None) -> Result:
         """Delegate the locks of a file to a lease, on the leader. Raises NotFound, and the errors of any write."""
         self._proposer.require_leader()
         self._access.authorize(command)
-        self._check_inode("writer", command.path, command.inode, revision)
+        self._require_inode_at_path("writer", command.path, command.inode, revision)
         return await self._proposer.write(command, write)
 
     async def list_locks(
@@ -57,7 +59,7 @@ class LockService:
         """Return the locks on a file. Raises Forbidden, NotFound, and the errors of a linearizable read."""
         require_role("reader", path)
         await self._access.require_valid_caller(timeout_s)
-        self._check_inode("reader", path, inode, revision)
+        self._require_inode_at_path("reader", path, inode, revision)
         while True:
             await self._recall_delegation(path, inode, timeout_s)
             with self._reader.transaction():
@@ -65,7 +67,7 @@ class LockService:
                 if self._reader.delegation(path, now_ms, inode) is None:
                     return self._reader.locks(path, now_ms, inode)
 
-    def _check_inode(self, role: str, path: str, inode: int | None, revision: int | None) -> None:
+    def _require_inode_at_path(self, role: str, path: str, inode: int | None, revision: int | None) -> None:
         """Raise NotFound unless the inode is at ``path``, now or at ``revision``. Permissions apply to paths, so
         without this check a caller could lock files outside its scope by inode number."""
         if inode is None or has_role(role, paths.ROOT):
@@ -80,7 +82,7 @@ class LockService:
         """Return a lease's delegations, each with whether it is recalled. The read is linearizable."""
         require_role("writer", lease.name)
         await self._access.require_valid_caller(timeout_s)
-        recalled, caller = await self._query_leader_recalls(lease.token, None), current_caller()
+        recalled, caller = await self._exchange_recalls_with_leader(lease.token, None), current_caller()
         return [
             (one, one.number in recalled) for one in self._reader.delegations(lease, self._access.lease_time_ms())
             if caller is None or one.inode is not None or caller.has_role("reader", one.path)
@@ -99,15 +101,15 @@ class LockService:
                     outcome="not_applied",
                 )
             with suppress(RaftfsError):
-                await self._query_leader_recalls(found.token, found.number)
+                await self._exchange_recalls_with_leader(found.token, found.number)
             await asyncio.sleep(backoff_s)
             backoff_s = min(1.2 * backoff_s, limits.RECALL_LOOK_S_MAX)
 
-    async def _query_leader_recalls(self, token: int, number: int | None) -> list[int]:
+    async def _exchange_recalls_with_leader(self, token: int, number: int | None) -> list[int]:
         """Recall delegation ``number``, if given, of lease ``token`` on the leader. List the lease's recalls."""
         leader = self._consensus.leader_id
         if leader is None or self._consensus.is_leader:
-            return self._update_delegation_recalls(token, number)
+            return self._record_and_list_recalls(token, number)
         request = msgspec.msgpack.encode((token, number))
         with suppress(InvalidRequest, *UNDECODABLE):  # a leader of an older release has no delegations
             return _RESPONSE_DECODER.decode(
@@ -120,9 +122,9 @@ class LockService:
             token, number = _REQUEST_DECODER.decode(payload)
         except UNDECODABLE:
             raise InvalidRequest("invalid request for delegation recalls") from None
-        return msgspec.msgpack.encode(self._update_delegation_recalls(token, number))
+        return msgspec.msgpack.encode(self._record_and_list_recalls(token, number))
 
-    def _update_delegation_recalls(self, token: int, number: int | None) -> list[int]:
+    def _record_and_list_recalls(self, token: int, number: int | None) -> list[int]:
         now_s = asyncio.get_running_loop().time()
         self._recalls = {recall: until_s for recall, until_s in self._recalls.items() if until_s > now_s}
         if number is not None:

@@ -15,13 +15,13 @@ from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.authorization import readable_subtrees, require_history_access, require_revision_access
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.service.files.download_limit import DownloadSlots
+from raftfs.server.service.files.download_limit import ZipDownloadLimiter
 from raftfs.server.service.files.reads import DownloadMemoryLimits, OpenFile, ReadGate
 from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import ReadInfo, ReadOptions, WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.repair.content_repair import ContentRepair
-from raftfs.server.service.workers import ReaderThread
+from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import ChunkRef, ExportedEntry, ExportPage, Page, Reader, cursor_revision
 from raftfs.server.state.commands import FileVersion, Remove, Result, Stat
 
@@ -38,25 +38,25 @@ class Files:
     """
 
     def __init__(
-        self, context: ServiceContext, lists: ReaderThread, read_gate: ReadGate, proposer: Proposer, replicas: Replicas,
-        repair: ContentRepair,
+        self, context: ServiceContext, lists: DatabaseReaderThread, read_gate: ReadGate, proposer: Proposer,
+        replicas: Replicas, repair: ContentRepair,
     ) -> None:  # fmt: skip
         self._reader, self._list_thread, self._read_gate = context.reader, lists, read_gate
         self._proposer, self._replicas, self._repair = proposer, replicas, repair
         self._read_memory, self._workers = DownloadMemoryLimits(), context.workers
-        self.holds, self.archive_slots = context.holds, DownloadSlots()
+        self.holds, self.archive_slots = context.holds, ZipDownloadLimiter()
         self._digests: dict[bytes, bytes] = {}  # recipe of a patched or cut chunk (see ``ExportedEntry``) → its digest
         self._failed_reads: dict[bytes, int] = {}  # recipe → number of failed reads
 
     async def stat(self, path: str, read: ReadOptions) -> tuple[Stat, ReadInfo]:
         """Return the entry at the path, or raise NotFound. Metadata is omitted for a directory that the caller sees
         only as an ancestor of readable paths."""
-        found, info = await self._look_up(path, read, self._reader.stat)
+        found, info = await self._authorize_and_look_up(path, read, self._reader.stat)
         return msgspec.structs.replace(found, metadata={}) if readable_subtrees(found.path) else found, info
 
     async def open(self, path: str, read: ReadOptions) -> OpenFile:
         """Open a version of the file for reading. Raises NotFound, IsADirectory."""
-        version, info = await self._look_up(path, read, self._reader.open)
+        version, info = await self._authorize_and_look_up(path, read, self._reader.open)
         return self._open_version(version, info, read.revision)
 
     def open_unchecked(self, path: str, info: ReadInfo) -> OpenFile:
@@ -71,7 +71,7 @@ class Files:
         hold = partial(self.holds.hold_for_download, info.revision if revision is None else revision, "file")
         return OpenFile(version, info, self._reader, self._replicas, self._read_memory, self._repair, hold)
 
-    async def _look_up(
+    async def _authorize_and_look_up(
         self, path: str, read: ReadOptions, get: Callable[[str, int | None], T | None]
     ) -> tuple[T, ReadInfo]:
         path = normalize(path)
@@ -113,7 +113,7 @@ class Files:
                 f"listing {path or 'all files'} timed out, because other listings are queued before it"
             ) from None
         if pinned is not None and isinstance(found, Page | ExportPage):
-            self.holds.on_listing_page(pinned, is_last=found.next is None)
+            self.holds.renew_or_release_listing_hold(pinned, is_last=found.next is None)
         return found, info
 
     async def export(

@@ -22,7 +22,7 @@ from raftfs.server.state.storage.patches import PatchedContent
 _log = logging.getLogger(__name__)
 
 
-def patch_fill_ratio(patched: PatchedContent) -> float:
+def patch_series_fill_ratio(patched: PatchedContent) -> float:
     """Return a file's patches as a ratio of the limit: at 1 they are compacted, at 2 no more are accepted."""
     return max(
         patched.bytes / limits.FOLD_BYTES_MAX, patched.patches / limits.FOLD_PATCHES_MAX,
@@ -32,7 +32,7 @@ def patch_fill_ratio(patched: PatchedContent) -> float:
 
 def _is_compaction_due(patched: PatchedContent) -> bool:
     written = min(patched.size, patched.chunks * limits.CHUNK_BYTES)
-    return patch_fill_ratio(patched) >= 1 or patched.bytes >= max(
+    return patch_series_fill_ratio(patched) >= 1 or patched.bytes >= max(
         limits.SEALED_BYTES_MIN, written / limits.FOLD_COST_TIMES
     )
 

@@ -24,7 +24,7 @@ from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import FileVersion, Stat
 from raftfs.server.state.storage.patches import apply_patches
-from raftfs.server.state.storage.pieces import Piece
+from raftfs.server.state.storage.pieces import ContentPiece
 
 _LOOKUP_BYTES: Final = 256 * limits.CHUNK_BYTES  # the pieces of a longer range are looked up in steps of this size
 _PATCHED_LOOKUP_BYTES: Final = 16 * limits.CHUNK_BYTES  # the step size if patch data is read as well
@@ -69,7 +69,7 @@ class ReadGate:
     def build_read_info(self, reader: Reader, read: ReadOptions, age_ms: int | None) -> ReadInfo:
         """Return the revision and staleness to report for a read. Raises InvalidRequest if the requested revision does
         not exist yet (Unavailable if this node may be lagging), and Unauthorized if the token is no longer valid."""
-        self._access.check_credentials(reader)
+        self._access.require_valid_credentials(reader)
         stale = read.consistency != "linearizable"
         if read.revision is not None and read.revision > (newest := reader.newest_revision()):
             detail = f"revision {read.revision} was requested, but this node is at revision {newest}"
@@ -80,11 +80,11 @@ class ReadGate:
 class _PieceRange(msgspec.Struct, frozen=True):
     """The bytes [start, stop) of one piece (a chunk or inline data) of a file."""
 
-    piece: Piece
+    piece: ContentPiece
     start: int
     stop: int
 
-    def extract(self, data: bytes | LocalPart) -> bytes | LocalPart:
+    def extract_patched_bytes(self, data: bytes | LocalPart) -> bytes | LocalPart:
         """Return this range of the piece's data, with patches applied. A ``LocalPart`` is already cut to the range."""
         if not isinstance(data, LocalPart) and self.stop - self.start != len(data):
             data = data[self.start : self.stop]
@@ -94,7 +94,7 @@ class _PieceRange(msgspec.Struct, frozen=True):
         return apply_patches(data, self.piece.offset + self.start, self.piece.patches)
 
 
-class _Prefetch(msgspec.Struct, frozen=True):
+class _ChunkPrefetch(msgspec.Struct, frozen=True):
     """A chunk fetch in flight. Its length is reserved in ``budget`` until the consumer has received its bytes."""
 
     task: asyncio.Task[bytes | LocalPart]
@@ -150,7 +150,7 @@ class OpenFile:
     def read_parts(self, start: int, stop: int) -> AsyncGenerator[bytes | LocalPart, None]:
         """Like ``read``, but may yield ``LocalPart`` objects (file ranges or buffers) for a thread to send. The caller
         must finish with each one before requesting the next. Requires 0 <= start <= stop <= size."""
-        return self._stream(start, stop, as_parts=True)
+        return self._stream_with_prefetch(start, stop, as_parts=True)
 
     def read_inline(self, start: int, stop: int) -> bytes | None:
         """Return bytes [start, stop), which must be in range, if the file is stored inline; otherwise None."""
@@ -161,30 +161,32 @@ class OpenFile:
             if data:
                 yield data
             return
-        async with aclosing(self._stream(start, stop, as_parts=False)) as pieces:
+        async with aclosing(self._stream_with_prefetch(start, stop, as_parts=False)) as pieces:
             async for piece in pieces:
                 assert isinstance(piece, bytes)
                 yield piece
 
-    async def _stream(self, start: int, stop: int, *, as_parts: bool) -> AsyncGenerator[bytes | LocalPart, None]:
+    async def _stream_with_prefetch(
+        self, start: int, stop: int, *, as_parts: bool
+    ) -> AsyncGenerator[bytes | LocalPart, None]:
         """Yield the bytes [start, stop) piece by piece, prefetching later chunks while one is being sent."""
         patched = self._reader.patched_content(self._version.content) if stop - start > limits.CHUNK_BYTES else None
         patch_bytes = 0 if patched is None else min(patched.bytes, stop - start, limits.READ_PATCH_BYTES_MAX)
         if patch_bytes:
             await self._wait_for_memory(self._memory.patches, patch_bytes)
         parts: deque[_PieceRange] = deque()
-        prefetches: deque[_Prefetch] = deque()
+        prefetches: deque[_ChunkPrefetch] = deque()
         spare: list[memoryview] = []  # the previous chunk's buffer; reusing memory is much faster than allocating it
         protected = ExitStack()
         try:
-            await self._look_up_and_pin(
+            await self._collect_and_pin_pieces(
                 start, stop, _PATCHED_LOOKUP_BYTES if patch_bytes else _LOOKUP_BYTES, parts, protected
             )
             while parts or prefetches:
                 if not prefetches:
                     part = parts.popleft()
                     if part.piece.data is not None:
-                        yield part.extract(part.piece.data)
+                        yield part.extract_patched_bytes(part.piece.data)
                         continue
                     await self._wait_for_memory(self._memory.current_chunks, part.piece.length)
                     prefetches.append(self._start_fetch(part, as_parts))
@@ -192,7 +194,7 @@ class OpenFile:
                 spare.clear()  # no memory budget accounts for it
                 part, data = prefetches[0].part, await prefetches[0].task
                 self._read_ahead(parts, prefetches, as_parts, spare)
-                yield part.extract(data)
+                yield part.extract_patched_bytes(data)
                 if isinstance(data, MemoryPart) and not data.data.readonly:
                     spare.append(data.data)
                 del data
@@ -205,7 +207,7 @@ class OpenFile:
             with protected:
                 await asyncio.gather(*(chunk.task for chunk in prefetches), return_exceptions=True)
 
-    async def _look_up_and_pin(
+    async def _collect_and_pin_pieces(
         self, start: int, stop: int, step: int, parts: deque[_PieceRange], protected: ExitStack
     ) -> None:
         """Append the pieces of bytes [start, stop) to ``parts``, ``step`` bytes at a time. They are protected from
@@ -216,7 +218,7 @@ class OpenFile:
         while start < stop:
             end = min(stop, start - start % limits.CHUNK_BYTES + step)
             found = await self._repair.read_with_repair(
-                partial(self._find_parts, start, end), self.stat.path or "the file"
+                partial(self._find_piece_ranges, start, end), self.stat.path or "the file"
             )
             digests = [part.piece.digest for part in found if part.piece.digest is not None]
             self._replicas.store.pin(*digests)
@@ -237,7 +239,7 @@ class OpenFile:
             ) from None
 
     def _read_ahead(
-        self, parts: deque[_PieceRange], prefetches: deque[_Prefetch], as_parts: bool, spare: list[memoryview]
+        self, parts: deque[_PieceRange], prefetches: deque[_ChunkPrefetch], as_parts: bool, spare: list[memoryview]
     ) -> None:
         """Prefetch the chunks after the current one, as far as memory allows."""
         while parts and parts[0].piece.data is None and len(prefetches) <= limits.READ_AHEAD_CHUNKS:
@@ -248,15 +250,15 @@ class OpenFile:
                 fetching = self._fetch_into_buffer(part, spare.pop() if spare else None)
             else:
                 fetching = self._fetch(part, False)
-            prefetches.append(_Prefetch(asyncio.create_task(fetching), part, self._memory.read_ahead))
+            prefetches.append(_ChunkPrefetch(asyncio.create_task(fetching), part, self._memory.read_ahead))
 
-    def _start_fetch(self, part: _PieceRange, as_parts: bool) -> _Prefetch:
-        return _Prefetch(asyncio.create_task(self._fetch(part, as_parts)), part, self._memory.current_chunks)
+    def _start_fetch(self, part: _PieceRange, as_parts: bool) -> _ChunkPrefetch:
+        return _ChunkPrefetch(asyncio.create_task(self._fetch(part, as_parts)), part, self._memory.current_chunks)
 
     async def _fetch_into_buffer(self, part: _PieceRange, buffer: memoryview | None) -> bytes | LocalPart:
         chunk = part.piece.chunk
-        if part.stop - part.start == limits.CHUNK_BYTES and not self._replicas.store.has_verified(chunk.digest):
-            data = await self._replicas.load_local(chunk, buffer)
+        if part.stop - part.start == limits.CHUNK_BYTES and not self._replicas.store.is_known_intact(chunk.digest):
+            data = await self._replicas.read_local_into_buffer(chunk, buffer)
             if data is not None:
                 return MemoryPart(data)
             found = await self._fetch(part, True)
@@ -278,7 +280,7 @@ class OpenFile:
             lru_put(self._memory.chunk_cache, chunk.digest, data, limits.READ_RECENT_CHUNKS_MAX)
         return data
 
-    async def _find_parts(self, start: int, stop: int) -> list[_PieceRange]:
+    async def _find_piece_ranges(self, start: int, stop: int) -> list[_PieceRange]:
         """Return the pieces that hold bytes [start, stop). Raises Pruned if the version was pruned since opening."""
         pieces = self._reader.read_pieces(self._version.content, start, stop)
         parts = [

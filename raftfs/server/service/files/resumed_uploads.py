@@ -23,7 +23,7 @@ _log = logging.getLogger(__name__)
 _PAGE_BYTES = limits.BACKFILL_PAGE_CHUNKS * limits.CHUNK_BYTES
 
 
-class UploadVerifier:
+class ResumedUploadVerifier:
     """Verifies that a resumed upload still has all its chunks. Once per process is enough: recovery needs a restart."""
 
     def __init__(self, context: ServiceContext, proposer: Proposer, replicas: Replicas) -> None:
@@ -53,7 +53,7 @@ class UploadVerifier:
     async def _has_all_chunks(self, upload: UploadState) -> bool:
         for start in range(0, upload.offset, _PAGE_BYTES):
             digests = [ref.digest for _, ref in self._reader.upload_chunks(upload.id, start, start + _PAGE_BYTES)]
-            here = await self._workers.run(self._replicas.presence_flags, digests)
+            here = await self._workers.run(self._replicas.local_presence_flags, digests)
             if elsewhere := [digest for digest, is_here in zip(digests, here, strict=True) if not is_here]:
                 owners, all_responded = await self._replicas.locate_replicas(elsewhere)
                 if all(owners.values()):

@@ -26,7 +26,7 @@ _WORKER_ARGUMENTS: Final = (
 )  # fmt: skip
 
 
-class Thumbnails:
+class ThumbnailService:
     def __init__(self) -> None:
         # (inode, content revision) → the thumbnail, or the reason why there is none
         self._cache: OrderedDict[tuple[int, int], bytes | str] = OrderedDict()
@@ -83,7 +83,7 @@ async def _generate_thumbnail(opened: OpenFile) -> bytes | str:
     try:
         # The worker limits its own CPU time; this timeout covers a busy machine or slow input.
         async with asyncio.timeout(2 * limits.THUMBNAIL_S_MAX):
-            await _send_image(opened, process)
+            await _send_image_to_worker(opened, process)
             image, problem = await process.communicate()
     except TimeoutError:
         raise Overloaded(f"the thumbnail of {opened.stat.path} was not ready in time", retry_after_s=1.0) from None
@@ -98,7 +98,7 @@ async def _generate_thumbnail(opened: OpenFile) -> bytes | str:
     return problem.decode("utf-8", "replace").strip()[-300:] or "it needs too much memory or time"
 
 
-async def _send_image(opened: OpenFile, process: Process) -> None:
+async def _send_image_to_worker(opened: OpenFile, process: Process) -> None:
     """Write the image to the worker's stdin. The worker may exit before it has read everything."""
     assert process.stdin is not None
     async with aclosing(opened.read(0, opened.stat.size)) as pieces:

@@ -14,8 +14,8 @@ from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.append_compaction import AppendCompactor
 from raftfs.server.service.files.chunk_writer import ChunkSender
-from raftfs.server.service.files.compose import CompleteCommand, ComposePart, Composer
-from raftfs.server.service.files.resumed_uploads import UploadVerifier
+from raftfs.server.service.files.compose import CompleteCommand, ComposePart, FileComposer
+from raftfs.server.service.files.resumed_uploads import ResumedUploadVerifier
 from raftfs.server.service.files.uploads import NO_UPLOAD
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
@@ -25,7 +25,7 @@ from raftfs.server.state import Append, CommitFile, Operation, Result, Transacti
 class TransactionRunner:
     def __init__(
         self, context: ServiceContext, proposer: Proposer, sender: ChunkSender, compactor: AppendCompactor,
-        composer: Composer, verifier: UploadVerifier,
+        composer: FileComposer, verifier: ResumedUploadVerifier,
     ) -> None:  # fmt: skip
         self._reader, self._proposer, self._sender = context.reader, proposer, sender
         self._compactor, self._composer, self._verifier = compactor, composer, verifier
@@ -41,7 +41,7 @@ class TransactionRunner:
         first rejected operation, PreconditionFailed for a condition (named in the detail), TooLarge, UploadNotFound,
         and the errors of other writes.
         """
-        self._proposer.check_write_can_be_acked(write)
+        self._proposer.require_write_can_be_acked(write)
         request: tuple[object, ...] = (command, sorted(uploads.items()))
         if composed:
             request = (*request, sorted(composed.items()))
@@ -62,8 +62,8 @@ class TransactionRunner:
                 command, timeout_s=write.timeout_s, key=write.key, request_hash=request_hash
             )
         if not result.replayed:
-            self._report_appends(command, result)
-        await self._proposer.await_ack(write, result)
+            self._notify_compactor_of_appends(command, result)
+        await self._proposer.await_ack_all_if_requested(write, result)
         return result
 
     async def _compose_and_propose(
@@ -91,7 +91,7 @@ class TransactionRunner:
         found = self._reader.find_upload(name)
         return msgspec.structs.replace(operation, upload=NO_UPLOAD if found is None else found.id)
 
-    def _report_appends(self, command: Transaction, result: Result) -> None:
+    def _notify_compactor_of_appends(self, command: Transaction, result: Result) -> None:
         for operation, done in zip(command.operations, result.operations, strict=True):
             if isinstance(operation, Append):
                 self._compactor.on_append(done.inode, done.size, operation.size)

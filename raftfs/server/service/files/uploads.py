@@ -32,10 +32,10 @@ from raftfs.server.service.files.chunk_writer import (
     interrupted_upload_error,
     write_small_uploads,
 )
-from raftfs.server.service.files.resumed_uploads import UploadVerifier
+from raftfs.server.service.files.resumed_uploads import ResumedUploadVerifier
 from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import WriteOptions
-from raftfs.server.service.proposals import Proposer, fingerprint, raise_if_rejected, under_lease
+from raftfs.server.service.proposals import Proposer, raise_if_rejected, request_fingerprint, under_lease
 from raftfs.server.state.commands import (
     Append,
     Code,
@@ -75,7 +75,7 @@ class UploadService:
         proposer: Proposer,
         sender: ChunkSender,
         compactor: AppendCompactor,
-        verifier: UploadVerifier,
+        verifier: ResumedUploadVerifier,
     ) -> None:
         self.verifier = verifier
         self._proposer, self._sender, self._compactor = proposer, sender, compactor
@@ -103,7 +103,7 @@ class UploadService:
                 self.verifier.mark_intact(existing.id)
         return existing.id
 
-    async def finish(
+    async def commit_upload(
         self, upload: int, command: CommitCommand, write: WriteOptions, sha256: bytes | None = None
     ) -> Result:
         """Commit the upload's bytes, or the command's inline data if it has any."""
@@ -158,13 +158,13 @@ class UploadService:
         if isinstance(command, Append) and result.stat is not None and not result.replayed:
             self._compactor.on_append(result.stat.inode, result.stat.size, body.position)
         if result.stat is not None:
-            await self._proposer.await_ack(write, result)
+            await self._proposer.await_ack_all_if_requested(write, result)
         return result
 
     async def _put_inline(
         self, command: CommitCommand, data: bytes, sha256: bytes | None, write: WriteOptions
     ) -> Result:
-        self._proposer.check_write_can_be_acked(write)
+        self._proposer.require_write_can_be_acked(write)
         if sha256 is not None:
             check_digest("sha-256", hashlib.sha256(data).digest(), sha256)
         command = msgspec.structs.replace(command, size=len(data), data=data)
@@ -185,8 +185,8 @@ class UploadService:
         if existing is not None:
             require_upload_access(existing.path)
         require_offset(existing, body)
-        await self._precheck_commit(command, size, sha256, write)
-        async with self.acquire_slot(write):
+        await self._reject_early_if_commit_fails(command, size, sha256, write)
+        async with self.acquire_upload_slot(write):
             # Start the upload while the first chunk is in flight. Use a background task: if this call is cancelled
             # before the id is known, the upload must still be aborted.
             upload = self._background.spawn(
@@ -199,7 +199,7 @@ class UploadService:
                     body,
                     write,
                     upload,
-                    tail=self._tail_chunks(existing),
+                    tail=self._chunks_after_last_boundary(existing),
                     file_size=size,
                     keep_partial=name is not None,
                     checksum=checksum,
@@ -210,7 +210,9 @@ class UploadService:
                     return Result(Code.OK, 0, upload=self._get_upload(name))
                 if checksum is not None and sha256 is not None:
                     check_digest("sha-256", checksum.digest(), sha256)
-                return await self.finish(upload_id, msgspec.structs.replace(command, size=body.position), write, sha256)
+                return await self.commit_upload(
+                    upload_id, msgspec.structs.replace(command, size=body.position), write, sha256
+                )
             except BaseException as error:
                 if name is None or is_permanent_error(error):
                     self.abort(upload)
@@ -233,7 +235,7 @@ class UploadService:
             lru_put(self._hashes, existing.id, (offset, sha256.copy()), limits.UPLOADS_AT_ONCE_MAX)
         return sha256
 
-    def _tail_chunks(self, upload: UploadState | None) -> list[ChunkAtOffset]:
+    def _chunks_after_last_boundary(self, upload: UploadState | None) -> list[ChunkAtOffset]:
         if upload is None:
             return []
         return self._reader.upload_chunks(upload.id, upload.offset - upload.offset % limits.CHUNK_BYTES)
@@ -242,7 +244,7 @@ class UploadService:
         self, command: CommitCommand, size: int | None, sha256: bytes | None, write: WriteOptions
     ) -> Result | None:
         """Return the earlier result for the idempotency key, if any, so that a retry need not resend its bytes."""
-        found = None if write.key is None else self._reader.stored_result(write.key)
+        found = None if write.key is None else self._reader.find_idempotent_result(write.key)
         if found is None:
             return None
         if size is None:
@@ -250,10 +252,10 @@ class UploadService:
                 return None  # only the commit can show whether it is the same request
             size = found[1].stat.size
         return self._proposer.find_earlier_result(
-            write, fingerprint(msgspec.structs.replace(command, size=size), sha256)
+            write, request_fingerprint(msgspec.structs.replace(command, size=size), sha256)
         )
 
-    async def _precheck_commit(
+    async def _reject_early_if_commit_fails(
         self, command: CommitCommand, size: int | None, sha256: bytes | None, write: WriteOptions
     ) -> None:
         """Reject a write before its bytes are sent, if its commit would be rejected.
@@ -262,13 +264,13 @@ class UploadService:
         cannot exist. The state machine either rejects the command, and records that under the idempotency key, or
         reports the missing upload, which means that nothing else is wrong.
         """
-        if size is None or not self._may_be_rejected(command):
+        if size is None or not self._commit_may_be_rejected(command):
             return
         command = msgspec.structs.replace(command, size=size, upload=NO_UPLOAD)
         with suppress(errors.UploadNotFound):
             await self._proposer.submit(command, write, sha256=sha256)
 
-    def _may_be_rejected(self, command: CommitCommand) -> bool:
+    def _commit_may_be_rejected(self, command: CommitCommand) -> bool:
         """Return True if the local state suggests a rejection. Always True with quotas, which depend on the size."""
         existing, parent = self._reader.stat(command.path), self._reader.stat(paths.split(command.path)[0])
         if isinstance(command, Append):
@@ -308,7 +310,7 @@ class UploadService:
                         require_offset(upload, UploadBody(data, len(data)))
                         missing.append(SmallUpload(part, upload, data))
             if missing:
-                async with self.acquire_slot(write):
+                async with self.acquire_upload_slot(write):
                     await write_small_uploads(
                         self._sender, missing, write, lambda one: self.start(path, write, one.name, one.upload)
                     )
@@ -323,7 +325,7 @@ class UploadService:
         self._proposer.require_leader()
         path = paths.normalize(path)
         # The key belongs to the start of the upload, so the outcome of this check must not be stored under it.
-        await self._precheck_commit(
+        await self._reject_early_if_commit_fails(
             _command_from_plan(path, plan), plan.size, None, msgspec.structs.replace(write, key=None)
         )
         result = await self._proposer.submit(UploadBegin(path, self._expiry_ms, name, plan), write)
@@ -346,7 +348,7 @@ class UploadService:
             checksum = hashlib.new(algorithm) if algorithm else None
             verify = None if checksum is None else lambda: check_digest(algorithm, checksum.digest(), digest)
             write = _with_upload_ack_mode(upload, write)
-            async with self.acquire_slot(write):
+            async with self.acquire_upload_slot(write):
                 upload_id = self._background.spawn(
                     self.start(upload.path, write, name, upload), f"upload to {upload.path}"
                 )
@@ -355,7 +357,7 @@ class UploadService:
                     body,
                     write,
                     upload_id,
-                    tail=self._tail_chunks(upload),
+                    tail=self._chunks_after_last_boundary(upload),
                     file_size=body.size_max,
                     keep_partial=True,
                     checksum=checksum,
@@ -366,20 +368,20 @@ class UploadService:
     async def _commit_if_complete(self, upload: UploadState, write: WriteOptions) -> UploadProgress:
         plan, name = upload.plan, upload.name or ""
         if plan is None or upload.offset != plan.size:
-            return _pending_progress(upload)
+            return _progress_of_pending_upload(upload)
         command = _command_from_plan(upload.path, plan)
         write = msgspec.structs.replace(_with_upload_ack_mode(upload, write), key=_commit_idempotency_key(name))
         if not upload.offset:  # an empty file has no chunks; its content is inline
             command = msgspec.structs.replace(command, data=b"")
         with under_lease(plan.lease):  # the plan's lease applies, not this request's
             try:
-                result = await self.finish(upload.id, command, write)
+                result = await self.commit_upload(upload.id, command, write)
             except errors.RaftfsError as error:
                 if is_permanent_error(error):
                     self.abort(upload.id)
                 raise
-        await self._proposer.await_ack(write, result)
-        return _final_progress(name, result)
+        await self._proposer.await_ack_all_if_requested(write, result)
+        return _progress_of_committed_upload(name, result)
 
     # All named uploads.
 
@@ -392,13 +394,13 @@ class UploadService:
     def peek_progress(self, name: str) -> UploadProgress:
         """Return a lower bound of an upload's progress, without interrupting a request that is writing to it."""
         self._proposer.require_leader()
-        return _pending_progress(self._get_upload(name))
+        return _progress_of_pending_upload(self._get_upload(name))
 
-    async def terminate(self, name: str, write: WriteOptions) -> None:
+    async def abort_by_name(self, name: str, write: WriteOptions) -> None:
         """Abort the named upload, or the uploads staged together under this name. A committed file is not affected."""
         async with self.take_exclusive_access(name):
             await self._proposer.read_barrier_as_leader(write)
-            outcome = self._reader.stored_result(_commit_idempotency_key(name))
+            outcome = self._reader.find_idempotent_result(_commit_idempotency_key(name))
             if outcome is not None and (file := outcome[1].stat) is not None:
                 require_upload_access(file.path)
                 return
@@ -412,9 +414,9 @@ class UploadService:
     async def _progress_after_barrier(self, name: str, write: WriteOptions) -> UploadProgress:
         """Return an upload's progress, or its resulting file, after a read barrier."""
         await self._proposer.read_barrier_as_leader(write)
-        outcome = self._reader.stored_result(_commit_idempotency_key(name))
+        outcome = self._reader.find_idempotent_result(_commit_idempotency_key(name))
         if outcome is not None:
-            return _final_progress(name, raise_if_rejected(outcome[1]))
+            return _progress_of_committed_upload(name, raise_if_rejected(outcome[1]))
         await self.verifier.verify([name], write)
         return await self._commit_if_complete(self._get_upload(name), write)
 
@@ -450,15 +452,15 @@ class UploadService:
     # Limits shared by all uploads.
 
     @asynccontextmanager
-    async def acquire_slot(self, write: WriteOptions) -> AsyncIterator[None]:
+    async def acquire_upload_slot(self, write: WriteOptions) -> AsyncIterator[None]:
         """Hold one of the upload slots. Raises Overloaded, and Unavailable if ``ack="all"`` cannot be met."""
-        self._proposer.check_write_can_be_acked(write)
+        self._proposer.require_write_can_be_acked(write)
         too_many = self._waiting >= limits.UPLOADS_WAITING_MAX
         timeout_s = 0.0 if too_many else self._proposer.timeout_s(write.timeout_s)
         self._waiting += 1
         try:
             with self._sender.links.track_transfer_wait(
-                lambda: () if too_many else self._sender.links.slow_members()
+                lambda: () if too_many else self._sender.links.members_with_slow_link()
             ) as moved_s:
                 async with stall_timeout(timeout_s, moved_s):
                     await self.slots.acquire(1)
@@ -517,12 +519,12 @@ def _with_upload_ack_mode(upload: UploadState, write: WriteOptions) -> WriteOpti
     return msgspec.structs.replace(write, ack="all") if ack_all else write
 
 
-def _pending_progress(upload: UploadState) -> UploadProgress:
+def _progress_of_pending_upload(upload: UploadState) -> UploadProgress:
     size, note = (None, "") if upload.plan is None else (upload.plan.size, upload.plan.note)
     return UploadProgress(upload.name or "", upload.offset, size, note, upload.expires_at_ms)
 
 
-def _final_progress(name: str, result: Result) -> UploadProgress:
+def _progress_of_committed_upload(name: str, result: Result) -> UploadProgress:
     """Return the progress of a committed upload. Raises Forbidden if the caller may not write to its path."""
     assert result.stat is not None, "the state machine answers this command with a stat"
     require_upload_access(result.stat.path)

@@ -20,15 +20,15 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.reads import ReadGate
 from raftfs.server.service.garbage_collection.collector import run_periodically
 from raftfs.server.service.options import ReadOptions
-from raftfs.server.service.workers import ReaderThread
-from raftfs.server.state import Event, Reader, changes_for_prefix
+from raftfs.server.service.workers import DatabaseReaderThread
+from raftfs.server.state import Event, Reader, changes_seen_under_prefix
 
 
 class WatchRegistry:
     """The open watches on one node. ``thread`` reads the state for all of them."""
 
     def __init__(
-        self, context: ServiceContext, thread: ReaderThread, read_gate: ReadGate, access: AccessControl
+        self, context: ServiceContext, thread: DatabaseReaderThread, read_gate: ReadGate, access: AccessControl
     ) -> None:
         self._reader, self._thread, self._read_gate, self._access = context.reader, thread, read_gate, access
         self._consensus, self._background = context.consensus, context.background
@@ -69,17 +69,17 @@ class WatchRegistry:
         self.open_watches.add(watch)
         if self._poll_task is None:
             self._poll_task = self._background.spawn(
-                run_periodically(limits.WATCH_POLL_S, self._poll_revision, "watches"), "watches"
+                run_periodically(limits.WATCH_POLL_S, self._wake_watches_on_new_revision, "watches"), "watches"
             )
         try:
             # The client's last event may have come from a node that was ahead of this one.
             await self._read_gate.authorize_and_wait(None, ReadOptions(timeout_s=timeout_s))
-            await self._poll_revision()
-            self.check_credentials(watch.caller)
+            await self._wake_watches_on_new_revision()
+            self.require_valid_credentials(watch.caller)
             if since is not None:
                 if timeline is not None:
                     self._reader.require_revision_on_timeline(since, timeline)
-                await self._read_events(since)
+                await self._read_events_coalesced(since)
             watch.revision = self._revision if since is None else since
             yield watch
         finally:
@@ -96,24 +96,24 @@ class WatchRegistry:
                     await self._revision_changed.wait()
         except TimeoutError:
             return []
-        return await self._read_events(revision)
+        return await self._read_events_coalesced(revision)
 
-    def check_credentials(self, caller: Caller | None) -> None:
-        self._access.check_credentials(self._reader, caller)
+    def require_valid_credentials(self, caller: Caller | None) -> None:
+        self._access.require_valid_credentials(self._reader, caller)
 
     def has_leader_contact(self) -> bool:
-        contact_s = self._consensus.last_contact_s()
+        contact_s = self._consensus.since_leader_contact_s()
         is_recent = contact_s is not None and contact_s <= limits.WATCH_CONTACT_S_MAX
         return is_recent and self._consensus.rejoin_reason is None
 
-    async def _poll_revision(self) -> None:
+    async def _wake_watches_on_new_revision(self) -> None:
         revision = self._reader.revision()
         if revision != self._revision:
             self._revision = revision
             moved, self._revision_changed = self._revision_changed, asyncio.Event()
             moved.set()
 
-    async def _read_events(self, since: int) -> list[Event]:
+    async def _read_events_coalesced(self, since: int) -> list[Event]:
         """Return the events after a revision. Most watches are at the same revision, so they share one read."""
         page = self._pending_reads.get(since)
         if page is None:
@@ -158,11 +158,11 @@ class Watch:
             if found:
                 self.revision = found[-1].revision
             shown = (
-                (event, [each for top in self._roots for each in changes_for_prefix(event.changes, top)])
+                (event, [each for top in self._roots for each in changes_seen_under_prefix(event.changes, top)])
                 for event in found
             )
             seen = [event._replace(changes=changes) for event, changes in shown if changes]
             if seen or (found and self._progress) or loop.time() >= due_s:
-                self._watches.check_credentials(self.caller)
+                self._watches.require_valid_credentials(self.caller)
                 yield seen
                 due_s = loop.time() + limits.WATCH_HEARTBEAT_S

@@ -12,8 +12,8 @@ from typing import Final
 
 from raftfs import limits
 from raftfs.errors import InvalidRequest, Pruned, RaftfsError, Unavailable
-from raftfs.server.chunks import ChunkStore, CollectReport
-from raftfs.server.service.cluster.disk_capacity import DiskCapacity
+from raftfs.server.chunks import ChunkStore, GarbageCollectionReport
+from raftfs.server.service.cluster.disk_capacity import FullDiskPolicy
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.proposals import Proposer
@@ -53,7 +53,7 @@ class GarbageCollector:
         """The latest erasure seal (see ``erasure``) whose unreferenced chunks have all been deleted."""
         self._pending_seals: deque[tuple[int, float]] = deque()  # (later seal, end time of the first round after it)
 
-    async def run_round(self) -> CollectReport:
+    async def run_round(self) -> GarbageCollectionReport:
         """Run one collection. Raises Unavailable or DeadlineExceeded if the read barrier fails, the local state is
         corrupt, or the leader does not respond."""
         started_s = self._store.clock()
@@ -70,12 +70,12 @@ class GarbageCollector:
             )
         return await self._reader.call(lambda reader: self._collect(reader, due_s))
 
-    def _collect(self, reader: Reader, due_s: float) -> CollectReport:
+    def _collect(self, reader: Reader, due_s: float) -> GarbageCollectionReport:
         store, seals, sealed = self._store, self._pending_seals, reader.erasure_log_indexes().sealed
         report = store.collect(lambda first: reader.chunks_in_slot(first).keys(), reader.is_chunk_referenced, due_s)
         if sealed > (seals[-1][0] if seals else self.collected_index) and store.tracks_all_garbage:
             seals.append((sealed, store.clock()))
-        oldest_s = store.oldest_garbage_since_s() if seals else math.inf
+        oldest_s = store.oldest_garbage_timestamp_s() if seals else math.inf
         while seals and seals[0][1] < oldest_s:
             self.collected_index = seals.popleft()[0]
         return report
@@ -91,7 +91,7 @@ class RevisionHoldPublisher:
         self._unreachable_since_s: dict[tuple[int, str], float] = {}  # by term and member
 
     async def update_hold_snapshots(self, *, will_prune: bool) -> None:
-        existing = self._reader.read_hold_snapshots()
+        existing = self._reader.read_hold_snapshot_names()
         if not (existing or will_prune) or self._reader.applied_position().format < READ_HOLDS_SINCE:
             return
         statuses = await self._cluster.query_statuses()
@@ -142,7 +142,7 @@ class RetentionEnforcer:
         async with self._prune_lock:
             await self._prune()
 
-    async def prune_if_disk_full(self, capacity: DiskCapacity) -> None:
+    async def prune_if_disk_full(self, capacity: FullDiskPolicy) -> None:
         if self._consensus.is_leader and capacity.has_full_member:
             await self.prune_history()
 

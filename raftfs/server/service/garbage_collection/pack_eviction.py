@@ -19,7 +19,7 @@ from raftfs.errors import RaftfsError, StorageFull, Unavailable
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.state import StateMachine
-from raftfs.server.state.database_copies import estimate_copy_bytes
+from raftfs.server.state.database_copies import estimate_copy_size
 from raftfs.server.state.storage.packs import PackReader, delete_pack
 
 _log = logging.getLogger(__name__)
@@ -40,7 +40,7 @@ def register_snapshot_size_handler(context: ServiceContext) -> None:
         if context.consensus.rejoin_reason is not None:
             raise Unavailable(context.consensus.rejoin_reason)
         index = context.consensus.applied_index
-        size = await context.workers.run(estimate_copy_bytes, context.config.data_dir / "state.db")
+        size = await context.workers.run(estimate_copy_size, context.config.data_dir / "state.db")
         return msgspec.msgpack.encode(_StateSize(index, size))
 
     context.transport.set_handler("snapshot.size", on_size)
@@ -58,14 +58,16 @@ class PackEvictor:
         """Return False if the leader's snapshot is known not to fit, even without the packs."""
         estimate = await self._request_state_size(leader)
         size = 0 if estimate is None else round(estimate.size * self._estimate_ratio)
-        return size <= self._space.free_bytes or await self._is_safe_and_useful(size)
+        return size <= self._space.free_bytes or await self._is_eviction_safe_and_useful(size)
 
     async def would_eviction_help(self, leader: str) -> bool:
         """Return True if deleting the packs would make space for the leader's state snapshot and the disk reserve."""
         estimate = await self._request_state_size(leader)
-        return estimate is not None and await self._is_safe_and_useful(round(estimate.size * self._estimate_ratio))
+        return estimate is not None and await self._is_eviction_safe_and_useful(
+            round(estimate.size * self._estimate_ratio)
+        )
 
-    async def _is_safe_and_useful(self, size: int) -> bool:
+    async def _is_eviction_safe_and_useful(self, size: int) -> bool:
         packed = await self._workers.run(lambda: sum(path.stat().st_size for path in self._pack_files()))
         available = self._space.free_bytes + packed
         if not packed or size > available or size + self._space.reserve_bytes > available + self._database_bytes():
@@ -78,7 +80,7 @@ class PackEvictor:
     async def evict_packs(self, leader: str, size: int) -> None:
         """Delete the packs to fit the leader's prepared snapshot of ``size`` bytes. This member then serves no reads
         until it has restarted from a snapshot. Raises StorageFull if the eviction would be useless or unsafe."""
-        if not await self._is_safe_and_useful(size):
+        if not await self._is_eviction_safe_and_useful(size):
             if (estimate := await self._request_state_size(leader)) is not None:
                 self._estimate_ratio = size / max(estimate.size, 1)
             raise StorageFull(f"the state snapshot needs {size} bytes. {self._space.describe()}")
@@ -89,10 +91,10 @@ class PackEvictor:
         await self._workers.run(self._space.measure)
 
     def _delete_packs(self, machine: StateMachine) -> None:
-        machine.empty_wal()  # so that the next start does not mistake the missing bytes for a power failure
+        machine.try_empty_wal()  # so that the next start does not mistake the missing bytes for a power failure
         for path in self._pack_files():
             delete_pack(path)
-        with machine.local_transaction() as (_, packs):
+        with machine.node_local_transaction() as (_, packs):
             packs.start_new_pack_if_incomplete()
 
     def _pack_files(self) -> list[Path]:

@@ -14,13 +14,13 @@ from raftfs.server.service.cluster.status import ClusterView
 from raftfs.server.service.context import ServiceContext
 
 
-class RemoteCollector:
+class FullDiskGarbageCollector:
     def __init__(self, context: ServiceContext, store: ChunkStore, cluster: ClusterView) -> None:
         self._consensus, self._transport, self._space = context.consensus, context.transport, context.space
         self._thread, self._store, self._cluster = context.housekeeping, store, cluster
         self._workers, self._timeout_s = context.workers, context.config.request_deadline_s
         self._leader_index = 0  # the leader's applied index in the previous round
-        self._transport.set_handler("chunk.referenced", self._on_referenced_request)
+        self._transport.set_handler("chunk.referenced", self._on_referenced_chunks_request)
 
     async def run_round(self) -> None:
         """Delete unreferenced chunks if the disk is full and the local state lags the leader by a whole round."""
@@ -33,7 +33,7 @@ class RemoteCollector:
         previous_index, self._leader_index = self._leader_index, status.applied_index
         if self._consensus.applied_index >= previous_index:
             return
-        unneeded = await self._find_unreferenced(leader)
+        unneeded = await self._find_unreferenced_chunks(leader)
         due_s = started_s - max(one.chunk_grace_s for one in statuses.values() if one is not None)
         await self._thread.call(  # in the thread of the regular collections, which must not overlap with this one
             lambda _: self._store.collect(
@@ -43,7 +43,7 @@ class RemoteCollector:
             )
         )
 
-    async def _find_unreferenced(self, leader: str) -> set[bytes]:
+    async def _find_unreferenced_chunks(self, leader: str) -> set[bytes]:
         unneeded = set[bytes]()
         for first in await self._workers.run(self._store.occupied_slots, range(FOLDERS)):
             here = await self._workers.run(self._store.digests_in_slot, first)
@@ -52,7 +52,7 @@ class RemoteCollector:
             unneeded.update(sorted(here)[: limits.UNNEEDED_CHUNKS_MAX // FOLDERS])
         return unneeded
 
-    async def _on_referenced_request(self, _peer: str, payload: memoryview) -> bytes:
+    async def _on_referenced_chunks_request(self, _peer: str, payload: memoryview) -> bytes:
         """Respond with the digests of the referenced chunks whose first digest byte is the request's payload."""
         if len(payload) != 1:
             raise InvalidRequest(

@@ -6,7 +6,7 @@ import asyncio
 
 from raftfs import limits
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.state import ReclaimResult, StateMachine
+from raftfs.server.state import ReclaimProgress, StateMachine
 from raftfs.server.state.storage.repacking import DiskPressure
 
 
@@ -31,11 +31,11 @@ class SpaceReclaimer:
         while self._consensus.rejoin_reason is None and backoff_s < limits.SPACE_POLL_S:
             started_s = self._clock.monotonic()
             if self._space.is_reserve_low:
-                self._consensus.shorten_log(self._space.reserve_bytes // limits.RECLAIM_FREE_PARTS)
+                self._consensus.request_log_compaction(self._space.reserve_bytes // limits.RECLAIM_FREE_PARTS)
             result = await self._consensus.run_between_entries(self._reclaim_step)
-            if result is ReclaimResult.ALL:
+            if result is ReclaimProgress.ALL:
                 return
-            if result is ReclaimResult.BLOCKED:
+            if result is ReclaimProgress.BLOCKED:
                 await asyncio.sleep(backoff_s)
                 backoff_s *= 2
             else:
@@ -43,6 +43,6 @@ class SpaceReclaimer:
                 pause_factor = limits.PRUNE_REST_TIMES if self._disk_pressure is DiskPressure.NONE else 1
                 await asyncio.sleep(pause_factor * (self._clock.monotonic() - started_s))
 
-    def _reclaim_step(self, machine: StateMachine) -> ReclaimResult:
+    def _reclaim_step(self, machine: StateMachine) -> ReclaimProgress:
         space = self._space
         return space.retry_with_reserve(lambda: machine.reclaim_disk_space(space.free_bytes, self._disk_pressure))

@@ -14,7 +14,7 @@ from raftfs.server.service.chunk_replication.backfill import Backfill
 from raftfs.server.service.chunk_replication.peer_requests import parse_digests
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.service.placement.eviction_rule import CONDITIONS, EvictionCase, may_confirm, may_evict
+from raftfs.server.service.placement.eviction_rule import CONDITIONS, EvictionInputs, may_confirm_replicas, may_evict
 from raftfs.server.service.workers import Throttle
 from raftfs.server.state import Placement, Reader
 
@@ -35,8 +35,8 @@ class ReplicaEvictor:
         self._round_lock = asyncio.Lock()
         self._urgent_period_s, self._next_urgent_round_s = context.config.backfill_period_s, 0.0
         self.conditions = CONDITIONS
-        self.may_confirm = may_confirm
-        self._transport.set_handler("chunk.confirm", self._on_confirm)
+        self.may_confirm = may_confirm_replicas
+        self._transport.set_handler("chunk.confirm", self._on_confirm_replicas_request)
 
     def __repr__(self) -> str:
         return f"<ReplicaEvictor of {self._me}>"
@@ -55,9 +55,9 @@ class ReplicaEvictor:
                     return
                 table = self._reader.placement()
                 if not table.owns_slot(self._me, slot):
-                    await self._evict_slot(table, slot)
+                    await self._evict_replicas_in_slot(table, slot)
 
-    async def _evict_slot(self, table: Placement, slot: int) -> None:
+    async def _evict_replicas_in_slot(self, table: Placement, slot: int) -> None:
         if not all(map(self._transport.connected, table.slots[slot])):
             return
         names = await self._workers.run(self._store.digests_in_slot, slot)
@@ -70,12 +70,12 @@ class ReplicaEvictor:
             if replicated:
                 await self._throttle.acquire(sum(lengths[digest] for digest in replicated))
                 await self._confirm_and_evict(table, slot, replicated)
-                await self._delete_evicted_if_low()
+                await self._purge_evicted_if_space_low()
 
     async def _confirm_and_evict(self, table: Placement, slot: int, digests: Sequence[bytes]) -> None:
         """Request confirmations from the replica owners, and evict the chunks that all of them confirm."""
         started_s = self._clock.boottime()
-        await self._workers.run(self._store.mark_for_eviction, digests)
+        await self._workers.run(self._store.set_eviction_candidates, digests)
         owners = table.slots[slot]
         responses = await asyncio.gather(*(self._request_confirmations(peer, digests) for peer in owners))
         agreed = {
@@ -86,7 +86,7 @@ class ReplicaEvictor:
         def is_evictable(reader: Reader, digest: bytes) -> bool:
             newest, now_s = reader.placement(), self._clock.boottime()
             return may_evict(
-                EvictionCase(self._me, slot, table, started_s, agreed[digest], newest, now_s), self.conditions
+                EvictionInputs(self._me, slot, table, started_s, agreed[digest], newest, now_s), self.conditions
             )  # fmt: skip
 
         evicted = await self._thread.call(lambda reader: self._store.evict(digests, partial(is_evictable, reader)))
@@ -104,19 +104,19 @@ class ReplicaEvictor:
 
     async def free_space_if_low(self) -> None:
         """If the disk is low on space, delete evicted replicas, and evict more once per backfill period."""
-        await self._delete_evicted_if_low()
+        await self._purge_evicted_if_space_low()
         is_due = self._clock.monotonic() >= self._next_urgent_round_s and not self._round_lock.locked()
         if is_due and self._store.evicted.is_low_on_space:
             await self.run_round()
             self._next_urgent_round_s = self._clock.monotonic() + self._urgent_period_s
 
-    async def _delete_evicted_if_low(self) -> None:
+    async def _purge_evicted_if_space_low(self) -> None:
         if self._store.evicted.is_low_on_space:
-            await self._workers.run(self._store.evicted.delete_expired)
+            await self._workers.run(self._store.evicted.delete_expired_or_excess)
 
     # --- peer requests -------------------------------------------------------------------------------------------
 
-    async def _on_confirm(self, _peer: str, payload: memoryview) -> bytes:
+    async def _on_confirm_replicas_request(self, _peer: str, payload: memoryview) -> bytes:
         """Respond with one byte for each digest: 1 if this node owns the chunk and has verified it, otherwise 0."""
         digests = parse_digests(payload, limits.TRIM_PAGE_CHUNKS)
         if self._consensus.rejoin_reason is not None:
@@ -125,10 +125,11 @@ class ReplicaEvictor:
 
     def _confirm_replicas(self, digests: Sequence[bytes], newest: Placement) -> bytes:
         return bytes(
-            self.may_confirm(self._me, digest[0], newest) and self._confirm_replica(digest) for digest in digests
+            self.may_confirm(self._me, digest[0], newest) and self._verify_and_confirm_replica(digest)
+            for digest in digests
         )
 
-    def _confirm_replica(self, digest: bytes) -> bool:
+    def _verify_and_confirm_replica(self, digest: bytes) -> bool:
         try:
             return self._store.confirm(digest)
         except (OSError, MemoryError) as error:

@@ -25,7 +25,7 @@ from raftfs import limits
 from raftfs.server.state import Placement
 
 
-class EvictionCase(NamedTuple):
+class EvictionInputs(NamedTuple):
     """The inputs that decide whether a member may evict its replica of a chunk."""
 
     member: str
@@ -37,31 +37,31 @@ class EvictionCase(NamedTuple):
     now_s: float
 
 
-def is_surplus_replica(case: EvictionCase) -> bool:
+def is_surplus_replica(case: EvictionInputs) -> bool:
     return not case.table_at_request.owns_slot(case.member, case.slot)
 
 
-def all_owners_confirmed(case: EvictionCase) -> bool:
+def all_owners_confirmed(case: EvictionInputs) -> bool:
     return case.agreed.issuperset(case.table_at_request.slots[case.slot])
 
 
-def enough_owners_confirmed(case: EvictionCase) -> bool:
+def enough_owners_confirmed(case: EvictionInputs) -> bool:
     """Return True if the confirmations of other owners meet the replication factor, and number at least two."""
     others = case.agreed.intersection(case.table_at_request.slots[case.slot]) - {case.member}
     return len(others) >= max(2, case.table_at_request.replicas)
 
 
-def table_is_unchanged(case: EvictionCase) -> bool:
+def table_is_unchanged(case: EvictionInputs) -> bool:
     """Return True if no newer table, which might rely on this replica, has arrived since the request."""
     return case.newest.number == case.table_at_request.number
 
 
-def confirmations_are_fresh(case: EvictionCase) -> bool:
+def confirmations_are_fresh(case: EvictionInputs) -> bool:
     """Return True if the owners confirmed so recently that two disks cannot have failed and been replaced since."""
     return 0 <= case.now_s - case.requested_s < limits.TRIM_ANSWERS_S_MAX
 
 
-Condition = Callable[[EvictionCase], bool]
+Condition = Callable[[EvictionInputs], bool]
 CONDITIONS: Final[tuple[Condition, ...]] = (
     is_surplus_replica,
     all_owners_confirmed,
@@ -71,10 +71,10 @@ CONDITIONS: Final[tuple[Condition, ...]] = (
 )
 
 
-def may_evict(case: EvictionCase, conditions: Sequence[Condition] = CONDITIONS) -> bool:
+def may_evict(case: EvictionInputs, conditions: Sequence[Condition] = CONDITIONS) -> bool:
     return all(condition(case) for condition in conditions)
 
 
-def may_confirm(member: str, slot: int, newest: Placement) -> bool:
+def may_confirm_replicas(member: str, slot: int, newest: Placement) -> bool:
     """Return True if a member may confirm its replicas: in its latest table it owns the slot and is not draining."""
     return newest.owns_slot(member, slot) and member not in newest.draining

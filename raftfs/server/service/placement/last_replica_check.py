@@ -48,7 +48,7 @@ class LastReplicaCheck:
         """Return the reason why a member cannot be removed yet, or "" if ``others`` have all of its referenced chunks.
         Wait at most ``wait_s`` for the check to finish. Each result is used only once."""
         basis, audit = (self._consensus.term, self._consensus.configuration, others), self._audits.get(member)
-        if audit is None or audit.basis != basis or self._is_outdated(audit):
+        if audit is None or audit.basis != basis or self._is_audit_outdated(audit):
             if audit is not None:
                 audit.task.cancel()
             self._progress_percent[member] = 0
@@ -68,7 +68,7 @@ class LastReplicaCheck:
         self._last_objections[member] = audit.task.result()[0]
         return self._last_objections[member]
 
-    def _is_outdated(self, audit: _RemovalAudit) -> bool:
+    def _is_audit_outdated(self, audit: _RemovalAudit) -> bool:
         if not audit.task.done():
             return False
         if audit.task.cancelled() or audit.task.exception() is not None:
@@ -80,7 +80,7 @@ class LastReplicaCheck:
         ordered = sorted(others, key=lambda name: name != self._me)  # the local disk is the cheapest to query
         try:
             while page := await self._thread.call(partial(_read_digest_page, after)):
-                count += await self._count_replicas_on(member, await self._find_absent_on_all(page, ordered))
+                count += await self._count_replicas_on(member, await self._chunks_absent_on_all(page, ordered))
                 after = page[-1]
                 self._progress_percent[member] = after[0] * 100 // 256
         except RaftfsError as error:
@@ -92,35 +92,35 @@ class LastReplicaCheck:
             await asyncio.gather(*map(self._request_full_scan, others))
         return reason, self._clock.monotonic()
 
-    async def _find_absent_on_all(self, digests: list[bytes], members: Sequence[str]) -> list[bytes]:
+    async def _chunks_absent_on_all(self, digests: list[bytes], members: Sequence[str]) -> list[bytes]:
         """Return the chunks that none of these members has. Raise the request's error if a member does not respond."""
         for name in members:
             if not digests:
                 break
             if name == self._me:
-                found = await self._workers.run(self._replicas.presence_flags, digests)
+                found = await self._workers.run(self._replicas.local_presence_flags, digests)
             else:
-                found = await self._request(name, "chunk.have", digests)
+                found = await self._send_digest_request(name, "chunk.have", digests)
             digests = [digest for digest, there in zip(digests, found, strict=True) if not there]
         return digests
 
     async def _count_replicas_on(self, member: str, digests: list[bytes]) -> int:
         """Return how many of these chunks a member has, including evicted replicas that it can restore."""
-        absent = await self._find_absent_on_all(digests, [member])
+        absent = await self._chunks_absent_on_all(digests, [member])
         count = len(digests) - len(absent)
         for start in range(0, len(absent), limits.BACKFILL_FETCH_CHUNKS):
             page = absent[start : start + limits.BACKFILL_FETCH_CHUNKS]
-            count += sum(await self._request(member, "chunk.reclaim", page))
+            count += sum(await self._send_digest_request(member, "chunk.reclaim", page))
         return count
 
-    async def _request(self, member: str, kind: str, digests: Sequence[bytes]) -> bytes:
+    async def _send_digest_request(self, member: str, kind: str, digests: Sequence[bytes]) -> bytes:
         return await self._transport.request(member, kind, b"".join(digests), timeout_s=limits.CHUNK_GET_S_MAX)
 
     async def _request_full_scan(self, member: str) -> None:
         if member == self._me:
             return self._backfill.request_full_scan()
         with suppress(RaftfsError):  # an older release finds the chunks with its next scrub or restart
-            await self._request(member, "chunk.search", ())
+            await self._send_digest_request(member, "chunk.search", ())
 
 
 def _read_digest_page(after: bytes, reader: Reader) -> list[bytes]:

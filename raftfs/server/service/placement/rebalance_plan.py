@@ -112,10 +112,10 @@ class _Rebalancer:
         for number, slot in enumerate(self.slots):
             while len(slot) < copies:
                 # Move an existing assignment only as a last resort.
-                if not (self._add_owner(number, only_new=True) or self._add_owner(number, only_new=False)):
+                if not (self._try_add_owner(number, only_new=True) or self._try_add_owner(number, only_new=False)):
                     raise AssertionError("no member can take the slot")
 
-    def _add_owner(self, number: int, *, only_new: bool) -> bool:
+    def _try_add_owner(self, number: int, *, only_new: bool) -> bool:
         """Add an owner to a slot using the shortest chain of moves: if every candidate already has its share, one of
         them passes another slot on. Return False if no such chain exists."""
         before: dict[str, tuple[int, str] | None] = dict.fromkeys(self._slot_deficit.keys() - self.slots[number])

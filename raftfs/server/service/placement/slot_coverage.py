@@ -9,7 +9,7 @@ from typing import Protocol
 from raftfs.server.state import Placement
 
 
-class ChunkStatus(Protocol):
+class MemberChunkStatus(Protocol):
     """The fields of a member's ``NodeStatus`` that describe its chunks."""
 
     @property
@@ -20,7 +20,7 @@ class ChunkStatus(Protocol):
     def has_all_chunks(self) -> bool: ...
 
 
-def has_assigned_chunks(status: ChunkStatus | None, table: Placement, index: int) -> bool:
+def has_assigned_chunks(status: MemberChunkStatus | None, table: Placement, index: int) -> bool:
     """Return True if a member responded and has all chunks that ``table`` assigns to it, as of this log index."""
     return status is not None and status.table_number == table.number and status.complete_index >= index
 
@@ -29,7 +29,7 @@ def count_replicas_per_slot(table: Placement, complete: Container[str]) -> list[
     return [sum(member in complete for member in owners) for owners in table.slots]
 
 
-def count_under_replicated_slots(table: Placement, statuses: Mapping[str, ChunkStatus | None]) -> int:
+def count_under_replicated_slots(table: Placement, statuses: Mapping[str, MemberChunkStatus | None]) -> int:
     """Count the slots whose reachable, complete owners are fewer than the replication factor."""
     complete = {
         name

@@ -21,10 +21,10 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.garbage_collection.collector import run_periodically
 from raftfs.server.service.lru import lru_put
 from raftfs.server.service.repair.peer_contents import PeerContentExchange, StateHashes
-from raftfs.server.service.workers import ReaderThread
+from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.queries.chunk_usage import ChunkUse
-from raftfs.server.state.storage.corrupt_contents import restore_contents
+from raftfs.server.state.storage.corrupt_contents import repair_corrupt_contents
 from raftfs.server.state.storage.packs import NO_PACK, CorruptContent
 from raftfs.wording import plural
 
@@ -40,7 +40,7 @@ class _UnrepairedContent(msgspec.Struct):
 
 
 def describe_uses(uses: Mapping[int, Sequence[ChunkUse]], content: int) -> str:
-    """Describe the files and old versions that use a content. ``uses`` is a result of ``Reader.content_uses``."""
+    """Describe the files and old versions that use a content. ``uses`` is a result of ``Reader.find_content_uses``."""
     named = [f"{use.path} ({use.kind} of revision {use.revision})" for use in uses.get(content, ())]
     return "; ".join(named[: limits.LOST_FILES_LOGGED_MAX]) or f"content {content}"
 
@@ -57,7 +57,7 @@ class ContentRepair:
     def __init__(
         self,
         context: ServiceContext,
-        thread: ReaderThread,
+        thread: DatabaseReaderThread,
         hashes: Callable[[], StateHashes],
         substitutes: dict[int, bytes],
     ) -> None:
@@ -121,8 +121,8 @@ class ContentRepair:
         """Repair a content and the corrupt contents after it, because corruption rarely stops at a record boundary."""
         async with self._repair_semaphore:
             if content in self._unrepaired and self._unrepaired[content].is_lost:
-                return await self._repair_batch(await self._recheck_contents([content]))
-            _, _, corruptions = await self._thread.call(partial(Reader.verify_contents, after=content - 1))
+                return await self._repair_batch(await self._untrack_unless_corrupt([content]))
+            _, _, corruptions = await self._thread.call(partial(Reader.verify_packed_contents, after=content - 1))
             return await self._repair_batch(corruptions)
 
     # --- background work -----------------------------------------------------------------------------------------
@@ -139,7 +139,7 @@ class ContentRepair:
 
     async def run(self) -> None:
         """Repair the contents that were missing at startup, then call ``run_round`` periodically."""
-        self._suspect_packs.update([NO_PACK, *await self._thread.call(Reader.incomplete_packs)])
+        self._suspect_packs.update([NO_PACK, *await self._thread.call(Reader.missing_or_truncated_packs)])
         while self._consensus.leader_id is None:  # noqa: ASYNC110 - no member is connected yet
             await asyncio.sleep(limits.REPAIR_ROUND_S)
         await run_periodically(limits.REPAIR_ROUND_S, self.run_round, "content repair")
@@ -150,7 +150,7 @@ class ContentRepair:
         for corruption in await self._consensus.run_between_entries(StateMachine.take_corrupt_contents):
             self.record_corruption(corruption)
         for batch in _split_into_batches([content for content, one in self._unrepaired.items() if not one.is_tried]):
-            await self._repair_batch(await self._recheck_contents(batch))
+            await self._repair_batch(await self._untrack_unless_corrupt(batch))
         now_s, repaired = self._clock.monotonic(), self.repaired_count
         if now_s >= self._retry_at_s:
             self._retry_at_s = now_s + limits.REPAIR_RETRY_S
@@ -169,36 +169,36 @@ class ContentRepair:
         """Verify and repair the contents of these packs, or of all packs if ``packs`` is None."""
         after: int | None = 0
         while after is not None:
-            after, _ = await self.verify_batch(after, packs)
+            after, _ = await self.verify_and_repair_batch(after, packs)
 
-    async def verify_batch(self, after: int, packs: Collection[int] | None = None) -> tuple[int | None, int]:
+    async def verify_and_repair_batch(self, after: int, packs: Collection[int] | None = None) -> tuple[int | None, int]:
         """Verify and repair one batch of contents. Return the last content id (None at the end) and the bytes read."""
         last, size, corruptions = await self._housekeeping.call(
-            partial(Reader.verify_contents, after=after, packs=packs)
+            partial(Reader.verify_packed_contents, after=after, packs=packs)
         )
         await self._repair_batch(corruptions)
         return last, size
 
-    async def refresh_report(self) -> None:
+    async def recheck_unrepaired(self) -> None:
         """Recheck the unrepaired contents and log the affected files. Call this after verifying all packs."""
         for batch in _split_into_batches([*self._unrepaired]):
-            await self._recheck_contents(batch)
+            await self._untrack_unless_corrupt(batch)
         await self._log_affected_files()
 
     async def _retry_failed_repairs(self) -> None:
         """Retry batches until one makes no progress. The next call starts with other contents."""
         for batch in _split_into_batches([*self._unrepaired]):
-            await self._repair_batch(await self._recheck_contents(batch))
+            await self._repair_batch(await self._untrack_unless_corrupt(batch))
             left = {content: self._unrepaired.pop(content) for content in batch if content in self._unrepaired}
             self._unrepaired |= left
             if len(left) == len(batch):
                 return
 
-    async def _recheck_contents(self, contents: Sequence[int]) -> list[CorruptContent]:
+    async def _untrack_unless_corrupt(self, contents: Sequence[int]) -> list[CorruptContent]:
         """Return the errors of the contents that are still corrupt, and stop tracking deleted or readable ones."""
-        corruptions = await self._thread.call(partial(Reader.recheck_contents, contents=contents))
+        corruptions = await self._thread.call(partial(Reader.find_still_corrupt_contents, contents=contents))
         for content in set(contents).difference(one.content for one in corruptions):
-            self._stop_tracking(content)
+            self._stop_tracking_content(content)
         return corruptions
 
     async def _repair_batch(self, corruptions: Sequence[CorruptContent]) -> set[int]:
@@ -213,7 +213,7 @@ class ContentRepair:
             if error.content in stored:
                 repair = error.detail, found[error.content][1]
                 lru_put(self._recent_repairs, error.content, repair, limits.DAMAGES_SHOWN_MAX)
-                self._stop_tracking(error.content)
+                self._stop_tracking_content(error.content)
             elif (one := self._unrepaired.get(error.content)) is not None:
                 one.is_tried, one.is_lost = True, error.content in lost
         if stored:
@@ -232,14 +232,14 @@ class ContentRepair:
             # Leave half of the reserve for the log and for deletions.
             if self._space.full and self._space.free_bytes - size < self._space.reserve_bytes // 2:
                 raise StorageFull(self._space.describe())
-            return await self._consensus.run_between_entries(partial(restore_contents, contents=contents))
+            return await self._consensus.run_between_entries(partial(repair_corrupt_contents, contents=contents))
         except StorageFull:
             if size + sum(map(len, self._in_memory_repairs.values())) > limits.REPAIR_MEMORY_BYTES_MAX:
                 self._in_memory_repairs.clear()
             self._in_memory_repairs.update(contents)
             return set()
 
-    def _stop_tracking(self, content: int) -> None:
+    def _stop_tracking_content(self, content: int) -> None:
         self._unrepaired.pop(content, None)
         self._in_memory_repairs.pop(content, None)
 
@@ -249,7 +249,7 @@ class ContentRepair:
         new = {content: one for content, one in self._unrepaired.items() if one.is_tried and one.files is None}
         if not new:
             return
-        uses = await self._housekeeping.call(lambda reader: reader.content_uses(new.keys()))
+        uses = await self._housekeeping.call(lambda reader: reader.find_content_uses(new.keys()))
         for content, one in new.items():
             one.files = describe_uses(uses, content)
         for is_lost, verdict in (

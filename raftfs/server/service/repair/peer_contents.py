@@ -21,7 +21,7 @@ from raftfs import limits
 from raftfs.errors import InvalidRequest, RaftfsError, Unavailable
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.service.workers import ReaderThread
+from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import Reader
 from raftfs.server.state.storage.packs import PACKED_LENGTH_MAX, CorruptContent
 from raftfs.server.state.storage.schema import INTEGER_MAX
@@ -58,12 +58,12 @@ class PeerContentExchange:
     """Sends and serves ``content.get``. Calls ``on_corruption`` if serving a request reveals local corruption."""
 
     def __init__(
-        self, context: ServiceContext, thread: ReaderThread, hashes: Callable[[], StateHashes],
+        self, context: ServiceContext, thread: DatabaseReaderThread, hashes: Callable[[], StateHashes],
         on_corruption: Callable[[CorruptContent], None],
     ) -> None:  # fmt: skip
         self._me, self._consensus, self._transport = context.config.id, context.consensus, context.transport
         self._thread, self._state_hashes, self._on_corruption = thread, hashes, on_corruption
-        self._transport.set_handler("content.get", self._on_get)
+        self._transport.set_handler("content.get", self._on_get_contents)
 
     async def fetch(self, lengths: Mapping[int, int]) -> FetchedContents:
         """Fetch the first ``lengths[id]`` bytes of each content. Query all peers at once, since some may be slow."""
@@ -95,7 +95,7 @@ class PeerContentExchange:
             _log.debug("%s did not send the requested file contents: %s", peer, error)
             return peer, _ContentResponse({}, set())
 
-    async def _on_get(self, peer: str, payload: memoryview) -> bytes:
+    async def _on_get_contents(self, peer: str, payload: memoryview) -> bytes:
         try:
             request = _decode_request(payload)
         except UNDECODABLE as error:

@@ -91,7 +91,7 @@ class Scrub:
         self._pass = _load_pass(self._path, self._clock.wall_ms())
         self._last_saved_s = 0.0  # monotonic time at which the progress was last persisted
         self._pass_task: asyncio.Task[None] | None = None
-        self._repair, repair.on_corruption = repair, self._count_corruption
+        self._repair, repair.on_corruption = repair, self._increment_corruption_count
         self.bytes_read = 0  # since the process started
         # Intervals: between checks whether a pass is due, between saves of the progress, and between retries.
         self.poll_s, self.save_s, self.retry_s = limits.SCRUB_LOOK_S, limits.SCRUB_NOTE_S, limits.SCRUB_RETRY_S
@@ -107,11 +107,11 @@ class Scrub:
         if not self._pass.hurried:
             await asyncio.sleep(self.poll_s)
         while True:
-            if not self._is_running and self._prepare_pass_if_due():
+            if not self._is_running and self._try_prepare_due_pass():
                 self._start_pass_task()
             await asyncio.sleep(self.poll_s)
 
-    def start_unthrottled(self) -> None:
+    def start_unthrottled_pass(self) -> None:
         """Start a pass at full disk speed now, replacing a throttled pass that is running."""
         if self._is_running and self._pass.hurried:
             return
@@ -124,7 +124,7 @@ class Scrub:
     def _is_running(self) -> bool:
         return self._pass_task is not None and not self._pass_task.done()
 
-    def _prepare_pass_if_due(self) -> bool:
+    def _try_prepare_due_pass(self) -> bool:
         if self._pass.part != "done":
             return True
         # A start time in the future came from a wrong clock, so a new pass is due.
@@ -161,7 +161,7 @@ class Scrub:
         return None
 
     async def _scrub_log(self) -> None:
-        for path, last in self._consensus.log_files:
+        for path, last in self._consensus.durable_log_segments:
             try:
                 await self._run_verification_step(partial(self._workers.run, verify_segment, path, last))
             except CorruptData as error:
@@ -170,13 +170,13 @@ class Scrub:
                 )
                 self._pass.damages.append((error.detail, self._me))
                 self._pass.found += 1
-                self._consensus.discard_log_file(path)
-                self._background.spawn(self._rotate_out_segment(path), "new log segment")
+                self._consensus.schedule_segment_deletion(path)
+                self._background.spawn(self._advance_log_past_segment(path), "new log segment")
 
-    async def _rotate_out_segment(self, path: Path) -> None:
+    async def _advance_log_past_segment(self, path: Path) -> None:
         """Append log entries until a corrupt segment is deleted. The newest segment can be deleted only after another
         entry, so on an idle cluster it would remain and prevent the node from restarting."""
-        while any(path == present for present, _ in self._consensus.log_files):
+        while any(path == present for present, _ in self._consensus.durable_log_segments):
             if (leader := self._consensus.leader_id) == self._me:
                 await self._propose_no_op()
             elif leader is not None:
@@ -192,22 +192,22 @@ class Scrub:
         page, _, content = self._pass.place.partition("+")
         if not content:
             first = int(page or "1")
-            while await self._run_verification_step(partial(self._workers.run, self._check_pages, first)):
+            while await self._run_verification_step(partial(self._workers.run, self._verify_database_pages, first)):
                 first += limits.SCRUB_PAGES
                 self._pass.place = str(first)
         last: int | None = int(content or "0")
 
         async def verify_next_batch() -> int:
             nonlocal last
-            last, size = await self._repair.verify_batch(last or 0)
+            last, size = await self._repair.verify_and_repair_batch(last or 0)
             return size
 
         while last is not None:
             self._pass.place = f"+{last}"
             await self._run_verification_step(verify_next_batch)
-        await self._repair.refresh_report()
+        await self._repair.recheck_unrepaired()
 
-    def _count_corruption(self) -> None:
+    def _increment_corruption_count(self) -> None:
         self._pass.found += 1
 
     @property
@@ -239,7 +239,7 @@ class Scrub:
         corruptions.append((error.detail, None))
         self._pass.found += 1
         self._consensus.invalidate_state(f"{error.detail}; waiting for a state snapshot from another member")
-        if self._is_only_voter and not await self._correct_flipped_bits(error):
+        if self._is_only_voter and not await self._try_correct_flipped_bits(error):
             return self._consensus.fail(error)
         source = self._me if self._is_only_voter else await self._fetch_or_correct_state(error)
         _log.warning("%s: repaired from %s", error.detail, "its checksum" if source == self._me else source)
@@ -251,13 +251,13 @@ class Scrub:
     async def _fetch_or_correct_state(self, error: CorruptData) -> str:
         """Fetch a state snapshot, or else correct the corruption in place. Return the member with the correct data."""
         copying = self._background.spawn(
-            self._snapshot_fetcher.fetch_replacement(self._intact_voters), "copy of the state"
+            self._snapshot_fetcher.fetch_replacement_state(self._intact_voters), "copy of the state"
         )
         try:
             while not copying.done() and await self._intact_voters():
                 await asyncio.wait([copying], timeout=limits.SNAPSHOT_RETRY_S)
             if not copying.done():
-                if await self._correct_flipped_bits(error):
+                if await self._try_correct_flipped_bits(error):
                     return self._me
                 _log.critical(
                     "no reachable member has an intact state database to copy. Start the members that are down; if "
@@ -271,7 +271,7 @@ class Scrub:
         statuses, voters = await self._cluster.query_statuses(), self._consensus.configuration.voters
         return [name for name in sorted(voters) if (status := statuses.get(name)) and status.rejoining is None]
 
-    async def _correct_flipped_bits(self, error: CorruptData) -> bool:
+    async def _try_correct_flipped_bits(self, error: CorruptData) -> bool:
         """Correct single flipped bits in the database. Return False if that does not repair the corruption, including
         when the page was rewritten in the meantime and may still contain it."""
         if not isinstance(error, CorruptPage):
@@ -281,7 +281,7 @@ class Scrub:
         except (CorruptData, OSError):
             return False
 
-    def _check_pages(self, first: int) -> int:
+    def _verify_database_pages(self, first: int) -> int:
         return PAGE_BYTES * self._verify_pages(first, limits.SCRUB_PAGES)
 
     async def _scrub_chunk_directory(self, slot: int) -> None:
@@ -348,7 +348,7 @@ class Scrub:
     async def collect_member_reports(self, *, start: bool = False) -> list[ScrubReport]:
         """Return every member's report. With ``start``, each member first starts an unthrottled pass."""
         if start:
-            self.start_unthrottled()
+            self.start_unthrottled_pass()
         others = [member.id for member in self._consensus.configuration.members if member.id != self._me]
         reports = await asyncio.gather(
             *(self._request_report(peer, _START_PASS_REQUEST if start else b"") for peer in others)
@@ -364,7 +364,7 @@ class Scrub:
 
     async def _on_scrub_request(self, peer: str, payload: memoryview) -> bytes:
         if bytes(payload) == _START_PASS_REQUEST:
-            self.start_unthrottled()
+            self.start_unthrottled_pass()
         elif bytes(payload) == _APPEND_ENTRY_REQUEST:
             await self._propose_no_op()
         return self.report().model_dump_json().encode()

@@ -30,7 +30,7 @@ from raftfs.server.consensus import NO_OP, Journal
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.garbage_collection.pack_eviction import PackEvictor, register_snapshot_size_handler
 from raftfs.server.service.repair.content_repair import ContentRepair
-from raftfs.server.state import StateMachine, check_copy, copy_database, max_copy_bytes
+from raftfs.server.state import StateMachine, copy_database, copy_size_upper_bound, verify_database_copy
 from raftfs.server.state.storage.packs import PackReader
 
 log = logging.getLogger(__name__)
@@ -44,7 +44,7 @@ class _SnapshotInfo(msgspec.Struct, frozen=True, array_like=True):
     digest: bytes  # BLAKE3 of the whole file
 
 
-class _PieceRequest(msgspec.Struct, frozen=True, array_like=True):
+class _SnapshotPieceRequest(msgspec.Struct, frozen=True, array_like=True):
     number: int
     offset: Annotated[int, msgspec.Meta(ge=0, le=2**62)]
 
@@ -65,7 +65,7 @@ _ACCEPTS_NOT_READY = b"ask again"
 _SLACK_FILE = "slack"
 """A file next to ``incoming.db`` that reserves disk space for the installation."""
 _decode_snapshot_info = msgspec.msgpack.Decoder(_SnapshotInfo).decode
-_decode_piece_request = msgspec.msgpack.Decoder(_PieceRequest).decode
+_decode_piece_request = msgspec.msgpack.Decoder(_SnapshotPieceRequest).decode
 
 
 class StateSnapshotSource:
@@ -90,14 +90,14 @@ class StateSnapshotSource:
         self._transport = context.transport
         self._open_tasks: dict[str, asyncio.Task[_SnapshotInfo]] = {}  # member → task preparing its snapshot
         self._last_request_s = 0.0  # monotonic
-        context.transport.set_handler("snapshot.open", self._on_open)
-        context.transport.set_handler("snapshot.read", self._on_read)
+        context.transport.set_handler("snapshot.open", self._on_snapshot_info_request)
+        context.transport.set_handler("snapshot.read", self._on_snapshot_piece_request)
         register_snapshot_size_handler(context)
 
     def __repr__(self) -> str:
         return f"<StateSnapshotSource, {self._snapshot}, for {sorted(self._recipients)}>"
 
-    async def _on_open(self, peer: str, payload: memoryview) -> bytes:
+    async def _on_snapshot_info_request(self, peer: str, payload: memoryview) -> bytes:
         """Respond with the snapshot's metadata, or ``_NOT_READY`` after a while: creation can outlast any timeout."""
         opening = self._open_tasks.get(peer)
         if opening is None:
@@ -122,7 +122,7 @@ class StateSnapshotSource:
             number = 1 if self._snapshot is None else self._snapshot.number + 1
             log.info("creating a state snapshot for %s", peer)
             # After installing the snapshot, the member also needs the log entries that follow it.
-            self._consensus.retain_log(self._consensus.status().applied_index)
+            self._consensus.retain_log_from(self._consensus.status().applied_index)
             self._snapshot = None
             try:
                 self._snapshot = await self._repair_and_create_snapshot(number)
@@ -131,10 +131,10 @@ class StateSnapshotSource:
                 raise
             finally:
                 if self._snapshot is None:  # creation failed, for example on a full disk
-                    self._consensus.retain_log(None)
+                    self._consensus.retain_log_from(None)
             self._recipients, self._active_readers = {peer}, {}
             self._last_request_s = self._clock.monotonic()
-            self._background.spawn(self._delete_when_idle(number), "snapshot copy")
+            self._background.spawn(self._delete_snapshot_when_idle(number), "snapshot copy")
             return self._snapshot
 
     async def _repair_and_create_snapshot(self, number: int) -> _SnapshotInfo:
@@ -152,10 +152,10 @@ class StateSnapshotSource:
         shutil.rmtree(self._directory, ignore_errors=True)
         path = self._directory / f"{number}.db"
         try:
-            with self._space.admit_write(max_copy_bytes(self._database_path)):
+            with self._space.admit_write(copy_size_upper_bound(self._database_path)):
                 self._directory.mkdir(mode=0o700)
                 is_complete = copy_database(self._database_path, path)
-            applied = check_copy(path)
+            applied = verify_database_copy(path)
             for first in itertools.count(1, limits.SCRUB_PAGES):  # a corrupt page must not reach another member
                 if not self._verify_pages(first, limits.SCRUB_PAGES):
                     break
@@ -166,7 +166,7 @@ class StateSnapshotSource:
             shutil.rmtree(self._directory, ignore_errors=True)
             raise
 
-    async def _on_read(self, peer: str, payload: memoryview) -> bytes:
+    async def _on_snapshot_piece_request(self, peer: str, payload: memoryview) -> bytes:
         try:
             piece = _decode_piece_request(payload)
         except UNDECODABLE:
@@ -179,7 +179,7 @@ class StateSnapshotSource:
             self._active_readers[peer] = self._last_request_s
         return await self._workers.run(_read_piece, self._directory / f"{piece.number}.db", piece.offset)
 
-    async def _delete_when_idle(self, number: int) -> None:
+    async def _delete_snapshot_when_idle(self, number: int) -> None:
         while self._snapshot is not None and self._snapshot.number == number:
             idle_s = self._clock.monotonic() - self._last_request_s
             for (
@@ -192,7 +192,7 @@ class StateSnapshotSource:
                     )
             if idle_s >= limits.SNAPSHOT_IDLE_S_MAX:
                 self._snapshot = None
-                self._consensus.retain_log(None)
+                self._consensus.retain_log_from(None)
                 await self._workers.run(shutil.rmtree, self._directory, ignore_errors=True)
                 return
             await asyncio.sleep(limits.SNAPSHOT_IDLE_S_MAX - idle_s)
@@ -223,7 +223,7 @@ class StateSnapshotFetcher:
         if not (self.restart_needed.is_set() or self._replaces_corrupt_state) and (
             self._task is None or self._task.done()
         ):
-            self._task = self._background.spawn(self._catch_up(leader), "snapshot")
+            self._task = self._background.spawn(self._fetch_and_request_restart(leader), "snapshot")
 
     async def run_round(self) -> None:
         """Fetch a snapshot if this follower's disk is too full to apply the log and the leader's state is small enough
@@ -233,7 +233,7 @@ class StateSnapshotFetcher:
         if is_stuck and leader is not None and await self._eviction.would_eviction_help(leader):
             self.start_catch_up(leader)
 
-    async def fetch_replacement(self, sources: Callable[[], Awaitable[list[str]]]) -> str:
+    async def fetch_replacement_state(self, sources: Callable[[], Awaitable[list[str]]]) -> str:
         """Fetch a snapshot from the leader to replace the corrupt local state, keeping the intact log. Return the
         member that sent it; the caller then sets ``restart_needed``. Concurrent calls share one snapshot. If this node
         is the leader, it first transfers the leadership to one of the voters that ``sources`` returns."""
@@ -249,36 +249,36 @@ class StateSnapshotFetcher:
             await asyncio.gather(self._task, return_exceptions=True)
         consensus = self._consensus
         self._min_index = consensus.status().applied_index
-        consensus.retain_log(self._min_index)  # the node reapplies the entries after the snapshot
+        consensus.retain_log_from(self._min_index)  # the node reapplies the entries after the snapshot
         for tries in itertools.count():
             if consensus.is_leader and (others := await sources()):
                 await consensus.transfer_leadership(
                     timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=others[tries % len(others)]
                 )
             leader = consensus.leader_id
-            if leader is not None and not consensus.is_leader and await self._try_fetch(leader):
+            if leader is not None and not consensus.is_leader and await self._try_fetch_snapshot(leader):
                 return leader
             await asyncio.sleep(limits.SNAPSHOT_RETRY_S)
         raise AssertionError("it tries for ever")
 
-    async def _catch_up(self, leader: str) -> None:
+    async def _fetch_and_request_restart(self, leader: str) -> None:
         """Fetch a snapshot that is newer than the local state, and request a restart to install it."""
         self._min_index = self._consensus.status().applied_index + 1
-        if await self._try_fetch(leader):
+        if await self._try_fetch_snapshot(leader):
             self.restart_needed.set()
         elif self._eviction.has_evicted:
-            self._background.spawn(self._replace_evicted_state(), "snapshot")
+            self._background.spawn(self._replace_state_after_eviction(), "snapshot")
 
-    async def _replace_evicted_state(self) -> None:
+    async def _replace_state_after_eviction(self) -> None:
         """Fetch a snapshot from any leader, then request a restart: without its evicted packs, the state is useless."""
 
         async def other_voters() -> list[str]:
             return sorted(self._consensus.configuration.voters - {self._consensus.leader_id})
 
-        await self.fetch_replacement(other_voters)
+        await self.fetch_replacement_state(other_voters)
         self.restart_needed.set()
 
-    async def _try_fetch(self, leader: str) -> bool:
+    async def _try_fetch_snapshot(self, leader: str) -> bool:
         """Fetch a snapshot and mark it as ready, or set ``format_error``. Return False if the attempt failed."""
         try:
             if self._lacked_space and not await self._eviction.may_snapshot_fit(
@@ -297,7 +297,7 @@ class StateSnapshotFetcher:
             # On a full disk the snapshot may use the reserve: it replaces the old state, and the node needs it.
             path = await self._workers.run(self._space.retry_with_reserve, partial(self._prepare_download, info.size))
             for offset in range(0, info.size, limits.SNAPSHOT_PIECE_BYTES):
-                request = msgspec.msgpack.encode(_PieceRequest(info.number, offset))
+                request = msgspec.msgpack.encode(_SnapshotPieceRequest(info.number, offset))
                 piece = await self._transport.request(
                     leader, "snapshot.read", request, timeout_s=limits.SNAPSHOT_IDLE_S_MAX
                 )
@@ -334,7 +334,7 @@ class StateSnapshotFetcher:
     def _verify_and_mark_ready(self, path: Path, info: _SnapshotInfo) -> None:
         if path.stat().st_size != info.size or _file_digest(path) != info.digest:
             raise CorruptData(f"the state snapshot in {path} does not match what was sent; it will be fetched again")
-        applied = check_copy(path)
+        applied = verify_database_copy(path)
         if (applied.index, applied.term) != (info.index, info.term):
             raise CorruptData(
                 f"the state snapshot in {path} is at index {applied.index}, but index {info.index} was expected"
@@ -362,9 +362,9 @@ def install_state_snapshot(data_dir: Path) -> bool:
         return False
     incoming, state = directory / "incoming.db", data_dir / "state.db"
     (directory / _SLACK_FILE).unlink(missing_ok=True)
-    if incoming.exists() and not _is_intact(incoming, ready):
+    if incoming.exists() and not _is_snapshot_intact(incoming, ready):
         log.error("the state snapshot in %s became corrupt after it was fetched; discarded it", directory)
-    elif incoming.exists() and not _is_superseded(data_dir, ready):
+    elif incoming.exists() and not _is_snapshot_superseded(data_dir, ready):
         log.info("installing the snapshot at index %d", ready.index)
         if not (ready.renews and _log_contains_snapshot_entry(data_dir, ready)):
             Journal.reset_to_entry(data_dir / "journal", ready.index, ready.term, NO_OP)
@@ -388,7 +388,7 @@ def verify_pending_snapshot(data_dir: Path) -> bool:
     ready, incoming = _load_snapshot_ready_marker(directory), directory / "incoming.db"
     if ready is None or not incoming.exists():
         return False
-    if not _is_intact(incoming, ready):
+    if not _is_snapshot_intact(incoming, ready):
         raise CorruptData(
             f"{incoming} does not match the state snapshot that was fetched (from offset 0 to "
             f"{incoming.stat().st_size})"
@@ -406,16 +406,16 @@ def _load_snapshot_ready_marker(directory: Path) -> _SnapshotReadyMarker | None:
         raise CorruptData(f"{path} is corrupt at offset 0: {error}; delete the directory {directory}") from error
 
 
-def _is_intact(incoming: Path, ready: _SnapshotReadyMarker) -> bool:
+def _is_snapshot_intact(incoming: Path, ready: _SnapshotReadyMarker) -> bool:
     """Return True if the snapshot still has the recorded digest, index and term. Otherwise it can be deleted safely,
     unless the log was already reset for it; the log then reports that it does not match the state."""
     if _file_digest(incoming) != ready.digest:
         return False
-    applied = check_copy(incoming)
+    applied = verify_database_copy(incoming)
     return (applied.index, applied.term) == (ready.index, ready.term)
 
 
-def _is_superseded(data_dir: Path, ready: _SnapshotReadyMarker) -> bool:
+def _is_snapshot_superseded(data_dir: Path, ready: _SnapshotReadyMarker) -> bool:
     """Return True if the log or state advanced past the snapshot after it was fetched, under a leader with a longer
     log. Those entries may be acknowledged, so they must be kept. A log that starts at the snapshot's index, with an
     older state, indicates an interrupted installation. If the state is corrupt, only the log counts: its entries after

@@ -63,15 +63,15 @@ def is_share_active(db: sqlite3.Connection, share: Share, now_ms: int) -> bool:
     """Return False if the share has expired, or is bound to a file revision whose contents were overwritten."""
     if share.expires_at_ms is not None and share.expires_at_ms <= now_ms:
         return False
-    return share.revision is None or _contents_revision(db, share.path) == share.revision
+    return share.revision is None or _file_contents_revision(db, share.path) == share.revision
 
 
-def _contents_revision(db: sqlite3.Connection, path: str) -> int | None:
+def _file_contents_revision(db: sqlite3.Connection, path: str) -> int | None:
     found = namespace.find(db, path)
     return None if found is None or found.is_directory else namespace.to_stat(path, found).contents_revision
 
 
-class Shares:
+class ShareCommandHandler:
     """Applies the share commands, which do not change the tree's revision."""
 
     def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
@@ -79,16 +79,16 @@ class Shares:
 
     def create(self, command: ShareCreate) -> Result:
         rules, now_ms = self._meta.rules, self._meta.clock_ms
-        _check_create(command, rules)
+        _validate_share_create(command, rules)
         entry = namespace.find(self._db, command.path)
         if entry is None:
             raise Rejected(Code.NOT_FOUND, f"{command.path} does not exist")
-        if command.revision not in (None, _contents_revision(self._db, command.path)):
+        if command.revision not in (None, _file_contents_revision(self._db, command.path)):
             raise Rejected(
                 Code.PRECONDITION_FAILED,
                 f"the current contents of {command.path} are not those of revision {command.revision}",
             )
-        conflicting = self._find_conflicting(command)
+        conflicting = self._find_conflicting_shares(command)
         for one in conflicting:
             if not is_share_active(self._db, one, now_ms):
                 continue
@@ -97,10 +97,10 @@ class Shares:
             if command.digest is not None or one.digest is not None or one.path != command.path:
                 raise Rejected(Code.ALREADY_EXISTS, f"share {one.name!r} already exists: revoke it first")
         if not conflicting:
-            self._ensure_capacity(rules)
+            self._free_capacity_or_reject(rules)
         self._db.executemany("DELETE FROM share WHERE id = ?", [(one.id,) for one in conflicting])
         self._db.execute("DELETE FROM share WHERE expires_at_ms <= ?", (now_ms,))
-        expiry_ms = self._expiry_ms(command)
+        expiry_ms = self._capped_expiry_time_ms(command)
         self._db.execute(
             "INSERT INTO share (name, path, digest, password, maker, created_ms, expires_at_ms, revision, inode)"
             " VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
@@ -114,14 +114,14 @@ class Shares:
             raise Rejected(Code.NOT_FOUND, f"there is no share {command.name!r}")
         return Result(Code.OK, self._meta.revision)
 
-    def _expiry_ms(self, command: ShareCreate) -> int | None:
+    def _capped_expiry_time_ms(self, command: ShareCreate) -> int | None:
         ends = [] if command.expires_ms is None else [self._meta.clock_ms + command.expires_ms]
         if self._meta.format >= OWNERS_SINCE:
             query = "SELECT expires_at_ms FROM token WHERE id = ? AND expires_at_ms IS NOT NULL"
             ends += [end for (end,) in self._db.execute(query, (self._meta.token,))]
         return min(ends, default=None)
 
-    def _find_conflicting(self, command: ShareCreate) -> list[Share]:
+    def _find_conflicting_shares(self, command: ShareCreate) -> list[Share]:
         """Return the shares with the new share's name or link or, if it is public, the public share of its path."""
         rows = self._db.execute(
             f"SELECT {_COLUMNS} FROM share WHERE name = :name OR digest = :digest"
@@ -130,7 +130,7 @@ class Shares:
         ).fetchall()
         return [Share(*row) for row in rows]
 
-    def _ensure_capacity(self, rules: Rules) -> None:
+    def _free_capacity_or_reject(self, rules: Rules) -> None:
         """If the limit on shares is reached, delete the inactive shares, or reject the command if all are active."""
         if self._db.execute("SELECT count(*) FROM share").fetchone()[0] < rules.shares_max:
             return
@@ -143,7 +143,7 @@ class Shares:
             )
 
 
-def _check_create(command: ShareCreate, rules: Rules) -> None:
+def _validate_share_create(command: ShareCreate, rules: Rules) -> None:
     if not rules.token_name.fullmatch(command.name):
         raise Rejected(Code.INVALID, f"{command.name!r} is not a valid share name")
     check_path(command.path, rules)

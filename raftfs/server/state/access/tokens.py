@@ -56,16 +56,16 @@ def grants_allow(grants: Sequence[Grant], role: str, path: str) -> bool:
     return any(ROLES.index(one.role) >= needed and paths.is_inside(path, one.prefix) for one in grants)
 
 
-def grants_of(db: sqlite3.Connection, token: int) -> list[Grant]:
+def load_token_grants(db: sqlite3.Connection, token: int) -> list[Grant]:
     """Return the grants of the token with this id; an empty list if it was revoked."""
     row = db.execute("SELECT grants FROM token WHERE id = ?", (token,)).fetchone()
     return [] if row is None else _decode(row[0])
 
 
-def is_permitted(db: sqlite3.Connection, token: int, role: str, path: str) -> bool:
+def token_has_role(db: sqlite3.Connection, token: int, role: str, path: str) -> bool:
     """Return True if the token with this id has ``role`` at the path. The id 0 stands for unrestricted callers: root
     tokens, members, and clients of a cluster without access control."""
-    return not token or grants_allow(grants_of(db, token), role, path)
+    return not token or grants_allow(load_token_grants(db, token), role, path)
 
 
 def _token_from_row(row: tuple[int, str, bytes, bytes | None, int, int | None, int]) -> Token:
@@ -87,7 +87,7 @@ class Tokens:
 
     def create(self, command: TokenCreate) -> Result:
         rules = self._meta.rules
-        _check_create(command, rules)
+        _validate_token_create(command, rules)
         existing = find_token(self._db, name=command.name)
         if existing is not None and self._is_unexpired(existing):
             if _is_same_token(existing, command) and command.s3_secret == self._find_s3_secret(command.name):
@@ -117,7 +117,7 @@ class Tokens:
 
     def revoke(self, command: TokenRevoke) -> Result:
         shares = shares_of_token(self._db, command.name, self._meta.format) if command.shares else []
-        grants = grants_of(self._db, self._meta.token)
+        grants = load_token_grants(self._db, self._meta.token)
         ended = [(one.id,) for one in shares if not self._meta.token or grants_allow(grants, "writer", one.path)]
         if self._db.execute("DELETE FROM token WHERE name = ?", (command.name,)).rowcount == 0 and not ended:
             raise Rejected(Code.NOT_FOUND, f"there is no token {command.name!r}")
@@ -137,7 +137,7 @@ class Tokens:
         return token.expires_at_ms is None or self._meta.clock_ms < token.expires_at_ms
 
 
-def _check_create(command: TokenCreate, rules: Rules) -> None:
+def _validate_token_create(command: TokenCreate, rules: Rules) -> None:
     if not rules.token_name.fullmatch(command.name):
         raise Rejected(
             Code.INVALID,

@@ -32,7 +32,7 @@ def load_placement(db: sqlite3.Connection, cached: Placement = FULL_REPLICATION)
     return decode_placement(db.execute("SELECT data FROM placement").fetchone()[0])
 
 
-class PlacementTable:
+class PlacementCommandHandler:
     """Applies ``SetPlacement``, which does not change the tree's revision, and checks that chunks are replicated."""
 
     def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
@@ -47,7 +47,7 @@ class PlacementTable:
                 f"the placement table has changed: its number is now {current}, not {command.expected_number}",
             )
         if command.replicas or command.slots or command.draining:
-            _check_table(command, self._meta.rules)
+            _validate_placement_table(command, self._meta.rules)
         new = Placement(current + 1, command.replicas, command.slots, command.draining)
         self._db.execute("REPLACE INTO placement VALUES (1, ?, ?)", (new.number, encode(new)))
         return Result(Code.OK, self._meta.revision)
@@ -66,7 +66,7 @@ class PlacementTable:
             )
 
 
-def _check_table(command: SetPlacement, rules: Rules) -> None:
+def _validate_placement_table(command: SetPlacement, rules: Rules) -> None:
     """Reject a table that could lose chunks: each slot needs ``copies`` distinct owners that are not draining."""
     check_range("copies", command.replicas, rules.copies_min, rules.members_max)
     check_range("number of slots", len(command.slots), rules.slots, rules.slots)

@@ -11,7 +11,7 @@ import sqlite3
 from typing import NoReturn
 
 from raftfs import paths
-from raftfs.server.state.chunks.placement import PlacementTable
+from raftfs.server.state.chunks.placement import PlacementCommandHandler
 from raftfs.server.state.commands import (
     ChunkRef,
     Code,
@@ -24,13 +24,13 @@ from raftfs.server.state.commands import (
     UploadExpire,
     UploadPlan,
     UploadState,
-    decode_plan,
+    decode_upload_plan,
     encode,
 )
 from raftfs.server.state.rejections import Rejected, check_content_type, check_metadata, check_path, check_range
 from raftfs.server.state.rules import Rules
-from raftfs.server.state.storage.contents import drop_chunks
-from raftfs.server.state.storage.pieces import whole_chunks
+from raftfs.server.state.storage.contents import drop_content_chunk_refs
+from raftfs.server.state.storage.pieces import find_whole_chunks
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 
 _SELECT_UPLOAD = "SELECT id, path, offset, expires_at_ms, name, plan FROM upload"
@@ -58,7 +58,7 @@ def list_uploads(db: sqlite3.Connection, path: str, prefix: str, after: str, lim
 
 
 def _upload_from_row(row: tuple[int, str, int, int, str | None, bytes | None] | None) -> UploadState | None:
-    return None if row is None else UploadState(*row[:-1], None if row[-1] is None else decode_plan(row[-1]))
+    return None if row is None else UploadState(*row[:-1], None if row[-1] is None else decode_upload_plan(row[-1]))
 
 
 def load_upload_chunks(
@@ -85,7 +85,7 @@ def require_upload(db: sqlite3.Connection, upload_id: int) -> UploadState:
 class Uploads:
     """Applies the upload commands, which do not change the tree's revision."""
 
-    def __init__(self, db: sqlite3.Connection, meta: StateMeta, placement: PlacementTable) -> None:
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta, placement: PlacementCommandHandler) -> None:
         self._db = db
         self._meta = meta
         self.placement = placement
@@ -100,7 +100,7 @@ class Uploads:
             if (existing := find_upload(self._db, name)) is not None:
                 return Result(Code.OK, self._meta.revision, upload=existing)
         if plan is not None:
-            _check_plan(plan, rules)
+            _validate_upload_plan(plan, rules)
         expires_at_ms = self._meta.clock_ms + command.expires_ms
         upload = UploadState(self._meta.allocate_content_id(), command.path, 0, expires_at_ms, name, plan)
         encoded = None if plan is None else encode(plan)
@@ -113,25 +113,25 @@ class Uploads:
     def add_chunk(self, command: UploadChunk) -> Result:
         upload = require_upload(self._db, command.upload)
         chunk, offset = command.chunk, command.offset
-        self.check_chunk(chunk)
+        self.validate_chunk_ref(chunk)
         self.placement.require_enough_replicas(command.held_by)
         end = offset + chunk.length
         grows = 0 <= offset < upload.offset < end and self._has_chunk_at(upload, offset)
         if offset != upload.offset and not grows:
-            self._require_retried_chunk(upload, offset, chunk)
+            self._require_chunk_already_added(upload, offset, chunk)
             return Result(Code.OK, self._meta.revision, upload=upload)
         maximum = self._meta.rules.file_bytes_max
         if end > maximum:
             raise Rejected(Code.INVALID, f"a file can have at most {maximum} bytes", upload)
         if grows:
-            drop_chunks(self._db, upload.id, start=offset)
+            drop_content_chunk_refs(self._db, upload.id, start=offset)
         self._db.execute(
             "INSERT INTO content_chunk VALUES (?, ?, ?, ?)", (upload.id, offset, chunk.digest, chunk.length)
         )
         self.add_chunk_reference(chunk)
-        return self._set_size(upload, end)
+        return self._set_size_and_extend_expiry(upload, end)
 
-    def _set_size(self, upload: UploadState, end: int) -> Result:
+    def _set_size_and_extend_expiry(self, upload: UploadState, end: int) -> Result:
         self._db.execute(
             "UPDATE upload SET offset = ?, expires_at_ms = ? + expires_ms WHERE id = ?",
             (end, self._meta.clock_ms, upload.id),
@@ -141,7 +141,7 @@ class Uploads:
     def copy_ranges(self, command: UploadCopy) -> Result:
         upload, rules = require_upload(self._db, command.upload), self._meta.rules
         if command.offset != upload.offset:
-            self._reject_offset(upload, command.offset)
+            self._reject_offset_mismatch(upload, command.offset)
         rows, end = [], upload.offset
         for part in command.ranges:
             check_range("length of the copied range", part.length, 1, rules.file_bytes_max - end)
@@ -152,13 +152,13 @@ class Uploads:
             end += part.length
         self._db.executemany("INSERT INTO content_chunk VALUES (?, ?, ?, ?)", rows)
         self._db.executemany("UPDATE chunk SET holds = holds + 1 WHERE digest = ?", [(row[2],) for row in rows])
-        return self._set_size(upload, end)
+        return self._set_size_and_extend_expiry(upload, end)
 
     def _require_whole_chunks(self, part: ContentRange) -> list[tuple[int, ChunkRef]]:
         """Return the chunks of a range. Reject a range that does not consist of whole chunks."""
         check_range("start of the copied range", part.start, 0, self._meta.rules.file_bytes_max)
         check_range("content", part.content, 1, self._meta.last_content)
-        found = whole_chunks(self._db, part.content, part.start, part.start + part.length)
+        found = find_whole_chunks(self._db, part.content, part.start, part.start + part.length)
         if sum(chunk.length for _, chunk in found) != part.length:
             raise Rejected(
                 Code.SOURCE_CHANGED,
@@ -172,7 +172,7 @@ class Uploads:
         self._delete_upload(upload.id)
         return Result(Code.OK, self._meta.revision)
 
-    def expire(self, command: UploadExpire) -> Result:
+    def delete_expired_uploads(self, command: UploadExpire) -> Result:
         expired = self._db.execute(
             "SELECT id FROM upload WHERE expires_at_ms <= ? ORDER BY id", (self._meta.clock_ms,)
         ).fetchall()
@@ -180,19 +180,20 @@ class Uploads:
             self._delete_upload(upload_id)
         return Result(Code.OK, self._meta.revision)
 
-    def check_complete(self, upload_id: int, size: int) -> None:
+    def require_upload_size(self, upload_id: int, size: int) -> None:
         """Reject the command unless the upload has exactly ``size`` bytes."""
         upload = require_upload(self._db, upload_id)
         if upload.offset != size:
             detail = f"upload {upload_id} has {upload.offset} bytes, but the file size is {size}"
             raise Rejected(Code.OFFSET_MISMATCH, detail, upload)
 
-    def finish(self, upload_id: int) -> int:
-        """End an upload that passed ``check_complete``. Return its content id for the caller to attach to a file."""
+    def finish_into_content(self, upload_id: int) -> int:
+        """End an upload that passed ``require_upload_size``. Return its content id for the caller to attach to a
+        file."""
         self._db.execute("DELETE FROM upload WHERE id = ?", (upload_id,))
         return upload_id
 
-    def check_chunk(self, chunk: ChunkRef) -> None:
+    def validate_chunk_ref(self, chunk: ChunkRef) -> None:
         rules = self._meta.rules
         if len(chunk.digest) != rules.digest_bytes:
             raise Rejected(Code.INVALID, f"a chunk's digest has {rules.digest_bytes} bytes, not {len(chunk.digest)}")
@@ -201,7 +202,7 @@ class Uploads:
         if row and row[0] != chunk.length:
             raise Rejected(Code.INVALID, f"chunk {chunk.digest.hex()} has {row[0]} bytes, not {chunk.length}")
 
-    def _require_retried_chunk(self, upload: UploadState, offset: int, chunk: ChunkRef) -> None:
+    def _require_chunk_already_added(self, upload: UploadState, offset: int, chunk: ChunkRef) -> None:
         """Reject a chunk that does not start at the upload's end, unless the upload already has it at this offset."""
         row = None
         if 0 <= offset < upload.offset:
@@ -209,9 +210,9 @@ class Uploads:
                 "SELECT digest, length FROM content_chunk WHERE content = ? AND offset = ?", (upload.id, offset)
             ).fetchone()
         if row != (chunk.digest, chunk.length):
-            self._reject_offset(upload, offset)
+            self._reject_offset_mismatch(upload, offset)
 
-    def _reject_offset(self, upload: UploadState, offset: int) -> NoReturn:
+    def _reject_offset_mismatch(self, upload: UploadState, offset: int) -> NoReturn:
         raise Rejected(Code.OFFSET_MISMATCH, f"upload {upload.id} is at offset {upload.offset}, not {offset}", upload)
 
     def _has_chunk_at(self, upload: UploadState, offset: int) -> bool:
@@ -227,11 +228,11 @@ class Uploads:
             )
 
     def _delete_upload(self, upload_id: int) -> None:
-        drop_chunks(self._db, upload_id)
+        drop_content_chunk_refs(self._db, upload_id)
         self._db.execute("DELETE FROM upload WHERE id = ?", (upload_id,))
 
 
-def _check_plan(plan: UploadPlan, rules: Rules) -> None:
+def _validate_upload_plan(plan: UploadPlan, rules: Rules) -> None:
     check_range("size", plan.size, 0, rules.file_bytes_max)
     check_content_type(plan.content_type, rules)
     check_metadata(plan.metadata, rules)

@@ -16,7 +16,7 @@ from raftfs.server.state.chunks.uploads import Uploads
 from raftfs.server.state.commands import Code, Erase, ReplaceChunk, Result, TruncateContent, decode_result, encode
 from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.rejections import Rejected, check_range
-from raftfs.server.state.storage.contents import ContentRefCounts, drop_chunks
+from raftfs.server.state.storage.contents import ContentRefCounts, drop_content_chunk_refs
 from raftfs.server.state.storage.namespace import VersionRow, decode_metadata
 from raftfs.server.state.storage.patches import find_patched
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
@@ -51,7 +51,7 @@ def load_erasure_log_indexes(db: sqlite3.Connection) -> ErasureLogIndexes:
     return ErasureLogIndexes(*db.execute("SELECT requested, sealed FROM erasure").fetchone())
 
 
-def load_progress(db: sqlite3.Connection) -> ErasureProgress:
+def load_erasure_progress(db: sqlite3.Connection) -> ErasureProgress:
     """Compute the progress of erasure by scanning the whole table ``erasure_queue``, which must exist."""
     applied, sealed = db.execute("SELECT applied_index, sealed FROM meta, erasure").fetchone()
     first, in_snapshots = db.execute(
@@ -72,7 +72,7 @@ def enqueue_version_for_erasure(db: sqlite3.Connection, meta: StateMeta, version
     _insert_queue_row(db, meta, (version.inode, version.rev_from, until, version.content, last_patch, has_metadata))
 
 
-def enqueue_earlier_versions(db: sqlite3.Connection, meta: StateMeta) -> None:
+def backfill_erasure_queue(db: sqlite3.Connection, meta: StateMeta) -> None:
     """Queue for erasure the versions forgotten before the data format ERASURE_SINCE. Already deleted versions cannot be
     identified, so if there were any, a placeholder row makes each member wipe its files once."""
     rows = db.execute(
@@ -99,14 +99,14 @@ def is_truncated_by_erasure(db: sqlite3.Connection, meta: StateMeta, content: in
     return db.execute("SELECT 1 FROM content_truncated WHERE content = ?", (content,)).fetchone() is not None
 
 
-def without_metadata(result: Result) -> Result:
+def result_without_metadata(result: Result) -> Result:
     replace, stat, upload = msgspec.structs.replace, result.stat, result.upload
     if upload is not None and upload.plan is not None:
         upload = replace(upload, plan=replace(upload.plan, metadata={}, note=""))
     return replace(result, stat=stat and replace(stat, metadata={}), upload=upload)
 
 
-class Erasure:
+class ErasureCommandHandler:
     def __init__(self, db: sqlite3.Connection, meta: StateMeta, contents: ContentRefCounts, uploads: Uploads) -> None:
         self._db, self._meta, self._contents, self._uploads = db, meta, contents, uploads
 
@@ -123,7 +123,7 @@ class Erasure:
             {"id": content, "size": command.size, "most": self._meta.rules.prune_rows_max},
         ).fetchone()
         end = {"id": content, "size": command.size if beyond is None else beyond[0]}
-        drop_chunks(self._db, content, start=end["size"])
+        drop_content_chunk_refs(self._db, content, start=end["size"])
         for statement in (
             "DELETE FROM content_appended WHERE content = :id AND offset >= :size",
             "UPDATE content_appended SET data = substr(data, 1, :size - offset) WHERE content = :id"
@@ -144,22 +144,22 @@ class Erasure:
         ).fetchone()
         if found is None:
             raise Rejected(Code.NOT_FOUND, f"content {command.content} has no chunk at offset {command.offset}")
-        self._uploads.check_complete(command.upload, found[0])
-        drop_chunks(self._db, command.content, start=command.offset, limit=1)
+        self._uploads.require_upload_size(command.upload, found[0])
+        drop_content_chunk_refs(self._db, command.content, start=command.offset, limit=1)
         self._db.execute(
             "UPDATE content_chunk SET content = ?, offset = offset + ? WHERE content = ?",
-            (command.content, command.offset, self._uploads.finish(command.upload)),
+            (command.content, command.offset, self._uploads.finish_into_content(command.upload)),
         )
         return Result(Code.OK, self._meta.revision)
 
-    def erase(self, command: Erase) -> Result:
+    def erase_batch(self, command: Erase) -> Result:
         maximum = self._meta.rules.prune_rows_max
         check_range("number of rows", len(command.outcomes) + len(command.versions), 0, maximum)
         for number in (*command.outcomes, *command.versions):
             check_range("row number", number, 1, INTEGER_MAX)
         for seq in command.outcomes:
             if (row := self._db.execute("SELECT result FROM outcome WHERE seq = ?", (seq,)).fetchone()) is not None:
-                stored = encode(without_metadata(decode_result(row[0])))
+                stored = encode(result_without_metadata(decode_result(row[0])))
                 self._db.execute("UPDATE outcome SET result = ? WHERE seq = ?", (stored, seq))
         freed = self._contents.delete_unreferenced(maximum)
         if command.seal:

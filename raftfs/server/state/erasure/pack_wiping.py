@@ -18,7 +18,7 @@ from typing import Final
 
 from raftfs import limits
 from raftfs.disk import fsync
-from raftfs.server.state.storage.packs import PACK_NUMBER_SQL, PackLocation, PackReader, record_bytes
+from raftfs.server.state.storage.packs import PACK_NUMBER_SQL, PackLocation, PackReader, padded_record_size
 
 _OFFSET_BITS: Final = 32
 _SELECT_LOCATIONS: Final = (
@@ -40,7 +40,7 @@ class _LiveRanges:
         else:
             self._ranges.append(start << _OFFSET_BITS | stop)
 
-    def gaps(self) -> Iterator[tuple[int, int]]:
+    def dead_ranges(self) -> Iterator[tuple[int, int]]:
         """Yield (start, stop) of the pack's unreferenced ranges, split so that each can be wiped in one step."""
         at = 0
         for packed in (*sorted(self._ranges), self.size << _OFFSET_BITS):
@@ -73,7 +73,7 @@ class PackWiper:
                 _SELECT_LOCATIONS, (after, stop, json.dumps([*self._to_wipe]))
             ).fetchall():
                 number, offset, length = PackLocation.decode(stored)
-                self._to_wipe[number].add(offset, offset + record_bytes(length))
+                self._to_wipe[number].add(offset, offset + padded_record_size(length))
             after = stop
             yield
 
@@ -82,7 +82,7 @@ class PackWiper:
         neither a reader nor the state after a power loss can reference those bytes. Raises OSError."""
         while self._to_wipe:
             number, ranges = self._to_wipe.popitem()
-            gaps = ranges.gaps()
+            gaps = ranges.dead_ranges()
             while _wipe_next_gaps(self._packs.path(number), gaps):
                 yield
             self._wiped[number] = ranges.size, ranges.live

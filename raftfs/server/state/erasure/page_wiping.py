@@ -57,7 +57,7 @@ class PageWiper:
         if len(changed) > limits.WIPE_STEP_PAGES_MAX:
             del changed[limits.WIPE_STEP_PAGES_MAX :]
             first = changed[-1]
-        written = [page for page in changed if file.wipe(page)]
+        written = [page for page in changed if file.wipe_page(page)]
         if written:
             fsync.sync_data(self._fd, self._database)
         for page in changed:
@@ -70,20 +70,22 @@ class _DatabaseFile:
 
     def __init__(self, database: Path, fd: int) -> None:
         self._database, self._fd, self._sums = database, fd, PageChecksums(database)
-        reserved, self.pages, self._first_trunk, largest_root = _FILE_HEADER.unpack_from(self._read_verified(1))
+        reserved, self.pages, self._first_trunk, largest_root = _FILE_HEADER.unpack_from(self._read_verified_page(1))
         assert largest_root, "every state database has pointer maps, for incremental vacuum"
         self._usable_bytes = PAGE_BYTES - reserved
         self._pointer_map = (0, b"")  # the one read last, with its page number
         self._trunks: dict[int, int] | None = None
 
-    def wipe(self, page: int) -> bool:
+    def wipe_page(self, page: int) -> bool:
         """Clear the unused parts of a page. Return False if they were already clear."""
         kind = self._page_kind(page)
         if kind not in (_ROOT, _TREE, _FREE):
             return False
-        data = self._read_verified(page)
+        data = self._read_verified_page(page)
         cleared = bytearray(data)
-        for start, stop in self._free_page_gaps(page) if kind == _FREE else self._tree_page_gaps(page, data):
+        for start, stop in (
+            self._unused_ranges_of_free_page(page) if kind == _FREE else self._unused_ranges_of_btree_page(page, data)
+        ):
             _clear_preserving_crc(cleared, start, stop)
         if cleared == data:
             return False
@@ -92,7 +94,7 @@ class _DatabaseFile:
             fsync.write_all(self._fd, bytes(cleared), (page - 1) * PAGE_BYTES)
         return True
 
-    def _read_verified(self, page: int) -> bytes:
+    def _read_verified_page(self, page: int) -> bytes:
         """Read a page and verify its checksum: corruption must not make used bytes look unused."""
         offset = (page - 1) * PAGE_BYTES
         with fsync.guard_read(self._database, offset):
@@ -111,18 +113,18 @@ class _DatabaseFile:
         if page <= number or page == LOCK_PAGE:
             return None
         if self._pointer_map[0] != number:
-            self._pointer_map = number, self._read_verified(number)
+            self._pointer_map = number, self._read_verified_page(number)
         return int(self._pointer_map[1][(page - number - 1) * _MAP_ENTRY_BYTES])
 
-    def _free_page_gaps(self, page: int) -> Iterator[tuple[int, int]]:
+    def _unused_ranges_of_free_page(self, page: int) -> Iterator[tuple[int, int]]:
         if self._trunks is None:
             self._trunks, trunk = {}, self._first_trunk
             while trunk:
-                following, leaves = _TRUNK.unpack_from(self._read_verified(trunk))
+                following, leaves = _TRUNK.unpack_from(self._read_verified_page(trunk))
                 self._trunks[trunk], trunk = _TRUNK.size + 4 * leaves, following
         yield self._trunks.get(page, 0), self._usable_bytes
 
-    def _tree_page_gaps(self, page: int, data: bytes) -> Iterator[tuple[int, int]]:
+    def _unused_ranges_of_btree_page(self, page: int, data: bytes) -> Iterator[tuple[int, int]]:
         header = _FILE_HEADER_BYTES if page == 1 else 0
         kind, block, cells, cells_start = _TREE_HEADER.unpack_from(data, header)
         yield header + _TREE_HEADER_BYTES[kind] + 2 * cells, cells_start

@@ -28,7 +28,7 @@ class QueuedVersion(NamedTuple):
     has_metadata: bool
 
 
-class PartialChunk(NamedTuple):
+class PartiallyUsedChunk(NamedTuple):
     """A piece of a content that uses only the first ``length`` bytes of its chunk."""
 
     content: int
@@ -36,7 +36,7 @@ class PartialChunk(NamedTuple):
     length: int
 
 
-def find_next_batch(db: sqlite3.Connection) -> list[QueuedVersion]:
+def find_next_erasure_batch(db: sqlite3.Connection) -> list[QueuedVersion]:
     """Return the next batch of versions in the erasure queue whose own rows pruning has already deleted."""
     rows = db.execute(
         "SELECT id, inode, revision, content, last_patch, has_metadata FROM erasure_queue q WHERE NOT EXISTS"
@@ -89,9 +89,9 @@ def find_unreachable_content_tails(db: sqlite3.Connection, batch: Sequence[Queue
     return {content: size for content, size in rows if size < sizes[content]}
 
 
-def find_partial_chunks(
+def find_partially_used_chunks(
     db: sqlite3.Connection, after: tuple[int, int]
-) -> tuple[list[PartialChunk], tuple[int, int] | None]:
+) -> tuple[list[PartiallyUsedChunk], tuple[int, int] | None]:
     """Scan the next pieces after (content, offset). Return the partial chunks among them, and the next cursor (None at
     the end). Partial chunks result from truncations, and from appends to a version whose content had grown."""
     page = "FROM content_chunk WHERE (content, offset) > (?, ?) ORDER BY content, offset LIMIT ?"
@@ -102,7 +102,7 @@ def find_partial_chunks(
         parameters,
     ).fetchall()
     last = db.execute(f"SELECT content, offset {page} OFFSET ?", (*after, 1, limits.ERASURE_SCAN_ROWS - 1)).fetchone()
-    return [PartialChunk(*row) for row in rows], last
+    return [PartiallyUsedChunk(*row) for row in rows], last
 
 
 def find_results_to_redact(
@@ -129,5 +129,5 @@ def _is_ended_upload_with_metadata(db: sqlite3.Connection, upload: UploadState) 
     return db.execute("SELECT 1 FROM upload WHERE id = ?", (upload.id,)).fetchone() is None
 
 
-def has_deleted_content_remnants(db: sqlite3.Connection) -> bool:
+def has_freed_contents_to_delete(db: sqlite3.Connection) -> bool:
     return db.execute("SELECT 1 FROM content_freed").fetchone() is not None

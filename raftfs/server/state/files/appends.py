@@ -10,7 +10,7 @@ from raftfs.server.state.commands import Append, Code, CompactAppends, Result
 from raftfs.server.state.erasure.batches import is_truncated_by_erasure
 from raftfs.server.state.files.attributes import metadata_after_append
 from raftfs.server.state.files.quotas import Usage
-from raftfs.server.state.files.tree import ResolvedPath, Tree, check_revision_matches
+from raftfs.server.state.files.tree import FileTree, ResolvedPath, require_revision_matches
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.corrupt_contents import mark_content_prefix_unknown
@@ -19,21 +19,21 @@ from raftfs.server.state.storage.patches import find_patched
 from raftfs.server.state.storage.pieces import append_inline, content_size, read_pieces
 
 
-class Appends:
+class AppendCommandHandler:
     """Applies appends and their compaction. The cost of an append does not depend on the size of the file."""
 
-    def __init__(self, tree: Tree, uploads: Uploads) -> None:
+    def __init__(self, tree: FileTree, uploads: Uploads) -> None:
         self._tree = tree
         self._db = tree.db
         self._meta = tree.meta
         self._uploads = uploads
 
     def append(self, command: Append) -> Result:
-        resolved = self._check_append(command)
+        resolved = self._validate_and_resolve_append(command)
         old = resolved.present
         if old is not None and command.size == 0:
             if command.upload is not None:
-                self._uploads.finish(command.upload)
+                self._uploads.finish_into_content(command.upload)
             return Result(Code.OK, self._meta.revision, namespace.to_stat(command.path, old))
         revision = self._meta.allocate_revision()
         now = self._meta.clock_ms
@@ -52,10 +52,10 @@ class Appends:
         self._tree.put_version(resolved, new, revision)
         return Result(Code.CREATED if old is None else Code.OK, revision, namespace.to_stat(command.path, new))
 
-    def _check_append(self, command: Append) -> ResolvedPath:
+    def _validate_and_resolve_append(self, command: Append) -> ResolvedPath:
         rules = self._meta.rules
         check_path(command.path, rules)
-        self._tree.check_content(command)
+        self._tree.validate_content_fields(command)
         check_range("size of the appended data", command.size, 0, rules.append_bytes_max)
         if command.path == paths.ROOT:
             raise Rejected(Code.IS_A_DIRECTORY, "/ is a directory")
@@ -64,7 +64,7 @@ class Appends:
         if old is not None and old.is_directory:
             raise Rejected(Code.IS_A_DIRECTORY, f"{command.path} is a directory")
         if command.if_match is not None:
-            check_revision_matches(command.path, old, command.if_match)
+            require_revision_matches(command.path, old, command.if_match)
         if old is None and not command.create:
             raise Rejected(Code.NOT_FOUND, f"{command.path} does not exist")
         size = 0 if old is None else old.size
@@ -75,12 +75,12 @@ class Appends:
         check_range("size of the file", size + command.size, 0, rules.file_bytes_max)
         self._tree.quotas.check(command.path, resolved.chain, Usage(old is None, command.size))
         if command.upload is not None:
-            self._uploads.check_complete(command.upload, command.size)
-        if old is not None and command.size and self._needs_fork(old):
+            self._uploads.require_upload_size(command.upload, command.size)
+        if old is not None and command.size and self._needs_content_fork(old):
             self._check_content_fork_limit(old)
         return resolved
 
-    def _needs_fork(self, old: VersionRow) -> bool:
+    def _needs_content_fork(self, old: VersionRow) -> bool:
         """Return True if appending to ``old`` needs a separate content, because another version that shares its content
         has already appended to it (even if erasure has since truncated those bytes)."""
         assert old.content is not None
@@ -95,7 +95,7 @@ class Appends:
             "SELECT count(*) FROM (SELECT 1 FROM content_chunk WHERE content = ? AND offset < ? LIMIT ?)",
             (old.content, old.size, maximum + 1),
         ).fetchone()[0]
-        self._tree.enforce_copy_entry_limit(
+        self._tree.count_copied_entries_or_reject(
             pieces,
             f"the file has more than {maximum} chunks and shares them with a copy that has since been appended to: "
             "rewrite the file instead of appending to it",
@@ -107,17 +107,17 @@ class Appends:
         assert content is not None
         if old.size == 0:
             return self._tree.create_content_from_command(command)
-        if self._needs_fork(old):
+        if self._needs_content_fork(old):
             content = self._fork_shared_content(old)
         else:
-            self._tree.contents.retain(content)
+            self._tree.contents.add_reference(content)
         if command.data is not None:
             self._append_inline(content, old.size, command.data)
         else:
             assert command.upload is not None
             self._db.execute(
                 "UPDATE content_chunk SET content = ?, offset = offset + ? WHERE content = ?",
-                (content, old.size, self._uploads.finish(command.upload)),
+                (content, old.size, self._uploads.finish_into_content(command.upload)),
             )
         return content
 
@@ -149,7 +149,7 @@ class Appends:
 
     def compact(self, command: CompactAppends) -> Result:
         chunk, start, stop = command.chunk, command.offset, command.offset + command.chunk.length
-        self._uploads.check_chunk(chunk)
+        self._uploads.validate_chunk_ref(chunk)
         self._uploads.placement.require_enough_replicas(command.held_by)
         check_range("offset", start, 0, self._meta.rules.file_bytes_max)
         check_range("content", command.content, 1, self._meta.last_content)

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from raftfs.server.state.chunks.uploads import Uploads
 from raftfs.server.state.commands import Code, CompactPatches, Patch, PatchFile, Result
-from raftfs.server.state.files.tree import Tree
+from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.rejections import Rejected, check_content_type, check_metadata, check_path, check_range
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.patches import PATCH_ROW_BYTES_MAX, PatchedContent, find_patched, is_range_patched
@@ -20,7 +20,7 @@ from raftfs.server.state.storage.schema import INTEGER_MAX
 class FilePatcher:
     """Applies patches and their compaction. The cost of a patch does not depend on the size of the file."""
 
-    def __init__(self, tree: Tree, uploads: Uploads) -> None:
+    def __init__(self, tree: FileTree, uploads: Uploads) -> None:
         self._tree, self._db, self._meta, self._uploads = tree, tree.db, tree.meta, uploads
 
     def patch(self, command: PatchFile) -> Result:
@@ -40,7 +40,7 @@ class FilePatcher:
             raise Rejected(Code.IS_A_DIRECTORY, f"{file.sources[0].path} is a directory")
         _check_patch_ranges(command.patches, source.size, file.size)
         patched = find_patched(self._db, source.content)
-        if patched is not None and not patched.accepts_patches(source.size):
+        if patched is not None and not patched.accepts_more_patches(source.size):
             raise Rejected(
                 Code.SOURCE_CHANGED,
                 f"{file.sources[0].path} accepts no more patches until the existing ones have been compacted "
@@ -51,7 +51,7 @@ class FilePatcher:
 
     def _start_patch_series(self, base: int) -> int:
         series = self._meta.allocate_content_id()  # a content id, so that ``content_freed`` can list it
-        self._tree.contents.retain(base)
+        self._tree.contents.add_reference(base)
         self._db.execute("INSERT INTO series VALUES (?, ?, NULL, 0, 0, 0)", (series, base))
         return series
 
@@ -67,7 +67,7 @@ class FilePatcher:
             not is_range_patched(self._db, series, INTEGER_MAX, start, start + chunk_bytes) for start in changed
         )
         for offset, data in rows:
-            last = self._tree.add_inline_content(data)
+            last = self._tree.create_inline_content(data)
             self._db.execute("INSERT INTO patch VALUES (?, ?, ?, ?)", (series, offset, len(data), last))
         content = self._meta.allocate_content_id()
         self._db.execute("INSERT INTO patched VALUES (?, ?, ?, ?)", (content, series, last, size))
@@ -84,10 +84,10 @@ class FilePatcher:
             raise Rejected(
                 Code.NOT_FOUND, f"content {command.content} has no patches; they may already have been compacted"
             )
-        self._uploads.check_complete(command.upload, patched.size)
+        self._uploads.require_upload_size(command.upload, patched.size)
         self._db.execute(
             "UPDATE content_chunk SET content = ? WHERE content = ?",
-            (patched.content, self._uploads.finish(command.upload)),
+            (patched.content, self._uploads.finish_into_content(command.upload)),
         )
         self._rebase_later_patches(patched)
         self._tree.contents.remove_from_patch_series(patched)

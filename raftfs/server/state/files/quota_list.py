@@ -22,7 +22,7 @@ def list_quotas(db: sqlite3.Connection, roots: Sequence[str], after: str, limit:
     found = list[Quota]()
     if db.execute("SELECT 1 FROM quota LIMIT 1").fetchone() is None:
         return found, None
-    for scanned, (path, may_have) in enumerate(_walk(db, roots, after)):
+    for scanned, (path, may_have) in enumerate(_walk_quota_candidates(db, roots, after)):
         if len(found) >= limit or scanned >= limits.PAGE_SCAN_ENTRIES_MAX:
             return found, after
         after = path
@@ -32,7 +32,7 @@ def list_quotas(db: sqlite3.Connection, roots: Sequence[str], after: str, limit:
     return found, None
 
 
-def _walk(db: sqlite3.Connection, roots: Sequence[str], after: str) -> Iterator[tuple[str, bool]]:
+def _walk_quota_candidates(db: sqlite3.Connection, roots: Sequence[str], after: str) -> Iterator[tuple[str, bool]]:
     """Yield (path, may have a quota) for all paths at and below ``roots`` after ``after``, which need not exist."""
     last = after.split("/") if after else []
     for root in sorted(roots, key=lambda path: path.split("/")):
@@ -43,7 +43,7 @@ def _walk(db: sqlite3.Connection, roots: Sequence[str], after: str) -> Iterator[
         if not is_resumed:
             yield root, True
         visited = paths.components(after)[len(paths.components(root)) :] if is_resumed else []
-        stack = _rebuild_stack(db, found.inode, root.rstrip("/"), visited)
+        stack = _rebuild_walk_stack(db, found.inode, root.rstrip("/"), visited)
         while stack:
             above, names = stack[-1]
             row = next(names, None)
@@ -56,14 +56,14 @@ def _walk(db: sqlite3.Connection, roots: Sequence[str], after: str) -> Iterator[
                 stack.append((f"{above}/{name}", _entries_after(db, inode, "")))
 
 
-def _rebuild_stack(
+def _rebuild_walk_stack(
     db: sqlite3.Connection, inode: int, above: str, visited: list[str]
 ) -> list[tuple[str, Iterator[Any]]]:
     """Rebuild the stack for resuming a walk of the directory ``inode`` after the path components ``visited``."""
     stack = []
     for name in visited:
         stack.append((above, _entries_after(db, inode, name)))
-        child = namespace.lookup(db, inode, name)
+        child = namespace.lookup_inode(db, inode, name)
         if child is None:
             return stack
         inode, above = child, f"{above}/{name}"

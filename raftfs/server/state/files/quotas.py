@@ -12,7 +12,7 @@ from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from raftfs import paths
-from raftfs.server.state.access.tokens import is_permitted
+from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import Code, Quota, Result, SetQuota
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
@@ -36,7 +36,7 @@ class Usage(NamedTuple):
 NO_USAGE = Usage()
 
 
-def load_usage(db: sqlite3.Connection, inode: int) -> Usage:
+def load_directory_usage(db: sqlite3.Connection, inode: int) -> Usage:
     """Return a directory's recursive usage as of the last committed entry."""
     row = db.execute("SELECT files, bytes FROM below WHERE inode = ?", (inode,)).fetchone()
     return NO_USAGE if row is None else Usage(*row)
@@ -48,7 +48,7 @@ def load_quota(db: sqlite3.Connection, path: str) -> Quota | None:
     if found is None or not found.is_directory:
         return None
     maxima = db.execute("SELECT files, bytes FROM quota WHERE inode = ?", (found.inode,)).fetchone() or (None, None)
-    usage = load_usage(db, found.inode)
+    usage = load_directory_usage(db, found.inode)
     return Quota(path, maxima[0], maxima[1], usage.files, usage.size)
 
 
@@ -63,7 +63,7 @@ class Quotas:
         self.are_waived = False
         """True during a replicator's transaction: the source has accepted its changes, so the standby must too"""
 
-    def discard_changes(self) -> None:
+    def discard_usage_changes(self) -> None:
         """Drop the usage changes that are not yet written to the database, after their commands were rolled back."""
         self._changes.clear()
         self._limits = None
@@ -83,15 +83,15 @@ class Quotas:
         return self._directory_usage(version.inode)
 
     def _directory_usage(self, inode: int) -> Usage:
-        return load_usage(self._db, inode).plus(self._changes.get(inode, NO_USAGE))
+        return load_directory_usage(self._db, inode).plus(self._changes.get(inode, NO_USAGE))
 
-    def add_usage(self, chain: Sequence[int], amount: Usage) -> None:
+    def add_usage_to_directories(self, chain: Sequence[int], amount: Usage) -> None:
         files, size = amount
         for inode in chain:
             before = self._changes.get(inode, NO_USAGE)
             self._changes[inode] = Usage(before[0] + files, before[1] + size)
 
-    def delete_directory_rows(self, inode: int) -> None:
+    def delete_usage_and_quota(self, inode: int) -> None:
         """Delete the stored usage and quota of a directory that was pruned from the history."""
         self._changes.pop(inode, None)
         self._db.execute("DELETE FROM below WHERE inode = ?", (inode,))
@@ -99,7 +99,7 @@ class Quotas:
         self._limits = None
 
     @property
-    def has_any(self) -> bool:
+    def has_any_quota(self) -> bool:
         if self._limits is None:
             self._limits = {row[0]: row[1:] for row in self._db.execute("SELECT inode, files, bytes FROM quota")}
         return bool(self._limits)
@@ -107,7 +107,7 @@ class Quotas:
     def check(self, path: str, chain: Sequence[int], amount: Usage, exempt: Collection[int] = ()) -> None:
         """Reject the command if ``amount`` would exceed the quota of an ancestor of ``path``. ``chain``: the inodes
         from the root to the parent of ``path``. ``exempt``: directories whose usage already includes the amount."""
-        if not self.has_any or self.are_waived:
+        if not self.has_any_quota or self.are_waived:
             return
         assert self._limits is not None
         for depth, inode in enumerate(chain):
@@ -117,7 +117,7 @@ class Quotas:
             for what, limit, now, more in numbers:
                 if limit is not None and more > 0 and now + more > limit:
                     directory = "/" + "/".join(paths.components(path)[:depth])
-                    if not is_permitted(self._db, self._meta.token, "reader", directory):
+                    if not token_has_role(self._db, self._meta.token, "reader", directory):
                         raise Rejected(
                             Code.QUOTA_EXCEEDED,
                             f"the quota on {what} of a parent directory of {path} would be exceeded. Delete files, or "

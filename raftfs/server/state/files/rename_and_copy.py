@@ -12,20 +12,20 @@ from __future__ import annotations
 from raftfs import paths
 from raftfs.server.state.commands import Code, Copy, Rename, Result
 from raftfs.server.state.files.quotas import NO_USAGE, Usage
-from raftfs.server.state.files.tree import ResolvedPath, Tree, check_revision_matches, require_existing
+from raftfs.server.state.files.tree import FileTree, ResolvedPath, require_existing, require_revision_matches
 from raftfs.server.state.rejections import Rejected, check_path
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.namespace import VersionRow
 
 
-class RenameAndCopy:
-    def __init__(self, tree: Tree) -> None:
+class RenameAndCopyHandler:
+    def __init__(self, tree: FileTree) -> None:
         self._tree = tree
         self._db = tree.db
         self._meta = tree.meta
 
     def rename(self, command: Rename) -> Result:
-        source, target = self._resolve_and_check(command)
+        source, target = self._resolve_source_and_target(command)
         moved = require_existing(command.source, source.present)
         if command.source == command.target:
             return Result(Code.OK, self._meta.revision, namespace.to_stat(command.target, moved))
@@ -35,28 +35,30 @@ class RenameAndCopy:
             self._tree.unlink_entry(target, revision)
         self._tree.unlink_entry(source, revision, moved=True)
         self._tree.link_entry(target, moved, revision)
-        return Result(target.success_code, revision, namespace.to_stat(command.target, moved))
+        return Result(target.write_result_code, revision, namespace.to_stat(command.target, moved))
 
     def copy(self, command: Copy) -> Result:
-        source, target = self._resolve_and_check(command)
+        source, target = self._resolve_source_and_target(command)
         original = require_existing(command.source, source.present)
         if command.source == command.target:
             return Result(Code.OK, self._meta.revision, namespace.to_stat(command.target, original))
         merged = self._tree.with_inherited_metadata(original, target.present)
-        copied = self.add_copy(command.target, merged, target)
-        code = target.success_code if merged is original else Code.OK  # see ``events.describe``
+        copied = self.copy_entry_within_quota(command.target, merged, target)
+        code = target.write_result_code if merged is original else Code.OK  # see ``events.describe``
         return Result(code, self._meta.revision, namespace.to_stat(command.target, copied))
 
-    def add_copy(self, path: str, original: VersionRow, target: ResolvedPath, at: int | None = None) -> VersionRow:
+    def copy_entry_within_quota(
+        self, path: str, original: VersionRow, target: ResolvedPath, at: int | None = None
+    ) -> VersionRow:
         """Copy ``original`` as of revision ``at`` (None: now) to ``path``. ``target`` is the validated ``path``."""
         if not original.is_directory:
             self._tree.check_quota(path, target, Usage(1, original.size))
             return self._copy_file(original, target)
-        amount = self._measure_subtree(original.inode, at)
+        amount = self._measure_subtree_or_reject(original.inode, at)
         self._tree.check_quota(path, target, amount)
         return self._copy_directory(original, target, at, amount)
 
-    def _resolve_and_check(self, command: Rename | Copy) -> tuple[ResolvedPath, ResolvedPath]:
+    def _resolve_source_and_target(self, command: Rename | Copy) -> tuple[ResolvedPath, ResolvedPath]:
         check_path(command.source, self._meta.rules)
         check_path(command.target, self._meta.rules)
         if command.source == paths.ROOT:
@@ -64,13 +66,13 @@ class RenameAndCopy:
         source = self._tree.resolve(command.source, parents=False)
         moved = require_existing(command.source, source.present)
         if command.if_match is not None:
-            check_revision_matches(command.source, moved, command.if_match)
+            require_revision_matches(command.source, moved, command.if_match)
         if command.target == paths.ROOT:
             raise Rejected(Code.INTO_ITSELF, "/ cannot be replaced, because it contains the source")
         target = self._tree.resolve(command.target, command.parents)
         if moved.inode in target.chain:
             raise Rejected(Code.INTO_ITSELF, f"{command.target} is inside {command.source}")
-        check_replaceable(command.source, moved, command.target, target.present, replace=command.replace)
+        require_target_replaceable(command.source, moved, command.target, target.present, replace=command.replace)
         if target.present is not None and target.present.inode in source.chain:
             raise Rejected(Code.INTO_ITSELF, f"{command.source} is inside {command.target}, which would be replaced")
         return source, target
@@ -80,7 +82,7 @@ class RenameAndCopy:
         copied = self._clone_version(original, self._meta.allocate_inode() if old is None else old.inode, revision)
         if old is not None:
             copied = copied._replace(created_ms=old.created_ms)
-        self._tree.contents.retain(copied.content)
+        self._tree.contents.add_reference(copied.content)
         self._tree.put_version(target, copied, revision)
         return copied
 
@@ -94,7 +96,7 @@ class RenameAndCopy:
         waiting, subdirectories = [(original.inode, top.inode)], list[tuple[VersionRow, int]]()
         while waiting:
             from_inode, to_inode = waiting.pop()
-            for name, version in self._entries(from_inode, at):
+            for name, version in self._list_entries_to_copy(from_inode, at):
                 if version.is_directory:
                     created = self._tree.add_directory(to_inode, name, revision, version.metadata)
                     waiting.append((version.inode, created.inode))
@@ -104,17 +106,17 @@ class RenameAndCopy:
                     next_file += 1
         quotas = self._tree.quotas
         for created, parent in reversed(subdirectories):  # children before their parents
-            quotas.add_usage((parent,), quotas.usage_of(created))
-        quotas.add_usage(chain, amount)
+            quotas.add_usage_to_directories((parent,), quotas.usage_of(created))
+        quotas.add_usage_to_directories(chain, amount)
         return top
 
     def _copy_child_file(self, parent: int, name: str, original: VersionRow, name_revision: int, revision: int) -> None:
         """Copy a file into a new directory. The name starts at ``name_revision``, the version at ``revision``."""
         copied = self._clone_version(original, self._meta.allocate_inode(), revision)
-        self._tree.contents.retain(copied.content)
+        self._tree.contents.add_reference(copied.content)
         namespace.add_version(self._db, copied)
-        namespace.add_name(self._db, parent, name, copied.inode, name_revision)
-        self._tree.quotas.add_usage((parent,), Usage(1, copied.size))
+        namespace.add_dirent(self._db, parent, name, copied.inode, name_revision)
+        self._tree.quotas.add_usage_to_directories((parent,), Usage(1, copied.size))
 
     def _clone_version(self, original: VersionRow, inode: int, revision: int) -> VersionRow:
         """Return a new version with the content and metadata of ``original``, timestamped now."""
@@ -122,28 +124,28 @@ class RenameAndCopy:
         encoded = namespace.encode_metadata(metadata)
         return original._replace(inode=inode, rev_from=revision, created_ms=now, modified_ms=now, metadata=encoded)
 
-    def _measure_subtree(self, directory: int, at: int | None) -> Usage:
+    def _measure_subtree_or_reject(self, directory: int, at: int | None) -> Usage:
         """Return the usage below a directory. Reject the command if there are more entries than it may copy."""
         amount, waiting, maximum = NO_USAGE, [directory], self._meta.rules.copy_entries_max
         do = "copy" if at is None else "restore"
         rejection = f"cannot {do} more than {maximum} entries at once: {do} the subdirectories one by one"
         while waiting:
-            found = self._entries(waiting.pop(), at)
-            self._tree.enforce_copy_entry_limit(len(found), rejection)
+            found = self._list_entries_to_copy(waiting.pop(), at)
+            self._tree.count_copied_entries_or_reject(len(found), rejection)
             waiting += [version.inode for _, version in found if version.is_directory]
             sizes = [version.size for _, version in found if not version.is_directory]
             amount = amount.plus(Usage(len(sizes), sum(sizes)))
         return amount
 
-    def _entries(self, directory: int, at: int | None) -> list[tuple[str, VersionRow]]:
+    def _list_entries_to_copy(self, directory: int, at: int | None) -> list[tuple[str, VersionRow]]:
         """List a directory at revision ``at`` (None: now), stopping one entry past the limit on copied entries."""
         limit = self._meta.rules.copy_entries_max + 1
         if at is None:
             return namespace.children(self._db, directory, "", limit)
-        return namespace.children_at(self._db, directory, "", limit, at)
+        return namespace.list_children_at(self._db, directory, "", limit, at)
 
 
-def check_replaceable(
+def require_target_replaceable(
     source: str, moved: VersionRow, target: str, present: VersionRow | None, *, replace: bool
 ) -> None:
     """Reject an existing target (``present``), unless ``replace`` is set and it is of the source's kind."""

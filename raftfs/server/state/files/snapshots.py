@@ -9,7 +9,7 @@ from raftfs import paths
 from raftfs.errors import Pruned, SnapshotNotFound
 from raftfs.server.state.commands import Code, Result, Snapshot, SnapshotCreate, SnapshotDelete
 from raftfs.server.state.rejections import Rejected, check_path, check_range
-from raftfs.server.state.storage.revision_spans import visible_revision
+from raftfs.server.state.storage.revision_spans import effective_read_revision
 from raftfs.server.state.storage.schema import StateMeta
 
 SHOWN_SNAPSHOT: Final = "/shown"
@@ -30,7 +30,7 @@ def load_read_hold_snapshot_names(db: sqlite3.Connection) -> set[str]:
     return {name for (name,) in db.execute("SELECT name FROM snapshot WHERE name GLOB ?", (f"{READ_HOLD_PREFIX}*",))}
 
 
-def reader_visible_revision(db: sqlite3.Connection) -> int | None:
+def load_pinned_read_revision(db: sqlite3.Connection) -> int | None:
     """Return the revision to which a standby pins reads during a multi-transaction replicated change, if any."""
     row = db.execute("SELECT revision FROM snapshot WHERE name = ?", (SHOWN_SNAPSHOT,)).fetchone()
     return None if row is None else int(row[0])
@@ -49,7 +49,7 @@ def find_snapshot(db: sqlite3.Connection, name: str) -> Snapshot:
     return Snapshot(*row)
 
 
-def check_not_pruned(db: sqlite3.Connection, revision: int, *, whole: bool = False) -> None:
+def require_revision_not_pruned(db: sqlite3.Connection, revision: int, *, whole: bool = False) -> None:
     """Raise Pruned if ``revision`` is no longer readable or, with ``whole``, if any file in it has been pruned."""
     oldest, oldest_whole = db.execute("SELECT oldest, whole FROM pruning").fetchone()
     if revision >= (oldest_whole if whole else oldest):
@@ -66,15 +66,15 @@ class Snapshots:
         self._meta = meta
 
     def create(self, command: SnapshotCreate) -> Result:
-        self._check_name(command.name)
+        self._validate_snapshot_name(command.name)
         expires_at_ms = None
         if command.expires_ms is not None:
             check_range("expires_ms", command.expires_ms, 1, self._meta.rules.clock_ms_max)
             expires_at_ms = self._meta.clock_ms + command.expires_ms
-        revision = reader_visible_revision(self._db) if command.revision is None else command.revision
+        revision = load_pinned_read_revision(self._db) if command.revision is None else command.revision
         revision = self._meta.revision if revision is None else revision
         check_range("revision", revision, 0, self._meta.revision)
-        revision = visible_revision(self._db, revision)
+        revision = effective_read_revision(self._db, revision)
         existing = self._db.execute("SELECT * FROM snapshot WHERE name = ?", (command.name,)).fetchone()
         if existing is not None:
             return self._update_expiry(Snapshot(*existing), revision, expires_at_ms)
@@ -85,7 +85,7 @@ class Snapshots:
         if count >= maximum and not command.name.startswith(READ_HOLD_PREFIX):
             raise Rejected(Code.INVALID, f"the limit of {maximum} snapshots has been reached")
         try:
-            check_not_pruned(self._db, revision, whole=not command.name.startswith(READ_HOLD_PREFIX))
+            require_revision_not_pruned(self._db, revision, whole=not command.name.startswith(READ_HOLD_PREFIX))
         except Pruned as error:
             raise Rejected(Code.PRUNED, error.detail) from None
         created = Snapshot(command.name, revision, self._meta.clock_ms, expires_at_ms)
@@ -103,7 +103,7 @@ class Snapshots:
         return Result(Code.OK, self._meta.revision, snapshot=find_snapshot(self._db, existing.name))
 
     def delete(self, command: SnapshotDelete) -> Result:
-        self._check_name(command.name)
+        self._validate_snapshot_name(command.name)
         try:
             existing = find_snapshot(self._db, command.name)
         except SnapshotNotFound as error:
@@ -111,7 +111,7 @@ class Snapshots:
         delete_snapshot(self._db, existing.name, existing.revision)
         return Result(Code.OK, self._meta.revision, snapshot=existing)
 
-    def expire(self) -> int:
+    def delete_expired_snapshots(self) -> int:
         expired = self._db.execute(
             "SELECT * FROM snapshot WHERE expires_at_ms <= ? ORDER BY name", (self._meta.clock_ms,)
         ).fetchall()
@@ -119,7 +119,7 @@ class Snapshots:
             delete_snapshot(self._db, name, revision)
         return len(expired)
 
-    def _check_name(self, name: str) -> None:
+    def _validate_snapshot_name(self, name: str) -> None:
         """Reject a snapshot name that is not a valid file name after any READ_HOLD_PREFIX is removed."""
         if self._meta.format >= READ_HOLDS_SINCE:
             name = name.removeprefix(READ_HOLD_PREFIX)

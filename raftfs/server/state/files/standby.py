@@ -14,23 +14,23 @@ import msgspec
 
 from raftfs import paths
 from raftfs.server.state import commands
-from raftfs.server.state.commands import AppliedOperation, Code, Command, ReportLag, Result
-from raftfs.server.state.files.snapshots import SHOWN_SNAPSHOT, delete_snapshot, reader_visible_revision
+from raftfs.server.state.commands import AppliedOperation, Code, Command, ReportReplicationLag, Result
+from raftfs.server.state.files.snapshots import SHOWN_SNAPSHOT, delete_snapshot, load_pinned_read_revision
 from raftfs.server.state.formats import COMMANDS_SINCE, FAILED_PATHS_SINCE, OWNERS_SINCE
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.standby_markers import (
-    FailedPath,
+    FailedReplicationPath,
     Lag,
     LagReport,
-    MarkerChange,
     ReplicatedObjects,
     StandbyMarker,
+    StandbyMarkerChange,
     StoredMarker,
 )
 from raftfs.server.state.storage.schema import StateMeta
 from raftfs.server.state.storage.timelines import TIMELINES_SINCE
 
-STANDBY_SINCE: Final = COMMANDS_SINCE[ReportLag]
+STANDBY_SINCE: Final = COMMANDS_SINCE[ReportReplicationLag]
 
 FORGET_ADVICE: Final = ". To delete an old version here, an administrator can use --forget with --as-replicator"
 """Appended to the rejection of ``Forget`` on a standby, because ``Forget`` at the source is not replicated."""
@@ -38,7 +38,7 @@ FORGET_ADVICE: Final = ". To delete an old version here, an administrator can us
 _encode: Final = msgspec.msgpack.Encoder(order="deterministic").encode
 
 
-def load_marker(db: sqlite3.Connection) -> StoredMarker | None:
+def load_standby_marker(db: sqlite3.Connection) -> StoredMarker | None:
     """Return the standby marker; None if this store has never been a standby."""
     row = db.execute("SELECT version, data, shown FROM marker").fetchone()
     return None if row is None else StoredMarker(row[0], msgspec.msgpack.decode(row[1], type=StandbyMarker), row[2])
@@ -49,11 +49,13 @@ def load_replicated_objects(db: sqlite3.Connection) -> ReplicatedObjects:
     return ReplicatedObjects() if row is None else msgspec.msgpack.decode(row[0], type=ReplicatedObjects)
 
 
-def list_failed_paths(db: sqlite3.Connection, version: int) -> list[FailedPath] | None:
+def list_failed_paths(db: sqlite3.Connection, version: int) -> list[FailedReplicationPath] | None:
     """Return the paths that failed to replicate; None if the data format ``version`` cannot store them."""
     if version < FAILED_PATHS_SINCE:
         return None
-    return [FailedPath(*row) for row in db.execute("SELECT path, reason, files FROM failed_path ORDER BY path")]
+    return [
+        FailedReplicationPath(*row) for row in db.execute("SELECT path, reason, files FROM failed_path ORDER BY path")
+    ]
 
 
 def list_lag_reports(db: sqlite3.Connection) -> list[LagReport]:
@@ -63,7 +65,7 @@ def list_lag_reports(db: sqlite3.Connection) -> list[LagReport]:
         LagReport(source, target, msgspec.convert((ms, revisions, size, *since_format_5), Lag, strict=False), time_ms)
         for source, target, ms, revisions, size, time_ms, *since_format_5 in rows
     ]
-    if (stored := load_marker(db)) is None:
+    if (stored := load_standby_marker(db)) is None:
         return found
     marker = stored.marker
     return [one for one in found if (one.source if marker.is_promoted else one.target) != marker.source]
@@ -71,12 +73,12 @@ def list_lag_reports(db: sqlite3.Connection) -> list[LagReport]:
 
 def are_standby_paths_read_only(db: sqlite3.Connection, marker: StandbyMarker) -> bool:
     """Return True if the paths listed in ``marker`` are still replicated, and thus read-only for clients."""
-    return not marker.is_promoted or reader_visible_revision(db) is not None
+    return not marker.is_promoted or load_pinned_read_revision(db) is not None
 
 
-def is_replicated(db: sqlite3.Connection, path: str) -> bool:
+def overlaps_replicated_paths(db: sqlite3.Connection, path: str) -> bool:
     """Return True if the path, or anything below it, is read-only on this standby. Needs format STANDBY_SINCE."""
-    stored = load_marker(db)
+    stored = load_standby_marker(db)
     return (
         stored is not None
         and are_standby_paths_read_only(db, stored.marker)
@@ -101,13 +103,13 @@ class StandbyState:
         self.reload()
 
     def reload(self) -> None:
-        self._stored = load_marker(self._db) if self._meta.format >= STANDBY_SINCE else None
+        self._stored = load_standby_marker(self._db) if self._meta.format >= STANDBY_SINCE else None
         self.is_read_only = self._stored is not None and are_standby_paths_read_only(self._db, self._stored.marker)
-        self._is_hidden = self.is_read_only and reader_visible_revision(self._db) is not None
+        self._is_hidden = self.is_read_only and load_pinned_read_revision(self._db) is not None
 
     def check(self, command: Command) -> None:
         """Reject a client command that would change a replicated path of this standby."""
-        for path, with_all_below in _changed_paths(command):
+        for path, with_all_below in _paths_changed_by_command(command):
             self.require_path_writable(path, with_all_below=with_all_below)
         if isinstance(command, commands.Forget):
             # The exceptions cover only old versions: ``VersionForgetter`` calls ``require_path_writable`` to change the
@@ -126,7 +128,7 @@ class StandbyState:
         if self._is_hidden:
             raise Rejected(Code.CATCHING_UP, "this standby cluster is applying a large replicated change: try again")
 
-    def check_marker(self, change: MarkerChange, operations: int) -> None:
+    def validate_marker_change(self, change: StandbyMarkerChange, operations: int) -> None:
         """Validate the marker change of a transaction with the given number of operations."""
         marker, rules = change.marker, self._meta.rules
         if change.expected_version != (version := 0 if self._stored is None else self._stored.version):
@@ -134,10 +136,10 @@ class StandbyState:
                 Code.PRECONDITION_FAILED,
                 f"the replication marker has version {version}, but {change.expected_version} was expected",
             )
-        _check_site_name(marker.source, self._meta)
+        _validate_site_name(marker.source, self._meta)
         if self._meta.format >= TIMELINES_SINCE:
             for name in filter(None, (marker.source_identity, marker.timeline)):
-                _check_site_name(name, self._meta)
+                _validate_site_name(name, self._meta)
         check_range("number of replicated paths", len(marker.paths), 1, rules.followed_paths_max)
         for path in marker.paths:
             check_path(path, rules)
@@ -153,7 +155,7 @@ class StandbyState:
             for date in (dated.created_ms, dated.modified_ms):
                 check_range("date", date, 0, rules.clock_ms_max)
 
-    def store_marker(self, change: MarkerChange, before: int, done: Sequence[AppliedOperation]) -> None:
+    def apply_marker_change(self, change: StandbyMarkerChange, before: int, done: Sequence[AppliedOperation]) -> None:
         """Store the new standby marker, and set the timestamps of the files written after the revision ``before``."""
         self._db.executemany(
             "UPDATE version SET created_ms = ?, modified_ms = ? WHERE inode = ? AND rev_from = ? AND rev_from > ?",
@@ -166,9 +168,9 @@ class StandbyState:
             self._db.execute(
                 "INSERT OR IGNORE INTO snapshot VALUES (?, ?, ?, NULL)", (SHOWN_SNAPSHOT, before, self._meta.clock_ms)
             )
-        elif (retained := reader_visible_revision(self._db)) is not None:
+        elif (retained := load_pinned_read_revision(self._db)) is not None:
             delete_snapshot(self._db, SHOWN_SNAPSHOT, retained)
-        shown = reader_visible_revision(self._db)
+        shown = load_pinned_read_revision(self._db)
         fields = msgspec.structs.astuple(change.marker)
         if self._meta.format < TIMELINES_SINCE:  # releases that know only format 4 drop the later fields
             fields = fields[: StandbyMarker.__struct_fields__.index("source_identity")]
@@ -183,10 +185,10 @@ class StandbyState:
             )
         self.reload()
 
-    def record_lag(self, command: ReportLag) -> Result:
+    def record_lag(self, command: ReportReplicationLag) -> Result:
         rules, key = self._meta.rules, (command.source, command.target)
         for name in key:
-            _check_site_name(name, self._meta)
+            _validate_site_name(name, self._meta)
         if (lag := command.lag) is None:
             self._db.execute("DELETE FROM lag WHERE source = ? AND target = ?", key)
             return Result(Code.OK, self._meta.revision)
@@ -205,16 +207,16 @@ class StandbyState:
         return Result(Code.OK, self._meta.revision)
 
 
-def _check_site_name(name: str, meta: StateMeta) -> None:
+def _validate_site_name(name: str, meta: StateMeta) -> None:
     check_range("length of a site name", len(name.encode()), 1, meta.rules.site_name_bytes_max)
 
 
-def _changed_paths(command: Command) -> Iterator[tuple[str, bool]]:
+def _paths_changed_by_command(command: Command) -> Iterator[tuple[str, bool]]:
     """Yield (path, whether its subtree may change too) for each path that a command changes."""
     match command:
         case commands.Transaction(marker=None):
             for operation in command.operations:
-                yield from _changed_paths(operation)
+                yield from _paths_changed_by_command(operation)
         case commands.MakeDirectory() | commands.SetMetadata():
             yield command.path, False
         case commands.CommitFile() | commands.Append() | commands.Remove():

@@ -13,19 +13,19 @@ import msgspec
 
 from raftfs.server.state.commands import AppliedOperation, Code, Condition, Operation, Result, Transaction
 from raftfs.server.state.files.standby import StandbyState
-from raftfs.server.state.files.tree import Tree, check_revision_matches
+from raftfs.server.state.files.tree import FileTree, require_revision_matches
 from raftfs.server.state.rejections import Rejected, check_path, check_range
-from raftfs.server.state.standby_markers import MarkerChange
+from raftfs.server.state.standby_markers import StandbyMarkerChange
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.batch_insert import InsertBuffer
 from raftfs.server.state.storage.schema import StateMeta
 
 
-class Transactions:
+class TransactionCommandHandler:
     """Applies ``Transaction``. ``execute`` applies one operation and returns its result, even if it is rejected."""
 
     def __init__(
-        self, tree: Tree, rows: InsertBuffer, standby: StandbyState, execute: Callable[[Operation], Result]
+        self, tree: FileTree, rows: InsertBuffer, standby: StandbyState, execute: Callable[[Operation], Result]
     ) -> None:
         self._tree, self._rows, self._standby, self._execute = tree, rows, standby, execute
         self._db, self._meta = tree.db, tree.meta
@@ -36,17 +36,17 @@ class Transactions:
         check_range("number of operations", len(command.operations), 0, maximum)
         for number, condition in enumerate(command.conditions):
             try:
-                self._check_condition(condition)
+                self._require_precondition(condition)
             except Rejected as rejection:
                 raise Rejected(rejection.code, f"if[{number}]: {rejection.detail}") from None
         if command.marker is None:
             return self._apply_operations(command)
-        return self._apply_replicated(command, command.marker)
+        return self._apply_replicator_transaction(command, command.marker)
 
-    def _apply_replicated(self, command: Transaction, change: MarkerChange) -> Result:
+    def _apply_replicator_transaction(self, command: Transaction, change: StandbyMarkerChange) -> Result:
         """Apply a replicator's transaction, at revisions above the source cluster's: metadata can refer to source
         revisions (as in a versioned bucket), and versions written after a failover must be newer than those."""
-        self._standby.check_marker(change, len(command.operations))
+        self._standby.validate_marker_change(change, len(command.operations))
         before = self._meta.revision
         first = self._meta.revision = max(before, change.marker.revision or 0, change.marker.goal or 0)
         self._tree.quotas.are_waived = self._tree.is_replicating = True
@@ -57,7 +57,7 @@ class Transactions:
         if self._meta.revision == first:  # nothing has changed
             self._meta.revision = before
         if result.code is Code.OK:
-            self._standby.store_marker(change, before, result.operations)
+            self._standby.apply_marker_change(change, before, result.operations)
         return msgspec.structs.replace(result, revision=self._meta.revision)
 
     def _apply_operations(self, command: Transaction) -> Result:
@@ -78,12 +78,12 @@ class Transactions:
         self._db.execute("RELEASE before_operations")
         return Result(Code.OK, self._meta.revision, operations=done)
 
-    def _check_condition(self, condition: Condition) -> None:
+    def _require_precondition(self, condition: Condition) -> None:
         path = condition.path
         check_path(path, self._meta.rules)
         present = namespace.find(self._db, path)
         if condition.revision is not None:
-            check_revision_matches(path, present, condition.revision)
+            require_revision_matches(path, present, condition.revision)
         if condition.exists != (present is not None):
             problem = "does not exist" if present is None else "already exists"
             raise Rejected(Code.PRECONDITION_FAILED, f"{path} {problem}")
@@ -96,5 +96,5 @@ class Transactions:
         self._db.execute("ROLLBACK TO before_operations")
         self._db.execute("RELEASE before_operations")
         self._meta.copy_from(before)
-        self._tree.clear_cache()
-        self._tree.quotas.discard_changes()
+        self._tree.clear_directory_cache()
+        self._tree.quotas.discard_usage_changes()

@@ -47,12 +47,12 @@ class ResolvedPath(NamedTuple):
     present: VersionRow | None
 
     @property
-    def success_code(self) -> Code:
+    def write_result_code(self) -> Code:
         """The result code of a command that has put a file or directory at this path."""
         return Code.CREATED if self.present is None else Code.REPLACED
 
 
-class Tree:
+class FileTree:
     """The current tree, which commands read and change. ``meta``: the counters shared by the whole state machine."""
 
     def __init__(
@@ -74,7 +74,7 @@ class Tree:
         self.is_replicating = False  # during a replicator's transaction, whose files are exact copies
         self._chain_cache: dict[str, tuple[int, ...]] = {}  # directory → inodes from the root to it
 
-    def clear_cache(self) -> None:
+    def clear_directory_cache(self) -> None:
         """Invalidate the cached directory lookups after a directory was moved or removed, or after a rollback."""
         self._chain_cache.clear()
 
@@ -96,13 +96,13 @@ class Tree:
     def commit_file(self, command: CommitFile) -> Result:
         check_path(command.path, self.meta.rules)
         check_metadata(command.metadata, self.meta.rules)
-        self.check_content(command)
+        self.validate_content_fields(command)
         _reject_root(command.path)
         parent, name = paths.split(command.path)
         chain = self._chain_cache.get(parent)
         if chain is None or command.sources or (chain[-1], name) in self._rows.names:
             self._rows.flush()  # the command may read rows that are still buffered
-        elif self._rows.prefetcher.lookup(parent, chain[-1], name) is None and self._can_skip_checks(command):
+        elif self._rows.prefetcher.lookup(parent, chain[-1], name) is None and self._can_use_fast_create(command):
             return self._create_file_fast(command, chain, name)
         return self.commit(command, self.check_commit(command), self.create_content_from_command(command))
 
@@ -113,7 +113,7 @@ class Tree:
         if old is not None and old.is_directory:
             raise Rejected(Code.IS_A_DIRECTORY, f"{command.path} is a directory")
         if command.if_match is not None:
-            check_revision_matches(command.path, old, command.if_match)
+            require_revision_matches(command.path, old, command.if_match)
         if command.if_absent and old is not None:
             raise Rejected(Code.PRECONDITION_FAILED, f"{command.path} already exists")
         self.check_quota(command.path, resolved, Usage(1, command.size))
@@ -121,7 +121,7 @@ class Tree:
         for source in command.sources:
             self._check_source(source)
         if command.upload is not None:
-            self._uploads.check_complete(command.upload, command.size)
+            self._uploads.require_upload_size(command.upload, command.size)
         return resolved
 
     def commit(self, command: CommitFile, resolved: ResolvedPath, content: int) -> Result:
@@ -139,7 +139,7 @@ class Tree:
             metadata=namespace.encode_metadata(metadata),
         )
         self.put_version(resolved, new, revision)
-        return Result(resolved.success_code, revision, namespace.to_stat(command.path, new))
+        return Result(resolved.write_result_code, revision, namespace.to_stat(command.path, new))
 
     def inherit_metadata(
         self, given: dict[str, str], content_type: str | None, old: VersionRow | None
@@ -165,9 +165,9 @@ class Tree:
         metadata = self.inherit_metadata(given, original.content_type, old)
         return original if metadata == given else original._replace(metadata=namespace.encode_metadata(metadata))
 
-    def _can_skip_checks(self, command: CommitFile) -> bool:
+    def _can_use_fast_create(self, command: CommitFile) -> bool:
         """Return True if the command has inline data and no ``if_match``, and no quota exists that could reject it."""
-        return command.data is not None and command.if_match is None and not self.quotas.has_any
+        return command.data is not None and command.if_match is None and not self.quotas.has_any_quota
 
     def _create_file_fast(self, command: CommitFile, chain: tuple[int, ...], name: str) -> Result:
         """Create a file in an existing directory: the fast path of ``commit_file`` for the most common case."""
@@ -178,7 +178,7 @@ class Tree:
         self._rows.add("version", (inode, revision, size, now, now, content, content_type, metadata))
         self._rows.add("dirent", (chain[-1], name, inode, revision))
         self._rows.names.add((chain[-1], name))
-        self.quotas.add_usage(chain, Usage(1, size))
+        self.quotas.add_usage_to_directories(chain, Usage(1, size))
         stat = Stat(command.path, False, inode, size, revision, now, now, content_type, attributes)
         return Result(Code.CREATED, revision, stat)
 
@@ -191,7 +191,7 @@ class Tree:
                 Code.SOURCE_CHANGED, f"{source.path} has changed and is no longer at revision {source.revision}"
             )
 
-    def check_content(self, command: CommitFile | Append) -> None:
+    def validate_content_fields(self, command: CommitFile | Append) -> None:
         rules = self.meta.rules
         check_range("size", command.size, 0, rules.file_bytes_max)
         check_content_type(command.content_type, rules)
@@ -205,11 +205,11 @@ class Tree:
     def create_content_from_command(self, command: CommitFile | Append) -> int:
         """Return the id of a new content with the command's data, closing the command's upload if it has one."""
         if command.upload is not None:
-            return self._uploads.finish(command.upload)
+            return self._uploads.finish_into_content(command.upload)
         assert command.data is not None
-        return self.add_inline_content(command.data)
+        return self.create_inline_content(command.data)
 
-    def add_inline_content(self, data: bytes) -> int:
+    def create_inline_content(self, data: bytes) -> int:
         content = self.meta.allocate_content_id()
         self._rows.add("content", (content, self.contents.packs.add(content, data)))
         return content
@@ -227,8 +227,8 @@ class Tree:
         if not present.is_directory and command.kind == "directory":
             raise Rejected(Code.NOT_A_DIRECTORY, f"{command.path} is a file")
         if command.if_match is not None:
-            check_revision_matches(command.path, present, command.if_match)
-        if present.is_directory and not command.recursive and not namespace.is_empty(self.db, present.inode):
+            require_revision_matches(command.path, present, command.if_match)
+        if present.is_directory and not command.recursive and not namespace.is_directory_empty(self.db, present.inode):
             raise Rejected(Code.NOT_EMPTY, f"directory {command.path} is not empty")
         revision = self.meta.allocate_revision()
         self.unlink_entry(resolved, revision)
@@ -250,7 +250,7 @@ class Tree:
             check_content_type(command.content_type, self.meta.rules)
             content_type = command.content_type
         if command.if_match is not None:
-            check_revision_matches(command.path, present, command.if_match)
+            require_revision_matches(command.path, present, command.if_match)
         old, contents_rev = namespace.decode_metadata(present.metadata)
         merged = {**old, **command.metadata}
         metadata = {key: value for key, value in merged.items() if value is not None}
@@ -264,7 +264,7 @@ class Tree:
             new = new._replace(modified_ms=self.meta.clock_ms, metadata=namespace.encode_metadata(metadata))
         else:
             new = new._replace(metadata=namespace.encode_metadata(metadata, contents_rev or present.rev_from))
-        self.contents.retain(new.content)
+        self.contents.add_reference(new.content)
         namespace.replace_version(self.db, new, self.meta.clock_ms)
         return Result(Code.OK, new.rev_from, namespace.to_stat(command.path, new))
 
@@ -274,21 +274,21 @@ class Tree:
         chain = self._chain_cache.get(parent)
         missing: list[str] = []
         if chain is None:
-            chain, missing = self._walk(parent)
+            chain, missing = self._resolve_existing_ancestors(parent)
             if missing and not parents:
                 raise Rejected(Code.NOT_FOUND, f"there is no directory {parent}")
         present = None
         if not missing:
-            inode = namespace.lookup(self.db, chain[-1], name)
+            inode = namespace.lookup_inode(self.db, chain[-1], name)
             present = None if inode is None else namespace.current_version(self.db, inode)
         return ResolvedPath(chain, missing, name, present)
 
-    def _walk(self, directory: str) -> tuple[tuple[int, ...], list[str]]:
+    def _resolve_existing_ancestors(self, directory: str) -> tuple[tuple[int, ...], list[str]]:
         """Return the inodes from the root to the deepest existing directory on this path, and the missing names."""
         names = paths.components(directory)
         chain = [ROOT_INODE]
         for name in names:
-            inode = namespace.lookup(self.db, chain[-1], name)
+            inode = namespace.lookup_inode(self.db, chain[-1], name)
             if inode is None:
                 break
             chain.append(inode)
@@ -318,10 +318,10 @@ class Tree:
         now = self.meta.clock_ms
         created = VersionRow(self.meta.allocate_inode(), revision, 0, now, now, None, None, metadata)
         namespace.add_version(self.db, created)
-        namespace.add_name(self.db, parent, name, created.inode, revision)
+        namespace.add_dirent(self.db, parent, name, created.inode, revision)
         return created
 
-    def enforce_copy_entry_limit(self, number: int, rejection: str) -> None:
+    def count_copied_entries_or_reject(self, number: int, rejection: str) -> None:
         """Add ``number`` to the count of copied entries. If the limit is exceeded, reject the command with the message
         ``rejection``: every node must apply the whole command in a single transaction."""
         self.copied_entries += number
@@ -331,11 +331,11 @@ class Tree:
     def put_version(self, resolved: ResolvedPath, new: VersionRow, revision: int) -> None:
         """Store a new version of the file at a path, creating the file if necessary."""
         if resolved.present is not None:
-            self.quotas.add_usage(resolved.chain, Usage(0, new.size - resolved.present.size))
+            self.quotas.add_usage_to_directories(resolved.chain, Usage(0, new.size - resolved.present.size))
             namespace.replace_version(self.db, new, self.meta.clock_ms)
             return
         chain = self.create_parents(resolved, revision)
-        self.quotas.add_usage(chain, Usage(1, new.size))
+        self.quotas.add_usage_to_directories(chain, Usage(1, new.size))
         self._rows.add("version", new)
         self._rows.add("dirent", (chain[-1], resolved.name, new.inode, revision))
         self._rows.names.add((chain[-1], resolved.name))
@@ -343,16 +343,16 @@ class Tree:
     def link_entry(self, resolved: ResolvedPath, new: VersionRow, revision: int) -> None:
         """Put the unlinked inode of ``new`` at the resolved path, creating parents and updating quota usage."""
         chain = self.create_parents(resolved, revision)
-        self.quotas.add_usage(chain, self.quotas.usage_of(new))
-        namespace.add_name(self.db, chain[-1], resolved.name, new.inode, revision)
+        self.quotas.add_usage_to_directories(chain, self.quotas.usage_of(new))
+        namespace.add_dirent(self.db, chain[-1], resolved.name, new.inode, revision)
 
     def unlink_entry(self, resolved: ResolvedPath, revision: int, *, moved: bool = False) -> None:
         """Unlink the entry at a path, because it is removed or ``moved`` to another name."""
         assert resolved.present is not None
-        self.quotas.add_usage(resolved.chain, NO_USAGE.minus(self.quotas.usage_of(resolved.present)))
+        self.quotas.add_usage_to_directories(resolved.chain, NO_USAGE.minus(self.quotas.usage_of(resolved.present)))
         namespace.retire_name(self.db, resolved.chain[-1], resolved.name, revision, self.meta.clock_ms, moved=moved)
         if resolved.present.is_directory:
-            self.clear_cache()
+            self.clear_directory_cache()
 
 
 def _reject_root(path: str) -> None:
@@ -366,7 +366,7 @@ def require_existing(path: str, present: VersionRow | None) -> VersionRow:
     return present
 
 
-def check_revision_matches(path: str, present: VersionRow | None, revision: int) -> None:
+def require_revision_matches(path: str, present: VersionRow | None, revision: int) -> None:
     if present is None:
         raise Rejected(Code.PRECONDITION_FAILED, f"{path} does not exist, but revision {revision} was expected")
     if present.rev_from != revision:

@@ -17,25 +17,25 @@ from typing import NamedTuple
 import msgspec
 
 from raftfs import paths
-from raftfs.server.state.access.tokens import is_permitted
+from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import AppliedOperation, Code, Forget, Result
 from raftfs.server.state.erasure.batches import enqueue_version_for_erasure
 from raftfs.server.state.files.quotas import NO_USAGE, Usage
 from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX
 from raftfs.server.state.files.standby import StandbyState
-from raftfs.server.state.files.tree import ResolvedPath, Tree, check_revision_matches
+from raftfs.server.state.files.tree import FileTree, ResolvedPath, require_revision_matches
 from raftfs.server.state.queries.path_history import NameBinding, PathHistory, Removal, VersionSpan, name_bindings
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.forgotten import add_forgotten_version, load_forgotten_versions
 from raftfs.server.state.storage.namespace import VERSION_COLUMNS, VersionRow
-from raftfs.server.state.storage.revision_spans import last_visible_before, span_start
+from raftfs.server.state.storage.revision_spans import first_revision_of_command, last_revision_before_command
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 
 _IS_REQUESTED = "inode = :inode AND rev_from IN (SELECT value FROM json_each(:wanted)) AND content IS NOT NULL"
 
 
-class _VersionSpan(NamedTuple):
+class _VersionAtPath(NamedTuple):
     """A version that a path had during ``binding``, the period in which the path referred to the version's inode.
     ``until``: the revision at which the inode got its next version; INTEGER_MAX if it never did."""
 
@@ -59,7 +59,7 @@ class _VersionSpan(NamedTuple):
 
 
 class VersionForgetter:
-    def __init__(self, tree: Tree, standby: StandbyState) -> None:
+    def __init__(self, tree: FileTree, standby: StandbyState) -> None:
         self._tree, self._standby = tree, standby
         self._db, self._meta = tree.db, tree.meta
 
@@ -71,7 +71,7 @@ class VersionForgetter:
             raise Rejected(Code.IS_A_DIRECTORY, "/ is a directory")
         resolved = self._resolve(path)
         if command.if_match is not None:
-            check_revision_matches(path, resolved and resolved.present, command.if_match)
+            require_revision_matches(path, resolved and resolved.present, command.if_match)
         requested = frozenset(revision for revision in command.revisions if 0 < revision <= self._meta.revision)
         bindings = self._name_bindings_since(path, min(requested, default=INTEGER_MAX))
         past, forgotten = PathHistory(self._db, self._meta.revision), load_forgotten_versions(self._db, path)
@@ -90,7 +90,10 @@ class VersionForgetter:
         for end in removals:
             add_forgotten_version(self._db, path, end, end)
         spans = [
-            span for binding in bindings for span in self._find_spans(binding, requested) if self._is_readable(span)
+            span
+            for binding in bindings
+            for span in self._find_requested_versions(binding, requested)
+            if self._was_ever_readable(span)
         ]
         for span in spans:
             if span.revision not in forgotten or span.first_revision >= forgotten[span.revision].until:
@@ -129,7 +132,7 @@ class VersionForgetter:
         """If the path's newest version or deletion is being forgotten, make the newest remaining one current."""
         history = (
             one
-            for one in past.history_of(path)
+            for one in past.iter_versions_and_deletions(path)
             if isinstance(one, Removal) or (isinstance(one, VersionSpan) and one.is_file)
         )
         newest = next(history, None)
@@ -157,14 +160,14 @@ class VersionForgetter:
         if resolved.present is not None:
             self._tree.unlink_entry(resolved, revision)
         restored = old.version._replace(inode=self._meta.allocate_inode())
-        self._tree.contents.retain(restored.content)
+        self._tree.contents.add_reference(restored.content)
         namespace.add_version(self._db, restored)
         self._tree.link_entry(resolved, restored, revision)
         assert old.until is not None, "it was not there"
         add_forgotten_version(self._db, path, old.revision, old.until, reinstated_at=revision, since=old.since)
-        return Result(resolved.success_code, revision, namespace.to_stat(path, restored))
+        return Result(resolved.write_result_code, revision, namespace.to_stat(path, restored))
 
-    def _find_spans(self, binding: NameBinding, requested: frozenset[int]) -> list[_VersionSpan]:
+    def _find_requested_versions(self, binding: NameBinding, requested: frozenset[int]) -> list[_VersionAtPath]:
         """Return the versions with the ``requested`` revisions that the path had while it referred to one inode."""
         rows = self._db.execute(
             f"SELECT {VERSION_COLUMNS}, :never FROM version WHERE {_IS_REQUESTED} AND rev_from < :until UNION ALL"
@@ -173,29 +176,29 @@ class VersionForgetter:
             {"inode": binding.inode, "since": binding.since, "until": binding.until, "never": INTEGER_MAX,
              "wanted": msgspec.json.encode(sorted(requested)).decode()},
         )  # fmt: skip
-        return [_VersionSpan(binding, VersionRow(*columns), until) for *columns, until in rows.fetchall()]
+        return [_VersionAtPath(binding, VersionRow(*columns), until) for *columns, until in rows.fetchall()]
 
-    def _is_readable(self, span: _VersionSpan) -> bool:
+    def _was_ever_readable(self, span: _VersionAtPath) -> bool:
         """Return False if the command that wrote the version also replaced it, so that no read can see it."""
-        return last_visible_before(self._db, span.end) >= span.first_revision
+        return last_revision_before_command(self._db, span.end) >= span.first_revision
 
-    def _versions_from_same_command(self, span: _VersionSpan) -> list[_VersionSpan]:
+    def _versions_from_same_command(self, span: _VersionAtPath) -> list[_VersionAtPath]:
         """Return the file's earlier versions from the same command: they have the same data, or were never readable."""
         rows = self._db.execute(
             f"SELECT {VERSION_COLUMNS}, rev_to FROM version_past WHERE inode = ? AND rev_from >= ? AND rev_from < ?",
-            (span.version.inode, span_start(self._db, span.revision), span.revision),
+            (span.version.inode, first_revision_of_command(self._db, span.revision), span.revision),
         )
-        return [_VersionSpan(span.binding, VersionRow(*columns), until) for *columns, until in rows.fetchall()]
+        return [_VersionAtPath(span.binding, VersionRow(*columns), until) for *columns, until in rows.fetchall()]
 
-    def _forget_versions(self, path: str, spans: Iterable[_VersionSpan]) -> str:
+    def _forget_versions(self, path: str, spans: Iterable[_VersionAtPath]) -> str:
         """Hide the versions from the path's history, and delete them now or leave that to pruning. A version whose file
         was renamed stays in the new path's history. Return a warning if a snapshot retains a version, else ""."""
         detail = ""
         by_number = self._db.execute("SELECT by_number FROM pruning").fetchone()[0]
         for span in spans:
             inode, until = span.version.inode, span.end
-            snapshot_name = self._find_snapshot_in(span.revision, until)
-            if span.until > span.binding.until and not self._move_removed_file_to_history(path, span):
+            snapshot_name = self._find_snapshot_in_range(span.revision, until)
+            if span.until > span.binding.until and not self._try_archive_removed_file(path, span):
                 add_forgotten_version(self._db, path, span.revision, until)
             elif until <= by_number and snapshot_name is None:
                 enqueue_version_for_erasure(self._db, self._meta, span.version, until)
@@ -208,14 +211,14 @@ class VersionForgetter:
             if snapshot_name is not None and snapshot_name.startswith(READ_HOLD_PREFIX):
                 detail = detail or f"revision {span.revision} of {path} will be deleted when active downloads finish"
             elif snapshot_name is not None:
-                is_named = is_permitted(self._db, self._meta.token, "reader", paths.ROOT)
+                is_named = token_has_role(self._db, self._meta.token, "reader", paths.ROOT)
                 snapshot = f"snapshot {snapshot_name!r}" if is_named else "a snapshot"
                 detail = (
                     f"revision {span.revision} of {path} remains readable in {snapshot} until that snapshot is deleted"
                 )
         return detail
 
-    def _find_snapshot_in(self, since: int, until: int) -> str | None:
+    def _find_snapshot_in_range(self, since: int, until: int) -> str | None:
         """Return the name of a snapshot of a revision in [since, until), if any."""
         row = self._db.execute(
             "SELECT name FROM snapshot WHERE revision >= ? AND revision < ? ORDER BY name GLOB ?, name LIMIT 1",
@@ -223,7 +226,7 @@ class VersionForgetter:
         ).fetchone()
         return None if row is None else row[0]
 
-    def _move_removed_file_to_history(self, path: str, span: _VersionSpan) -> bool:
+    def _try_archive_removed_file(self, path: str, span: _VersionAtPath) -> bool:
         """Move a deleted file's last version to ``version_past``; otherwise it would stay among the live rows until it
         is pruned. Return False if the file was renamed rather than deleted, and so may still be live."""
         binding, directory, ancestors, was_removed = span.binding, ROOT_INODE, list[int](), False
@@ -238,7 +241,7 @@ class VersionForgetter:
                 if ended is not None and not ended[0]:
                     return False
                 was_removed = ended is not None
-            parent, inode = directory, namespace.lookup_at(self._db, directory, name, binding.until - 1)
+            parent, inode = directory, namespace.lookup_inode_at(self._db, directory, name, binding.until - 1)
             assert inode is not None, "the path was there"
             directory = inode
         if not was_removed:
@@ -246,7 +249,7 @@ class VersionForgetter:
         assert binding.ended_ms is not None, "it has ended"
         if ancestors:  # it was removed with a directory, and must not reappear if that directory is restored
             namespace.retire_name(self._db, parent, name, binding.until, binding.ended_ms, moved=True)
-            self._tree.quotas.add_usage(ancestors, NO_USAGE.minus(Usage(1, span.version.size)))
+            self._tree.quotas.add_usage_to_directories(ancestors, NO_USAGE.minus(Usage(1, span.version.size)))
         else:
             self._db.execute(
                 "UPDATE dirent_past SET gone = 0 WHERE parent = ? AND name = ? AND rev_to = ?",

@@ -32,15 +32,15 @@ from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.contents import ContentRefCounts
 from raftfs.server.state.storage.forgotten import (
     FORGOTTEN_SINCE,
-    clear_pending_deletion,
     delete_obsolete_forgotten_rows,
     has_forgotten_rows,
     has_obsolete_forgotten_rows,
+    pop_pending_deletion,
 )
 from raftfs.server.state.storage.namespace import PRUNED_INODE
 from raftfs.server.state.storage.revision_spans import prune_revision_spans
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
-from raftfs.server.state.storage.time_index import MINUTES_SINCE, prune_minutes
+from raftfs.server.state.storage.time_index import MINUTES_SINCE, prune_minute_index
 
 _SELECT_PAST_ROWS = (
     "SELECT rev_from, rev_to, ended_ms, inode, NULL, parent, name, gone FROM dirent_past"
@@ -71,18 +71,18 @@ class _HistoryRow(NamedTuple):
     gone: int
 
 
-class _Cutoffs(NamedTuple):
+class _PruneCutoffTimes(NamedTuple):
     """Two times in ms. History rows that ended by the first are pruned by age; by the second, by version count."""
 
     age_ms: int
     count_ms: int
 
 
-def _cutoffs(db: sqlite3.Connection, now_ms: int, rules: Rules) -> _Cutoffs:
+def _compute_cutoff_times(db: sqlite3.Connection, now_ms: int, rules: Rules) -> _PruneCutoffTimes:
     retention_s = load_settings(db, rules)["history_age_s"]
     # A read at a revision can continue for a while, even if the file changes a hundred times a second.
     read_s = min(retention_s, rules.history_read_s)
-    return _Cutoffs(now_ms - retention_s * 1000, now_ms - read_s * 1000)
+    return _PruneCutoffTimes(now_ms - retention_s * 1000, now_ms - read_s * 1000)
 
 
 def is_prune_due(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
@@ -93,16 +93,16 @@ def is_prune_due(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
     )
     if db.execute(waiting, (now_ms,)).fetchone()[0] or (has_forgotten_rows(db) and has_obsolete_forgotten_rows(db)):
         return True
-    cutoffs = _cutoffs(db, now_ms, rules)
+    cutoffs = _compute_cutoff_times(db, now_ms, rules)
     oldest, by_age, by_number = db.execute("SELECT oldest, by_age, by_number FROM pruning").fetchone()
-    first = next(_past_rows_after(db, by_age, 1), None)
+    first = next(_history_rows_ended_after(db, by_age, 1), None)
     if first is not None and (first.ended_ms <= cutoffs.age_ms or first.rev_to <= oldest):
         return True
-    first = next(_past_rows_after(db, by_number, 1), None)
+    first = next(_history_rows_ended_after(db, by_number, 1), None)
     return first is not None and first.ended_ms <= cutoffs.count_ms
 
 
-def _past_rows_after(db: sqlite3.Connection, after: int, limit: int) -> Iterator[_HistoryRow]:
+def _history_rows_ended_after(db: sqlite3.Connection, after: int, limit: int) -> Iterator[_HistoryRow]:
     """Return about ``limit`` old versions and names that were superseded after revision ``after``, oldest first. The
     rows of one revision are never split."""
     rows = db.execute(_SELECT_PAST_ROWS, {"after": after, "until": INTEGER_MAX, "limit": limit}).fetchall()
@@ -113,7 +113,7 @@ def _past_rows_after(db: sqlite3.Connection, after: int, limit: int) -> Iterator
     return map(_HistoryRow._make, rows)
 
 
-class Pruner:
+class HistoryPruner:
     def __init__(
         self, db: sqlite3.Connection, meta: StateMeta, contents: ContentRefCounts, snapshots: Snapshots, quotas: Quotas
     ) -> None:
@@ -122,11 +122,11 @@ class Pruner:
 
     def prune(self, _command: Prune) -> Result:
         rules = self._meta.rules
-        expired = self._snapshots.expire()
-        cutoffs = _cutoffs(self._db, self._meta.clock_ms, rules)
+        expired = self._snapshots.delete_expired_snapshots()
+        cutoffs = _compute_cutoff_times(self._db, self._meta.clock_ms, rules)
         step = _PruneStep(self._db, self._meta.format, self._contents, self._quotas, rules)
-        step.free_contents()
-        step.clear_removed_directories()
+        step.delete_unreferenced_contents()
+        step.prune_removed_subtrees()
         step.prune_by_age(cutoffs.age_ms)
         step.prune_by_count(cutoffs.count_ms, load_settings(self._db, rules)["history_versions"])
         step.save_progress()
@@ -149,7 +149,7 @@ class _PruneStep:
         self.rows_done = 0
 
     @property
-    def _rows_left(self) -> int:
+    def _remaining_row_budget(self) -> int:
         return max(0, self._rules.prune_rows_max - self.rows_done)
 
     def save_progress(self) -> None:
@@ -158,35 +158,35 @@ class _PruneStep:
             (self._oldest_readable, self._oldest_complete, self._age_cursor, self._count_cursor),
         )
         if self._version >= MINUTES_SINCE:
-            prune_minutes(self._db, self._oldest_readable)
+            prune_minute_index(self._db, self._oldest_readable)
             prune_removals(self._db, self._oldest_readable)
 
     def prune_revision_spans(self) -> None:
-        self.rows_done += prune_revision_spans(self._db, self._rows_left)
+        self.rows_done += prune_revision_spans(self._db, self._remaining_row_budget)
 
     def prune_forgotten_table(self) -> None:
         if self._has_forgotten:
-            self.rows_done += delete_obsolete_forgotten_rows(self._db, self._rows_left)
+            self.rows_done += delete_obsolete_forgotten_rows(self._db, self._remaining_row_budget)
 
-    def free_contents(self) -> None:
-        self.rows_done += self._contents.delete_unreferenced(self._rows_left)
+    def delete_unreferenced_contents(self) -> None:
+        self.rows_done += self._contents.delete_unreferenced(self._remaining_row_budget)
 
-    def clear_removed_directories(self) -> None:
+    def prune_removed_subtrees(self) -> None:
         """Prune the entries that were left behind below deleted directories which have themselves been pruned."""
-        while self._rows_left:
+        while self._remaining_row_budget:
             directory = self._db.execute("SELECT * FROM directory_gone ORDER BY inode LIMIT 1").fetchone()
             if directory is None:
                 return
             parent, rev_to, ended_ms = directory
             children = self._db.execute(
                 "SELECT name, inode, rev_from FROM dirent WHERE parent = ? ORDER BY name LIMIT ?",
-                (parent, self._rows_left),
+                (parent, self._remaining_row_budget),
             ).fetchall()
-            if len(children) < self._rows_left:
+            if len(children) < self._remaining_row_budget:
                 self._db.execute("DELETE FROM directory_gone WHERE inode = ?", (parent,))
             for name, inode, rev_from in children:
                 self._db.execute("DELETE FROM dirent WHERE parent = ? AND name = ?", (parent, name))
-                if self._is_in_snapshot(rev_from, rev_to):
+                if self._is_range_in_any_snapshot(rev_from, rev_to):
                     row = (parent, name, inode, rev_from, rev_to, ended_ms, 0)
                     self._db.execute("INSERT INTO dirent_past VALUES (?, ?, ?, ?, ?, ?, ?)", row)
                 self._retire_removed_inode(inode, rev_to, ended_ms)
@@ -194,12 +194,12 @@ class _PruneStep:
 
     def prune_by_age(self, cutoff_ms: int) -> None:
         """Delete the old versions and names superseded by ``cutoff_ms``, unless a snapshot includes them."""
-        if not self._rows_left:
+        if not self._remaining_row_budget:
             return
-        for past in _past_rows_after(self._db, self._age_cursor, self._rows_left):
+        for past in _history_rows_ended_after(self._db, self._age_cursor, self._remaining_row_budget):
             if past.ended_ms > cutoff_ms and past.rev_to > self._oldest_readable:
                 break
-            self._prune_row(past)
+            self._prune_expired_row(past)
             self._age_cursor = past.rev_to
             self._oldest_readable = max(self._oldest_readable, past.rev_to)
             self._oldest_complete = max(self._oldest_complete, self._oldest_readable)
@@ -207,26 +207,26 @@ class _PruneStep:
 
     def prune_by_count(self, cutoff_ms: int, versions: int) -> None:
         """Keep at most ``versions`` old versions of each file or name that was superseded by ``cutoff_ms``."""
-        if not self._rows_left:
+        if not self._remaining_row_budget:
             return
-        for past in _past_rows_after(self._db, self._count_cursor, self._rows_left):
+        for past in _history_rows_ended_after(self._db, self._count_cursor, self._remaining_row_budget):
             if past.ended_ms > cutoff_ms:
                 break
             if past.name is None:
                 if not self._drop_if_forgotten(past):
                     self._drop_excess_versions(past, versions)
             else:
-                self._drop_oldest_name(past, versions)
+                self._drop_oldest_file_at_name(past, versions)
             self._count_cursor = past.rev_to
             self.rows_done += 1
 
-    def _is_in_snapshot(self, rev_from: int, rev_to: int) -> bool:
+    def _is_range_in_any_snapshot(self, rev_from: int, rev_to: int) -> bool:
         at = bisect_left(self._snapshot_revisions, rev_from)
         return at < len(self._snapshot_revisions) and self._snapshot_revisions[at] < rev_to
 
-    def _prune_row(self, past: _HistoryRow) -> None:
+    def _prune_expired_row(self, past: _HistoryRow) -> None:
         """Delete an old version or name that is past its retention, unless a snapshot includes it."""
-        is_retained = self._is_in_snapshot(past.rev_from, past.rev_to)
+        is_retained = self._is_range_in_any_snapshot(past.rev_from, past.rev_to)
         if past.name is None:
             if not is_retained:
                 self._drop_version(past.inode, past.rev_from, past.content)
@@ -243,14 +243,14 @@ class _PruneStep:
         """Delete the last version of a deleted inode, or move it to ``version_past`` if a snapshot includes it."""
         last = namespace.current_version(self._db, inode)
         self._db.execute("DELETE FROM version WHERE inode = ?", (inode,))
-        if self._is_in_snapshot(last.rev_from, rev_to):
+        if self._is_range_in_any_snapshot(last.rev_from, rev_to):
             self._db.execute(
                 "INSERT INTO version_past VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", (*last, rev_to, ended_ms)
             )
         else:
             self._contents.release(last.content)
         if last.is_directory:
-            self._quotas.delete_directory_rows(inode)
+            self._quotas.delete_usage_and_quota(inode)
             self._db.execute("INSERT INTO directory_gone VALUES (?, ?, ?)", (inode, rev_to, ended_ms))
 
     def _drop_version(self, inode: int, rev_from: int, content: int | None) -> None:
@@ -260,9 +260,9 @@ class _PruneStep:
     def _drop_if_forgotten(self, past: _HistoryRow) -> bool:
         """Delete a forgotten version, unless a snapshot needs it, and return True if so. A deleted version does not
         count towards the version limit."""
-        if not self._has_forgotten or self._is_in_snapshot(past.rev_from, past.rev_to):
+        if not self._has_forgotten or self._is_range_in_any_snapshot(past.rev_from, past.rev_to):
             return False
-        if not clear_pending_deletion(self._db, past.inode, past.rev_from):
+        if not pop_pending_deletion(self._db, past.inode, past.rev_from):
             return False
         self._drop_version(past.inode, past.rev_from, past.content)
         self._oldest_complete = max(self._oldest_complete, past.rev_to)
@@ -285,11 +285,11 @@ class _PruneStep:
             rows = self._db.execute(query, (newest.inode, newest.rev_from, -1, 0)).fetchall()
             beyond = _excess_versions(rows, versions, following)
         for rev_from, rev_to, content, _ in beyond:
-            if not self._is_in_snapshot(rev_from, rev_to):
+            if not self._is_range_in_any_snapshot(rev_from, rev_to):
                 self._drop_version(newest.inode, rev_from, content)
                 self._oldest_complete = max(self._oldest_complete, rev_to)
 
-    def _drop_oldest_name(self, newest: _HistoryRow, versions: int) -> None:
+    def _drop_oldest_file_at_name(self, newest: _HistoryRow, versions: int) -> None:
         """If more than ``versions`` files had this name up to the row ``newest``, delete the oldest of them.
         Directories are pruned only by age."""
         counted = _NAME_NOT_FORGOTTEN if self._version >= FORGOTTEN_SINCE else ""
@@ -298,7 +298,7 @@ class _PruneStep:
             f" AND rev_from <= ?{counted} ORDER BY rev_from DESC LIMIT 1 OFFSET ?",
             (newest.parent, newest.name, newest.rev_from, versions),
         ).fetchone()
-        if row is None or row[0] == PRUNED_INODE or self._is_in_snapshot(row[1], row[2]):
+        if row is None or row[0] == PRUNED_INODE or self._is_range_in_any_snapshot(row[1], row[2]):
             return
         inode, rev_from, rev_to, ended_ms, gone = row
         if gone:
@@ -307,12 +307,12 @@ class _PruneStep:
             self._retire_removed_inode(inode, rev_to, ended_ms)
             older = self._db.execute("SELECT rev_from, rev_to, content FROM version_past WHERE inode = ?", (inode,))
             for version in older.fetchall():
-                if not self._is_in_snapshot(version[0], version[1]):
+                if not self._is_range_in_any_snapshot(version[0], version[1]):
                     self._drop_version(inode, version[0], version[2])
-        self._mark_pruned(newest, rev_from, rev_to, ended_ms)
+        self._write_pruned_tombstone(newest, rev_from, rev_to, ended_ms)
         self._oldest_complete = max(self._oldest_complete, rev_to)
 
-    def _mark_pruned(self, past: _HistoryRow, rev_from: int, rev_to: int, ended_ms: int) -> None:
+    def _write_pruned_tombstone(self, past: _HistoryRow, rev_from: int, rev_to: int, ended_ms: int) -> None:
         """Bind a past name to PRUNED_INODE, so that reads at its revisions raise Pruned. If the preceding row is
         already such a tombstone, extend it instead, unless a snapshot between the two must stay readable."""
         key = (past.parent, past.name)
@@ -322,7 +322,7 @@ class _PruneStep:
             " ORDER BY rev_from DESC LIMIT 1",
             (*key, rev_from),
         ).fetchone()
-        if before is not None and before[1] == PRUNED_INODE and not self._is_in_snapshot(before[0], rev_to):
+        if before is not None and before[1] == PRUNED_INODE and not self._is_range_in_any_snapshot(before[0], rev_to):
             self._db.execute(
                 "UPDATE dirent_past SET rev_to = ?, ended_ms = ? WHERE parent = ? AND name = ? AND rev_from = ?",
                 (rev_to, ended_ms, *key, before[0]),

@@ -15,7 +15,7 @@ def load_settings(db: sqlite3.Connection, rules: Rules) -> dict[str, int]:
     return {name: stored.get(name, setting.default) for name, setting in rules.settings.items()}
 
 
-class ClusterSettings:
+class SettingsCommandHandler:
     """Applies ``SetSettings``, which does not change the tree's revision."""
 
     def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:

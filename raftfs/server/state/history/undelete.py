@@ -10,24 +10,24 @@ from __future__ import annotations
 
 from raftfs import paths
 from raftfs.errors import Pruned
-from raftfs.server.state.access.tokens import is_permitted
+from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import Code, Result, Undelete
-from raftfs.server.state.files.rename_and_copy import RenameAndCopy, check_replaceable
-from raftfs.server.state.files.snapshots import check_not_pruned
-from raftfs.server.state.files.standby import is_replicated
-from raftfs.server.state.files.tree import ResolvedPath, Tree, require_existing
+from raftfs.server.state.files.rename_and_copy import RenameAndCopyHandler, require_target_replaceable
+from raftfs.server.state.files.snapshots import require_revision_not_pruned
+from raftfs.server.state.files.standby import overlaps_replicated_paths
+from raftfs.server.state.files.tree import FileTree, ResolvedPath, require_existing
 from raftfs.server.state.formats import OWNERS_SINCE
 from raftfs.server.state.queries.path_history import name_bindings
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.forgotten import FORGOTTEN_SINCE, has_forgotten_rows, load_forgotten_versions
 from raftfs.server.state.storage.namespace import PRUNED_INODE, VersionRow
-from raftfs.server.state.storage.revision_spans import last_visible_before, visible_revision
+from raftfs.server.state.storage.revision_spans import effective_read_revision, last_revision_before_command
 from raftfs.server.state.storage.schema import INTEGER_MAX
 
 
 class Undeleter:
-    def __init__(self, tree: Tree, copier: RenameAndCopy) -> None:
+    def __init__(self, tree: FileTree, copier: RenameAndCopyHandler) -> None:
         self._tree, self._copier = tree, copier
         self._db, self._meta = tree.db, tree.meta
 
@@ -47,25 +47,27 @@ class Undeleter:
             revision = self._last_revision_before_removal(command.path)
         else:
             check_range("revision", command.revision, 0, self._meta.revision)
-            revision = visible_revision(self._db, command.revision)
-        check_not_pruned(self._db, revision)
+            revision = effective_read_revision(self._db, command.revision)
+        require_revision_not_pruned(self._db, revision)
         found = require_existing(
             f"{command.path} at revision {revision}", namespace.find(self._db, command.path, revision)
         )
         resolved = self._tree.resolve(target, command.parents)
-        check_replaceable(command.path, found, target, resolved.present, replace=command.replace)
+        require_target_replaceable(command.path, found, target, resolved.present, replace=command.replace)
         removed = self._find_removed_name(command.path, revision) if self._caller_may_write(command.path) else None
         if removed is None:
-            restored = self._copier.add_copy(target, found, resolved, revision)
+            restored = self._copier.copy_entry_within_quota(target, found, resolved, revision)
         else:
             self._tree.check_quota(target, resolved, self._tree.quotas.usage_of(found))
-            restored = self._restore_name(found, removed, resolved)
-        return Result(resolved.success_code, self._meta.revision, namespace.to_stat(target, restored))
+            restored = self._relink_removed_entry(found, removed, resolved)
+        return Result(resolved.write_result_code, self._meta.revision, namespace.to_stat(target, restored))
 
     def _caller_may_write(self, path: str) -> bool:
         if self._meta.format < OWNERS_SINCE:
             return True
-        return is_permitted(self._db, self._meta.token, "writer", path) and not is_replicated(self._db, path)
+        return token_has_role(self._db, self._meta.token, "writer", path) and not overlaps_replicated_paths(
+            self._db, path
+        )
 
     def _last_revision_before_removal(self, path: str) -> int:
         """Return the last revision at which the path had an entry that has since been removed or replaced. Raise Pruned
@@ -79,7 +81,7 @@ class Undeleter:
                     Code.INVALID, f"the history of {path} is too long to search: specify the revision to restore"
                 )
             if binding is not None and binding.until != INTEGER_MAX:
-                if is_exact and last_visible_before(self._db, binding.until) < binding.since:
+                if is_exact and last_revision_before_command(self._db, binding.until) < binding.since:
                     continue  # one command created and removed it, so it was never visible
                 last = namespace.version_at(self._db, binding.inode, binding.until - 1) if forgotten else None
                 if last is not None and last.rev_from in forgotten and binding.until <= forgotten[last.rev_from].until:
@@ -101,7 +103,9 @@ class Undeleter:
         ).fetchone()
         return row
 
-    def _restore_name(self, found: VersionRow, removed: tuple[int, str, int], resolved: ResolvedPath) -> VersionRow:
+    def _relink_removed_entry(
+        self, found: VersionRow, removed: tuple[int, str, int], resolved: ResolvedPath
+    ) -> VersionRow:
         revision = self._meta.allocate_revision()
         if resolved.present is not None:
             self._tree.unlink_entry(resolved, revision)

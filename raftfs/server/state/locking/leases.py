@@ -12,7 +12,7 @@ import sqlite3
 from typing import Final
 
 from raftfs import paths
-from raftfs.server.state.access.tokens import is_permitted
+from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import Code, LeaseAcquire, LeaseRelease, LeaseRenew, Result
 from raftfs.server.state.lease_claims import Claim, Lease
 from raftfs.server.state.rejections import Rejected, check_path, check_range
@@ -43,7 +43,7 @@ class Leases:
         self._db = db
         self._meta = meta
 
-    def extend_all(self, ms: int) -> None:
+    def extend_unexpired_leases(self, ms: int) -> None:
         self._db.execute(
             "UPDATE lease SET expires_at_ms = expires_at_ms + ? WHERE expires_at_ms > ?", (ms, self._meta.clock_ms)
         )
@@ -63,14 +63,14 @@ class Leases:
             )
         return found
 
-    def holder_of(self, token: int) -> str:
+    def describe_holder(self, token: int) -> str:
         """Return the holder of the lease with this fencing token, redacted if the caller may not see it."""
         name, holder = self._db.execute("SELECT name, holder FROM lease WHERE token = ?", (token,)).fetchone()
-        return str(holder) if is_permitted(self._db, self._meta.token, "reader", name) else REDACTED_HOLDER
+        return str(holder) if token_has_role(self._db, self._meta.token, "reader", name) else REDACTED_HOLDER
 
     def acquire(self, command: LeaseAcquire) -> Result:
         now_ms, rules = self._meta.clock_ms, self._meta.rules
-        _check_acquire(command, rules)
+        _validate_acquire(command, rules)
         present = find_lease(self._db, command.name, now_ms)
         if present is not None:
             left_s = (present.expires_at_ms - now_ms) / 1000
@@ -106,7 +106,7 @@ class Leases:
         return Result(Code.OK, self._meta.revision)
 
 
-def _check_acquire(command: LeaseAcquire, rules: Rules) -> None:
+def _validate_acquire(command: LeaseAcquire, rules: Rules) -> None:
     check_path(command.name, rules)
     if command.name == paths.ROOT:
         raise Rejected(Code.INVALID, "a lease needs a name")

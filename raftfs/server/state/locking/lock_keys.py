@@ -27,7 +27,7 @@ def parse_lock_key(key: str) -> tuple[str, int | None]:
     return ("", int(key.removeprefix(_INODE_PREFIX))) if key.startswith(_INODE_PREFIX) else (key, None)
 
 
-def conflicting_keys(db: sqlite3.Connection, version: int, path: str, inode: int | None) -> list[str]:
+def conflicting_lock_keys(db: sqlite3.Connection, version: int, path: str, inode: int | None) -> list[str]:
     """Return the lock key for ``path`` and ``inode``, then any that conflict with it in data format ``version``."""
     keys = [lock_key(path, inode)]
     if version >= INODE_LOCKS_SINCE and (present := namespace.find(db, path)) is not None:

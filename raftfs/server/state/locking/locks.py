@@ -10,7 +10,7 @@ from raftfs.server.state.commands import Code, Delegate, Lock, LockSet, Result, 
 from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.locking.delegations import DELEGATIONS_SINCE, find_delegation
 from raftfs.server.state.locking.leases import Leases
-from raftfs.server.state.locking.lock_keys import conflicting_keys, lock_key
+from raftfs.server.state.locking.lock_keys import conflicting_lock_keys, lock_key
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 
@@ -29,14 +29,14 @@ def list_locks(db: sqlite3.Connection, keys: list[str], now_ms: int) -> list[Loc
     return sorted((Lock(*row) for row in rows), key=lambda lock: (lock.start, lock.token, lock.owner))
 
 
-class Locks:
+class LockCommandHandler:
     """Applies the commands for locks and delegations, which do not change the tree's revision."""
 
     def __init__(self, db: sqlite3.Connection, meta: StateMeta, leases: Leases) -> None:
         self._db, self._meta, self._leases = db, meta, leases
 
     def set(self, command: LockSet) -> Result:
-        self._check_set(command)
+        self._validate_lock_request(command)
         token, now_ms = self._leases.check(command.lease).token, self._meta.clock_ms
         key, *others = self._conflicting_keys(command)
         if command.kind != "none":
@@ -46,7 +46,7 @@ class Locks:
             excludes = command.kind == "write" or (command.kind == "read" and lock.is_write)
             if excludes and _overlaps(lock, command) and (lock.token, lock.owner) != (token, command.owner):
                 raise self._conflict_error(lock, command.path)
-        self._delete_expired("lock")
+        self._delete_rows_of_ended_leases("lock")
         for lock in locks:
             if (lock.token, lock.owner) == (token, command.owner):
                 self._db.execute(
@@ -60,16 +60,16 @@ class Locks:
         return Result(Code.OK, self._meta.revision)
 
     def _conflicting_keys(self, command: LockSet | Delegate) -> list[str]:
-        return conflicting_keys(self._db, self._meta.format, command.path, command.inode)
+        return conflicting_lock_keys(self._db, self._meta.format, command.path, command.inode)
 
     def _reject_if_delegated(self, command: LockSet) -> None:
         if self._meta.format < DELEGATIONS_SINCE:
             return
         if found := find_delegation(self._db, self._conflicting_keys(command), self._meta.clock_ms):
-            holder = self._leases.holder_of(found.token)
+            holder = self._leases.describe_holder(found.token)
             raise Rejected(Code.DELEGATED, f"the locks of {command.path} are currently delegated to {holder}")
 
-    def delegate(self, command: Delegate) -> Result:
+    def delegate_locks(self, command: Delegate) -> Result:
         path, now_ms = command.path, self._meta.clock_ms
         check_path(path, self._meta.rules)
         check_range("number", command.number, 0, INTEGER_MAX)
@@ -77,7 +77,7 @@ class Locks:
         key, *others = keys = self._conflicting_keys(command)
         if (found := find_delegation(self._db, keys, now_ms)) is not None:
             raise Rejected(
-                Code.LEASE_HELD, f"the locks of {path} are delegated to {self._leases.holder_of(found.token)}"
+                Code.LEASE_HELD, f"the locks of {path} are delegated to {self._leases.describe_holder(found.token)}"
             )
         foreign = [lock for lock in list_locks(self._db, [key], now_ms) if lock.token != token]
         if conflicts := [*foreign, *list_locks(self._db, others, now_ms)]:
@@ -91,7 +91,7 @@ class Locks:
             raise Rejected(
                 Code.INVALID, f"the limit on locks and delegations has been reached ({count} are held): release some"
             )
-        self._delete_expired("delegation")
+        self._delete_rows_of_ended_leases("delegation")
         self._db.execute("INSERT INTO delegation VALUES (?, ?, ?)", (key, token, command.number))
         return Result(Code.OK, self._meta.revision)
 
@@ -116,10 +116,10 @@ class Locks:
         return Result(Code.OK, self._meta.revision)
 
     def _conflict_error(self, lock: Lock, path: str) -> Rejected:
-        holder = self._leases.holder_of(lock.token)
+        holder = self._leases.describe_holder(lock.token)
         return Rejected(Code.LEASE_HELD, f"{holder} has locked bytes {lock.start} to {lock.stop} of {path}")
 
-    def _delete_expired(self, table: str) -> None:
+    def _delete_rows_of_ended_leases(self, table: str) -> None:
         self._db.execute(
             f"DELETE FROM {table} WHERE token NOT IN (SELECT token FROM lease WHERE expires_at_ms > ?)",
             (self._meta.clock_ms,),
@@ -130,7 +130,7 @@ class Locks:
             key = lock_key(command.path, command.inode)
             self._db.execute(_INSERT, (key, start, stop, is_write, token, command.owner))
 
-    def _check_set(self, command: LockSet) -> None:
+    def _validate_lock_request(self, command: LockSet) -> None:
         check_path(command.path, self._meta.rules)
         _check_owner_and_range(command.owner, command.start, command.stop)
         if command.kind not in _KINDS:

@@ -53,7 +53,7 @@ def find_chunk_uses(db: sqlite3.Connection, digests: Set[bytes]) -> list[ChunkUs
     for content, offset, digest, length in db.execute("SELECT content, offset, digest, length FROM content_chunk"):
         if digest in digests:
             ranges.setdefault(content, []).append((offset, length))
-    return sorted(use for _, use in _find_uses(db, ranges))
+    return sorted(use for _, use in _find_uses_of_ranges(db, ranges))
 
 
 def find_content_uses(db: sqlite3.Connection, contents: Iterable[int]) -> dict[int, list[ChunkUse]]:
@@ -70,13 +70,15 @@ def find_content_uses(db: sqlite3.Connection, contents: Iterable[int]) -> dict[i
             if content in requested:
                 users.setdefault(user, set()).add(content)
     found: dict[int, list[ChunkUse]] = {}
-    for user, use in sorted(_find_uses(db, {user: [(0, 1)] for user in users}), key=lambda pair: pair[1]):
+    for user, use in sorted(_find_uses_of_ranges(db, {user: [(0, 1)] for user in users}), key=lambda pair: pair[1]):
         for content in users.get(user, ()):
             found.setdefault(content, []).append(use)
     return found
 
 
-def _find_uses(db: sqlite3.Connection, ranges: dict[int, list[tuple[int, int]]]) -> list[tuple[int, ChunkUse]]:
+def _find_uses_of_ranges(
+    db: sqlite3.Connection, ranges: dict[int, list[tuple[int, int]]]
+) -> list[tuple[int, ChunkUse]]:
     """Return (content, use) for each use of ``ranges``, which maps content ids to lists of (offset, length)."""
     if supports_patches(db):
         for content, base, size in db.execute("SELECT content, base, size FROM patched JOIN series ON id = series"):
@@ -122,7 +124,7 @@ def _resolve_path(names: dict[int, list[_Dirent]], inode: int, revision: int | N
     """Return the path of an inode at ``revision`` (None: now), or None if it has none."""
     parts: list[str] = []
     while inode != ROOT_INODE:
-        name = next((name for name in names.get(inode, ()) if _is_valid_at(name, revision)), None)
+        name = next((name for name in names.get(inode, ()) if _is_dirent_valid_at(name, revision)), None)
         if name is None:
             return None
         parts.append(name.name)
@@ -136,7 +138,7 @@ def _first_revision_with_path(names: dict[int, list[_Dirent]], inode: int, revis
     return max(revision, min((name.rev_from for name in names.get(inode, ())), default=0))
 
 
-def _is_valid_at(name: _Dirent, revision: int | None) -> bool:
+def _is_dirent_valid_at(name: _Dirent, revision: int | None) -> bool:
     if revision is None:
         return name.rev_to is None
     return name.rev_from <= revision and (name.rev_to is None or revision < name.rev_to)

@@ -10,10 +10,10 @@ from typing import Final
 from raftfs import limits, paths
 from raftfs.server.state.commands import SetClock
 from raftfs.server.state.formats import COMMANDS_SINCE
-from raftfs.server.state.queries.events import stored_events
+from raftfs.server.state.queries.events import iter_stored_events
 from raftfs.server.state.queries.key_history import KeyHistoryPage
 from raftfs.server.state.queries.path_history import HistoryPage, PastVersion, PathHistory, name_bindings
-from raftfs.server.state.storage.cancellation import check_cancelled
+from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.schema import INTEGER_MAX
 
 REMOVALS_SINCE: Final = COMMANDS_SINCE[SetClock]
@@ -25,7 +25,7 @@ def list_deleted_entries(
     """Return a page of the entries deleted from ``path``, whose inode is ``directory``: the last version of each name
     after ``after`` that no longer exists and was not renamed. ``current``: the current revision."""
     history, found = PathHistory(db, current), list[PastVersion]()
-    for scanned, (name, is_removed) in enumerate(_past_names(db, directory, path, after)):
+    for scanned, (name, is_removed) in enumerate(_iter_former_names(db, directory, path, after)):
         if len(found) == limit or scanned == limits.PAGE_SCAN_ENTRIES_MAX:
             return KeyHistoryPage(found, [], after)
         after = name
@@ -34,7 +34,7 @@ def list_deleted_entries(
     return KeyHistoryPage(found, [])
 
 
-def _past_names(db: sqlite3.Connection, directory: int, path: str, after: str) -> Iterator[tuple[str, bool]]:
+def _iter_former_names(db: sqlite3.Connection, directory: int, path: str, after: str) -> Iterator[tuple[str, bool]]:
     """Yield (name, is still deleted) for each former entry of a directory. Skip entries from when the directory was not
     at ``path``: they are not in this path's history, and a page cursor would leak their names."""
     bindings = (
@@ -49,7 +49,7 @@ def _past_names(db: sqlite3.Connection, directory: int, path: str, after: str) -
     )
     with closing(db.execute(query, (directory, after))) as rows:
         for name, since, until, is_removed in rows:
-            check_cancelled()
+            raise_if_read_cancelled()
             if path == paths.ROOT or any(since < binding.until and binding.since < until for binding in bindings):
                 yield name, bool(is_removed)
 
@@ -86,10 +86,10 @@ def _version_deleted_at(history: PathHistory, path: str, revision: int) -> list[
     return [one for one in last if one.removed and one.until == revision]
 
 
-def backfill_removals(db: sqlite3.Connection) -> None:
+def backfill_removal_table(db: sqlite3.Connection) -> None:
     """Fill the ``removal`` table from the retained events. The names in an event are looked up in order, because a
     transaction may have deleted several."""
-    for event in stored_events(db):
+    for event in iter_stored_events(db):
         last = event.since
         for change in event.changes:
             if change.kind != "removed":

@@ -59,7 +59,7 @@ class Change(msgspec.Struct, frozen=True, array_like=True):
     replaced: bool = False
 
 
-class MovedOut(Change, frozen=True):
+class MovedOutOfWatchedTree(Change, frozen=True):
     """A "removed" or "reset" change whose entries still exist outside the watched directory. It is never stored."""
 
 
@@ -108,14 +108,14 @@ def describe_changes(command: Command, result: Result) -> list[Change]:
     ]
 
 
-def changes_for_prefix(changes: Sequence[Change], prefix: str) -> list[Change]:
+def changes_seen_under_prefix(changes: Sequence[Change], prefix: str) -> list[Change]:
     """Return the changes as they appear to a client that watches only the subtree at the normalized path ``prefix``."""
     if prefix == paths.ROOT:
         return list(changes)
-    return [seen for change in changes if (seen := _change_for_prefix(change, prefix)) is not None]
+    return [seen for change in changes if (seen := _change_seen_under_prefix(change, prefix)) is not None]
 
 
-def _change_for_prefix(change: Change, prefix: str) -> Change | None:
+def _change_seen_under_prefix(change: Change, prefix: str) -> Change | None:
     source = change.source
     from_inside = source is not None and paths.is_inside(source, prefix)
     if paths.is_inside(change.path, prefix):
@@ -125,9 +125,9 @@ def _change_for_prefix(change: Change, prefix: str) -> Change | None:
     moved = change.kind == "renamed"
     if moved and from_inside:
         assert source is not None
-        return MovedOut("removed", source, change.is_directory, change.size, change.revision)
+        return MovedOutOfWatchedTree("removed", source, change.is_directory, change.size, change.revision)
     if moved and change.is_directory and source is not None and paths.is_inside(prefix, source):
-        return MovedOut("reset", prefix, is_directory=True, size=0, revision=0)
+        return MovedOutOfWatchedTree("reset", prefix, is_directory=True, size=0, revision=0)
     if paths.is_inside(prefix, change.path) and change.is_directory and change.kind in _RECURSIVE_KINDS:
         return Change("reset", prefix, is_directory=True, size=0, revision=0)
     return None
@@ -155,7 +155,7 @@ def read_events(db: sqlite3.Connection, since: int, current: int) -> list[Event]
     return events
 
 
-def stored_events(db: sqlite3.Connection) -> Iterator[Event]:
+def iter_stored_events(db: sqlite3.Connection) -> Iterator[Event]:
     with closing(db.execute("SELECT revision, since, time_ms, changes FROM event ORDER BY revision")) as rows:
         for revision, since, time_ms, changes in rows:
             yield Event(revision, since, time_ms, _decode(changes))

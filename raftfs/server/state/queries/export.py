@@ -18,12 +18,12 @@ from blake3 import blake3
 from raftfs import limits, paths
 from raftfs.errors import InvalidRequest
 from raftfs.server.state.commands import ChunkRef, Stat
-from raftfs.server.state.queries.listing import ListingQuery, PathWalk, TreeView, parse_cursor, serialize_cursor
+from raftfs.server.state.queries.listing import ListingQuery, PathOrderWalk, TreeView, parse_cursor, serialize_cursor
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.packs import CorruptContent, StateConnection
 from raftfs.server.state.storage.patches import find_patched, read_content
-from raftfs.server.state.storage.pieces import Piece
+from raftfs.server.state.storage.pieces import ContentPiece
 
 _PATCHED_CHUNKS_MAX = 256  # per patched file and page, because the bytes of the patches are read too
 _ENTRY_BYTES = 300  # estimated size of an entry in the response, without path, metadata, chunks and data
@@ -68,7 +68,7 @@ class ExportPage(msgspec.Struct, frozen=True):
     revision: int
 
 
-class Export(msgspec.Struct, frozen=True):
+class SubtreeExport(msgspec.Struct, frozen=True):
     """The parameters of an export of the subtree at ``path``.
 
     ``at``: the revision to read, or None for the current one. ``shown``: the revision number to report. ``since``:
@@ -126,7 +126,7 @@ class Export(msgspec.Struct, frozen=True):
                 raise InvalidRequest("the cursor refers to a file that does not exist")
             yield cursor.last, version, cursor.offset
         if top.is_directory:
-            walk = PathWalk(TreeView(db, self.at), ListingQuery(self.path, True, None))
+            walk = PathOrderWalk(TreeView(db, self.at), ListingQuery(self.path, True, None))
             for names, version, _ in walk.entries(top.inode, [] if cursor is None else cursor.last):
                 yield names, version, 0
 
@@ -158,7 +158,7 @@ class Export(msgspec.Struct, frozen=True):
         for piece in pieces[:chunks_max]:
             if hashed >= budget:
                 break
-            described = list(_piece_chunks(db, piece, offset, version.size))
+            described = list(_chunk_refs_of_piece(db, piece, offset, version.size))
             chunks += described
             recipes += [
                 _chunk_cache_key(piece, max(offset, piece.offset), one.length) for one in described if not one.digest
@@ -216,7 +216,7 @@ def _export_lost_file(stat: Stat, content: int, offset: int, count: int) -> Expo
     return ExportedEntry(stat, offset, chunks, len(starts) > count)
 
 
-def _piece_chunks(db: StateConnection, piece: Piece, start: int, size: int) -> Iterator[ChunkRef]:
+def _chunk_refs_of_piece(db: StateConnection, piece: ContentPiece, start: int, size: int) -> Iterator[ChunkRef]:
     """Yield the chunk references for one piece of a ``size``-byte file, from byte ``start`` on. ``start`` can be inside
     the piece if appended inline bytes were compacted into a chunk since the previous page."""
     length = min(piece.length, size - piece.offset)
@@ -231,7 +231,7 @@ def _piece_chunks(db: StateConnection, piece: Piece, start: int, size: int) -> I
             yield ChunkRef(blake3(part).digest(), len(part))
 
 
-def _chunk_cache_key(piece: Piece, start: int, length: int) -> bytes:
+def _chunk_cache_key(piece: ContentPiece, start: int, length: int) -> bytes:
     """Return a cache key that identifies the data of a piece's ``length`` bytes at the file offset ``start``."""
     patches = [(patch.offset - piece.offset, patch.data) for patch in piece.patches]
     return blake3(msgspec.msgpack.encode((piece.digest, piece.data, start - piece.offset, length, patches))).digest()

@@ -16,7 +16,7 @@ from raftfs.limits import GLOB_BYTES_MAX
 _ANY_DEPTH: Final = None
 
 
-class Glob:
+class GlobMatcher:
     """A compiled glob pattern, run as a nondeterministic automaton whose states are positions in the pattern.
 
     ``start`` returns the initial positions, ``step`` consumes one name, and ``accepts`` tests for a match. When no
@@ -52,7 +52,7 @@ class Glob:
                 after.add(position + 1)
         return self._epsilon_closure(after)
 
-    def accepts(self, positions: frozenset[int]) -> bool:
+    def is_match(self, positions: frozenset[int]) -> bool:
         return len(self._parts) in positions
 
     def _epsilon_closure(self, positions: set[int]) -> frozenset[int]:

@@ -12,7 +12,7 @@ from raftfs import limits, paths
 from raftfs.server.state.queries.listing import KeyWalk
 from raftfs.server.state.queries.path_history import PastVersion, PathHistory, Removal, is_directory, name_bindings
 from raftfs.server.state.storage import namespace
-from raftfs.server.state.storage.cancellation import check_cancelled
+from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.namespace import PRUNED_INODE, VersionRow
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 
@@ -31,7 +31,7 @@ class KeyHistoryPage(msgspec.Struct, frozen=True):
     before: int | None = None
 
 
-class _InodeSpan(NamedTuple):
+class _InodeRevisionRange(NamedTuple):
     """The revisions [``since``, ``until``) during which an inode had a given path."""
 
     inode: int
@@ -49,9 +49,9 @@ class _HistoricalTree:
 
     def __init__(self, db: sqlite3.Connection) -> None:
         self._db = db
-        self._directories: list[list[_InodeSpan]] = []  # indexed by synthetic number
+        self._directories: list[list[_InodeRevisionRange]] = []  # indexed by synthetic number
 
-    def add_directory(self, spans: list[_InodeSpan]) -> VersionRow:
+    def add_synthetic_directory(self, spans: list[_InodeRevisionRange]) -> VersionRow:
         self._directories.append(spans)
         return _DIRECTORY_STUB._replace(inode=len(self._directories) - 1)
 
@@ -66,7 +66,7 @@ class _HistoricalTree:
         """Return up to ``limit`` names after ``after`` that a directory has ever contained."""
         found: set[str] = set()
         for span in self._directories[directory]:
-            check_cancelled()
+            raise_if_read_cancelled()
             parameters = {**span._asdict(), "after": after, "limit": limit}
             for table, condition in (("dirent", ""), ("dirent_past", " AND rev_to > :since")):
                 rows = self._db.execute(
@@ -80,7 +80,7 @@ class _HistoricalTree:
     def entries_named(self, parent: int, name: str) -> list[VersionRow]:
         """Return a file stub if the name ever was a file, and a synthetic directory if it ever was a directory."""
         found = [
-            _InodeSpan(inode, max(since, span.since), min(until, span.until))
+            _InodeRevisionRange(inode, max(since, span.since), min(until, span.until))
             for span in self._directories[parent]
             for inode, since, until in self._db.execute(
                 "SELECT inode, rev_from, :now FROM dirent WHERE parent = :inode AND name = :name UNION ALL"
@@ -91,7 +91,7 @@ class _HistoricalTree:
         ]
         directories = [span for span in found if is_directory(self._db, span.inode)]
         files = [_FILE_STUB] if len(directories) < len(found) else []
-        return files + ([self.add_directory(directories)] if directories else [])
+        return files + ([self.add_synthetic_directory(directories)] if directories else [])
 
 
 def read_key_history(
@@ -114,17 +114,19 @@ def read_key_history(
     if before is not None and (full := add_versions(after, before)) is not None:
         return full
     if path == paths.ROOT:
-        spans = [_InodeSpan(ROOT_INODE, 0, INTEGER_MAX)]
+        spans = [_InodeRevisionRange(ROOT_INODE, 0, INTEGER_MAX)]
     else:
-        spans = [_InodeSpan(*span[:3]) for span in name_bindings(db, path) if span is not None]
-    top = tree.add_directory([span for span in spans if span.inode != PRUNED_INODE and is_directory(db, span.inode)])
+        spans = [_InodeRevisionRange(*span[:3]) for span in name_bindings(db, path) if span is not None]
+    top = tree.add_synthetic_directory(
+        [span for span in spans if span.inode != PRUNED_INODE and is_directory(db, span.inode)]
+    )
     for scanned, (key, version) in enumerate(KeyWalk(tree, recursive=True).entries(top.inode, prefix, after)):
         if scanned >= limits.PAGE_HISTORIES_MAX:
             return KeyHistoryPage(entries, removals, after)
         if not version.is_directory:
             if (full := add_versions(key)) is not None:
                 return full
-        elif (directory := _current_directory_key(db, paths.join(path, key.removesuffix("/")), current)) is not None:
+        elif (directory := _find_listed_directory(db, paths.join(path, key.removesuffix("/")), current)) is not None:
             entries.append(directory)
             if len(entries) == limit:
                 return KeyHistoryPage(entries, removals, key)
@@ -132,11 +134,11 @@ def read_key_history(
     return KeyHistoryPage(entries, removals)
 
 
-def _current_directory_key(db: sqlite3.Connection, path: str, current: int) -> PastVersion | None:
+def _find_listed_directory(db: sqlite3.Connection, path: str, current: int) -> PastVersion | None:
     """Return the directory that is currently at ``path``, if it is listed as a key (see ``KeyWalk``)."""
     found = namespace.find(db, path)
     if found is None or not found.is_directory:
         return None
-    if found.metadata is None and not namespace.is_empty(db, found.inode):
+    if found.metadata is None and not namespace.is_directory_empty(db, found.inode):
         return None
     return PastVersion(namespace.to_stat(path, found), found.rev_from, None, None, False, current)

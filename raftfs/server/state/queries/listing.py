@@ -24,9 +24,9 @@ from blake3 import blake3
 from raftfs import limits, paths
 from raftfs.errors import InvalidRequest
 from raftfs.server.state.commands import Page, Stat
-from raftfs.server.state.queries.glob import Glob
+from raftfs.server.state.queries.glob import GlobMatcher
 from raftfs.server.state.storage import namespace
-from raftfs.server.state.storage.cancellation import check_cancelled
+from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.schema import ROOT_INODE
 
@@ -73,7 +73,7 @@ def parse_cursor(text: str, decoder: msgspec.msgpack.Decoder[CursorT]) -> Cursor
         raise InvalidRequest("the cursor is invalid: pass the `next` value of the previous page unchanged") from None
 
 
-def encode_cursor(query: ListingQuery, revision: int, last: list[str]) -> str:
+def encode_listing_cursor(query: ListingQuery, revision: int, last: list[str]) -> str:
     return serialize_cursor(_ListingCursor(query.digest(), revision, last))
 
 
@@ -82,7 +82,7 @@ def cursor_revision(text: str) -> int:
     return parse_cursor(text, _cursor_decoder).revision
 
 
-def decode_cursor(query: ListingQuery, text: str) -> tuple[int, list[str]]:
+def decode_listing_cursor(query: ListingQuery, text: str) -> tuple[int, list[str]]:
     """Return a cursor's revision and last entry. Raises InvalidRequest if the cursor belongs to another listing."""
     cursor = parse_cursor(text, _cursor_decoder)
     depth_fits = len(cursor.last) == 1 or (cursor.last and query.recursive)
@@ -92,9 +92,9 @@ def decode_cursor(query: ListingQuery, text: str) -> tuple[int, list[str]]:
 
 
 class _WalkFrame(msgspec.Struct):
-    """One directory on the stack of a ``PathWalk``. ``names``: its relative path components. ``positions``: the state
-    of the glob. ``after``: the last name yielded. ``fetch``: the number of entries to read next. ``ahead``: entries
-    read but not yet yielded. ``at_end``: nothing is left to read."""
+    """One directory on the stack of a ``PathOrderWalk``. ``names``: its relative path components. ``positions``: the
+    state of the glob. ``after``: the last name yielded. ``fetch``: the number of entries to read next. ``ahead``:
+    entries read but not yet yielded. ``at_end``: nothing is left to read."""
 
     inode: int
     names: list[str]
@@ -113,15 +113,15 @@ class TreeView:
 
     def children(self, inode: int, after: str, limit: int) -> list[tuple[str, VersionRow]]:
         """Return up to ``limit`` entries of a directory, sorted by name, starting after the name ``after``."""
-        check_cancelled()
+        raise_if_read_cancelled()
         if self._revision is None:
             return namespace.children(self._db, inode, after, limit)
-        return namespace.children_at(self._db, inode, after, limit, self._revision)
+        return namespace.list_children_at(self._db, inode, after, limit, self._revision)
 
     def lookup(self, parent: int, name: str) -> int | None:
         if self._revision is None:
-            return namespace.lookup(self._db, parent, name)
-        return namespace.lookup_at(self._db, parent, name, self._revision)
+            return namespace.lookup_inode(self._db, parent, name)
+        return namespace.lookup_inode_at(self._db, parent, name, self._revision)
 
     def version(self, inode: int) -> VersionRow:
         if self._revision is None:
@@ -171,20 +171,20 @@ class RestrictedTreeView(TreeView):
         return found._replace(metadata=None) if inode in self._visible_names else found
 
 
-class KeyTree(Protocol):
+class S3ListableTree(Protocol):
     """A tree that a ``KeyWalk`` can list. Unlike in ``TreeView``, one name may be both a file and a directory."""
 
     def children(self, inode: int, after: str, limit: int) -> list[tuple[str, VersionRow]]: ...
     def entries_named(self, parent: int, name: str) -> list[VersionRow]: ...
 
 
-class PathWalk:
+class PathOrderWalk:
     """Lists a directory in path order, depth-first if the query is recursive."""
 
     def __init__(self, tree: TreeView, query: ListingQuery) -> None:
         self._tree = tree
         self._recursive = query.recursive
-        self._glob = Glob(query.glob) if query.glob is not None else None
+        self._glob = GlobMatcher(query.glob) if query.glob is not None else None
         if self._glob is not None and not query.recursive and self._glob.depth > 1:
             raise InvalidRequest(f"glob {query.glob!r} contains a slash, so it can match only in a recursive listing")
         self._buffered_entries = 0  # the total length of ``ahead`` over all frames
@@ -210,7 +210,7 @@ class PathWalk:
         if self._glob is None:
             return positions, True
         after = self._glob.step(positions, name)
-        return after, self._glob.accepts(after)
+        return after, self._glob.is_match(after)
 
     def _rebuild_stack(self, directory: int, last: list[str]) -> list[_WalkFrame]:
         """Return the walk's stack as it was just after yielding ``last``."""
@@ -255,13 +255,15 @@ class PathWalk:
             level.fetch = _READ_AHEAD_MIN
 
 
-def read_page(walk: PathWalk, query: ListingQuery, directory: int, last: list[str], limit: int, revision: int) -> Page:
+def read_listing_page(
+    walk: PathOrderWalk, query: ListingQuery, directory: int, last: list[str], limit: int, revision: int
+) -> Page:
     """Return a page of up to ``limit`` matching entries after ``last``, labelled with ``revision``."""
     entries: list[Stat] = []
     size = 0
     for scanned, (names, version, matches) in enumerate(walk.entries(directory, last)):
         if len(entries) >= limit or size >= limits.PAGE_BYTES_MAX or scanned >= limits.PAGE_SCAN_ENTRIES_MAX:
-            return Page(entries, encode_cursor(query, revision, last), revision)
+            return Page(entries, encode_listing_cursor(query, revision, last), revision)
         last = names
         if matches:
             stat = namespace.to_stat(paths.join(query.path, "/".join(names)), version)
@@ -270,7 +272,7 @@ def read_page(walk: PathWalk, query: ListingQuery, directory: int, last: list[st
     return Page(entries, None, revision)
 
 
-class _KeyWalkFrame(msgspec.Struct):
+class _S3KeyWalkFrame(msgspec.Struct):
     """One directory on the stack of a ``KeyWalk``. ``key``: the directory's key. ``only``: the prefix of the names to
     list. ``held``: a heap of subdirectory keys that were read but must wait, because their trailing slash sorts after
     characters such as ``-``. The other fields are as in ``_WalkFrame``."""
@@ -290,7 +292,7 @@ class KeyWalk:
     with a slash. With ``recursive``, it lists all files in the subtree, but only those directories that are empty or
     have metadata, because the keys of the files imply the others."""
 
-    def __init__(self, tree: KeyTree, *, recursive: bool) -> None:
+    def __init__(self, tree: S3ListableTree, *, recursive: bool) -> None:
         self._tree, self._recursive = tree, recursive
 
     def entries(self, directory: int, prefix: str, after: str) -> Iterator[tuple[str, VersionRow]]:
@@ -306,17 +308,17 @@ class KeyWalk:
             if not (self._recursive and version.is_directory):
                 yield key, version
                 continue
-            below = _KeyWalkFrame(version.inode, key)
-            is_empty = self._peek(below) is None
+            below = _S3KeyWalkFrame(version.inode, key)
+            is_empty = self._peek_entry(below) is None
             if is_empty or version.metadata is not None:
                 yield key, version
             if not is_empty:
                 self._drop_excess_read_ahead(stack)
                 stack.append(below)
 
-    def _rebuild_stack(self, directory: int, prefix: str, after: str) -> list[_KeyWalkFrame]:
+    def _rebuild_stack(self, directory: int, prefix: str, after: str) -> list[_S3KeyWalkFrame]:
         """Return the walk's stack as it was just after reaching the key ``after``."""
-        stack = [_KeyWalkFrame(directory, "", prefix)]
+        stack = [_S3KeyWalkFrame(directory, "", prefix)]
         if after < prefix:
             stack[0].after = prefix
             stack[0].ahead.extend((prefix, found) for found in self._tree.entries_named(directory, prefix))
@@ -334,17 +336,17 @@ class KeyWalk:
             found = self._find_directory(level, name) if slash and self._recursive else None
             if found is None:
                 return stack
-            stack.append(_KeyWalkFrame(found.inode, f"{level.key}{name}/"))
+            stack.append(_S3KeyWalkFrame(found.inode, f"{level.key}{name}/"))
 
-    def _find_directory(self, level: _KeyWalkFrame, name: str) -> VersionRow | None:
+    def _find_directory(self, level: _S3KeyWalkFrame, name: str) -> VersionRow | None:
         """Return the subdirectory with this name, or None if there is none or the prefix excludes it."""
         found = self._tree.entries_named(level.inode, name) if name.startswith(level.only) else []
         return next((version for version in found if version.is_directory), None)
 
-    def _next_entry(self, level: _KeyWalkFrame) -> tuple[str, VersionRow] | None:
+    def _next_entry(self, level: _S3KeyWalkFrame) -> tuple[str, VersionRow] | None:
         """Return the next entry of a directory in key order, or None at its end."""
         while True:
-            following = self._peek(level)
+            following = self._peek_entry(level)
             if level.held and (following is None or level.held[0][0] < following[0]):
                 return heappop(level.held)
             if following is None:
@@ -355,7 +357,7 @@ class KeyWalk:
                 return following
             heappush(level.held, (level.after + "/", version))
 
-    def _peek(self, level: _KeyWalkFrame) -> tuple[str, VersionRow] | None:
+    def _peek_entry(self, level: _S3KeyWalkFrame) -> tuple[str, VersionRow] | None:
         """Return the next entry in name order (directories without a trailing slash), without consuming it."""
         if not level.ahead and not level.at_end:
             rows = self._tree.children(level.inode, level.after, level.fetch)
@@ -369,7 +371,7 @@ class KeyWalk:
         return None
 
     @staticmethod
-    def _drop_excess_read_ahead(stack: list[_KeyWalkFrame]) -> None:
+    def _drop_excess_read_ahead(stack: list[_S3KeyWalkFrame]) -> None:
         """Before descending in a very deep tree, drop the current directory's read-ahead. It is reread later."""
         if len(stack) * _READ_AHEAD_MAX > limits.PAGE_BUFFER_ENTRIES_MAX:
             level = stack[-1]
@@ -377,7 +379,7 @@ class KeyWalk:
             level.at_end, level.fetch = False, _READ_AHEAD_MIN
 
 
-def read_key_page(
+def read_s3_key_page(
     walk: KeyWalk, path: str, directory: VersionRow, prefix: str, after: str | None, limit: int, revision: int
 ) -> Page:
     """Return a page of up to ``limit`` entries in S3 key order; its ``next`` is the last key. The first page starts

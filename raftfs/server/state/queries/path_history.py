@@ -16,10 +16,10 @@ from raftfs import limits, paths
 from raftfs.errors import Pruned
 from raftfs.server.state.commands import Stat
 from raftfs.server.state.storage import namespace
-from raftfs.server.state.storage.cancellation import check_cancelled
+from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.forgotten import has_forgotten_rows, load_forgotten_versions
 from raftfs.server.state.storage.namespace import PRUNED_INODE, VERSION_COLUMNS, VersionRow
-from raftfs.server.state.storage.revision_spans import last_visible_before
+from raftfs.server.state.storage.revision_spans import last_revision_before_command
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 
 _ROWS_PER_QUERY = 32
@@ -95,7 +95,7 @@ def name_bindings(db: sqlite3.Connection, path: str, *, all_pruned: bool = False
     yield the bindings of pruned ancestors, during which the path's inode is unknown.
     """
     names = paths.components(path)
-    levels = [_bindings_of(db, names[0], NameBinding(ROOT_INODE, 0, INTEGER_MAX, None))]
+    levels = [_bindings_within_parent(db, names[0], NameBinding(ROOT_INODE, 0, INTEGER_MAX, None))]
     while levels:
         binding = next(levels[-1], None)
         if binding is None:
@@ -104,14 +104,14 @@ def name_bindings(db: sqlite3.Connection, path: str, *, all_pruned: bool = False
             yield binding
         else:
             yield None
-            levels.append(_bindings_of(db, names[len(levels)], binding))
+            levels.append(_bindings_within_parent(db, names[len(levels)], binding))
 
 
-def _bindings_of(db: sqlite3.Connection, name: str, directory: NameBinding) -> Iterator[NameBinding]:
+def _bindings_within_parent(db: sqlite3.Connection, name: str, directory: NameBinding) -> Iterator[NameBinding]:
     """Yield the bindings of a name during one binding of its parent directory, newest first."""
     before = directory.until
     while True:
-        check_cancelled()
+        raise_if_read_cancelled()
         rows = db.execute(
             "SELECT inode, rev_from, :now, NULL FROM dirent"
             " WHERE parent = :parent AND name = :name AND rev_from < :before UNION ALL"
@@ -120,7 +120,7 @@ def _bindings_of(db: sqlite3.Connection, name: str, directory: NameBinding) -> I
             {"parent": directory.inode, "name": name, "before": before, "rows": _ROWS_PER_QUERY, "now": INTEGER_MAX},
         ).fetchall()
         for row in rows:
-            binding = _clip_binding(NameBinding(*row), directory)
+            binding = _clip_binding_to_parent(NameBinding(*row), directory)
             if binding.until <= directory.since:
                 return
             yield binding
@@ -129,7 +129,7 @@ def _bindings_of(db: sqlite3.Connection, name: str, directory: NameBinding) -> I
         before = rows[-1][1]
 
 
-def _clip_binding(binding: NameBinding, outer: NameBinding) -> NameBinding:
+def _clip_binding_to_parent(binding: NameBinding, outer: NameBinding) -> NameBinding:
     since = max(binding.since, outer.since)
     if binding.until <= outer.until:
         return binding._replace(since=since)
@@ -153,7 +153,7 @@ class PathHistory:
     def read_page(self, path: str, limit: int, before: int | None = None, *, only_files: bool = False) -> HistoryPage:
         """Return a page of up to ``limit`` versions older than the revision ``before`` (None: from the newest)."""
         entries, removals, following = list[PastVersion](), list[Removal](), list[Removal]()
-        for scanned, found in enumerate(self.history_of(path, before)):
+        for scanned, found in enumerate(self.iter_versions_and_deletions(path, before)):
             if isinstance(found, Removal):
                 following.append(found)
             elif isinstance(found, VersionSpan):
@@ -168,7 +168,9 @@ class PathHistory:
                 return HistoryPage(entries, removals, found)
         return HistoryPage(entries, removals + following)
 
-    def history_of(self, path: str, before: int | None = None) -> Iterator[VersionSpan | Removal | int]:
+    def iter_versions_and_deletions(
+        self, path: str, before: int | None = None
+    ) -> Iterator[VersionSpan | Removal | int]:
         """Yield the versions and deletions older than the revision ``before`` (None: all), newest first.
 
         A version that became current again because later ones were forgotten appears at its original position.
@@ -186,7 +188,7 @@ class PathHistory:
             if binding.until < limit and binding.until not in forgotten and self.ends_in_deletion(path, binding, newer):
                 yield Removal(path, binding.until, binding.ended_ms or 0)
             is_removed = binding.until not in (newer, INTEGER_MAX)
-            for span in self._versions_during(binding, limit, is_removed=is_removed):
+            for span in self._versions_during_binding(binding, limit, is_removed=is_removed):
                 hidden = forgotten.get(span.revision)
                 if hidden is not None and span.since < hidden.until:
                     continue
@@ -202,7 +204,7 @@ class PathHistory:
             return False
         if binding.until <= self._oldest_revision:  # the next binding may have been pruned
             return False
-        if newer is not None and last_visible_before(self._db, newer) < binding.until:
+        if newer is not None and last_revision_before_command(self._db, newer) < binding.until:
             return False
         try:
             return namespace.find(self._db, path, binding.until) is None and not is_directory(self._db, binding.inode)
@@ -211,19 +213,19 @@ class PathHistory:
 
     def _last_readable_revision(self, since: int, until: int) -> int | None:
         """Return the last revision in [since, until) that clients can read and that is not due for pruning, if any."""
-        last = self._current if until > self._current else last_visible_before(self._db, until)
+        last = self._current if until > self._current else last_revision_before_command(self._db, until)
         if last >= self._oldest_revision:
             return last if last >= since else None
         return next((revision for revision in self._snapshot_revisions if since <= revision <= last), None)
 
-    def _versions_during(self, binding: NameBinding, limit: int, *, is_removed: bool) -> Iterator[VersionSpan]:
+    def _versions_during_binding(self, binding: NameBinding, limit: int, *, is_removed: bool) -> Iterator[VersionSpan]:
         """Yield the readable versions of a binding's inode that started before the revision ``limit``, newest first.
         ``is_removed``: the binding ended with a deletion."""
         if binding.inode == PRUNED_INODE:
             return
         limit = min(binding.until, limit)
         while True:
-            check_cancelled()
+            raise_if_read_cancelled()
             rows = self._db.execute(
                 f"SELECT {VERSION_COLUMNS}, :now, NULL FROM version WHERE inode = :inode AND rev_from < :limit"
                 f" UNION ALL SELECT {VERSION_COLUMNS}, rev_to, ended_ms FROM version_past"
@@ -238,7 +240,7 @@ class PathHistory:
             ).fetchall()
             for *columns, until, ended_ms in rows:
                 version = VersionRow(*columns)
-                one = _clip_binding(NameBinding(version.inode, version.rev_from, until, ended_ms), binding)
+                one = _clip_binding_to_parent(NameBinding(version.inode, version.rev_from, until, ended_ms), binding)
                 at = self._last_readable_revision(one.since, one.until)
                 if at is not None:
                     end = None if one.until == INTEGER_MAX else one.until

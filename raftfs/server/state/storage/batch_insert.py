@@ -41,14 +41,14 @@ class InsertBuffer:
                 self._db.execute(_insert_sql(table, len(batch)), [*chain.from_iterable(batch)])
             self.flushed_rows += len(rows)
             rows.clear()
-        self._clear_lookups()
+        self._clear_lookup_caches()
 
     def discard(self) -> None:
         for rows in self._rows.values():
             rows.clear()
-        self._clear_lookups()
+        self._clear_lookup_caches()
 
-    def _clear_lookups(self) -> None:
+    def _clear_lookup_caches(self) -> None:
         self.names.clear()
         self.keys.clear()
         self.prefetcher.invalidate()

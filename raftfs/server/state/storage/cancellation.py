@@ -14,7 +14,7 @@ class ReadCancelled(Exception):
     """The result of the read is no longer needed."""
 
 
-def check_cancelled() -> None:
+def raise_if_read_cancelled() -> None:
     """Raise ReadCancelled if the current read was cancelled. Call this regularly in loops over many rows."""
     cancelled = CANCEL_EVENT.get()
     if cancelled is not None and cancelled.is_set():

@@ -19,7 +19,7 @@ class ContentRefCounts:
         self._db = db
         self.packs = packs
 
-    def retain(self, content: int | None) -> None:
+    def add_reference(self, content: int | None) -> None:
         """Add a reference to a content. Does nothing for None, which stands for a directory."""
         if content is not None:
             self._db.execute(
@@ -70,7 +70,7 @@ class ContentRefCounts:
             freed = self._db.execute("SELECT content FROM content_freed ORDER BY content LIMIT 1").fetchone()
             if freed is None:
                 break
-            done += drop_chunks(self._db, freed[0], limit=limit - done)
+            done += drop_content_chunk_refs(self._db, freed[0], limit=limit - done)
             done += self._drop_appended_rows(freed[0], limit - done)
             done += self._drop_patches(freed[0], limit - done)
             if done < limit:
@@ -96,7 +96,7 @@ class ContentRefCounts:
         return len(rows)
 
 
-def drop_chunks(db: sqlite3.Connection, content: int, *, start: int = 0, limit: int = -1) -> int:
+def drop_content_chunk_refs(db: sqlite3.Connection, content: int, *, start: int = 0, limit: int = -1) -> int:
     """Remove up to ``limit`` chunks (-1: all) of a content from byte ``start`` on, and return the number removed."""
     rows = db.execute(
         "SELECT content, offset, digest FROM content_chunk WHERE content = ? AND offset >= ? ORDER BY offset LIMIT ?",

@@ -16,10 +16,10 @@ from raftfs.server.state.storage.pack_writer import PackWriter
 from raftfs.server.state.storage.packs import CorruptContent, StateConnection, is_placeholder, placeholder_location
 
 
-class LocalTransactions(Protocol):
-    """The part of ``StateMachine`` that ``restore_contents`` uses."""
+class LocalTransactionProvider(Protocol):
+    """The part of ``StateMachine`` that ``repair_corrupt_contents`` uses."""
 
-    def local_transaction(self) -> AbstractContextManager[tuple[sqlite3.Connection, PackWriter]]: ...
+    def node_local_transaction(self) -> AbstractContextManager[tuple[sqlite3.Connection, PackWriter]]: ...
 
 
 def mark_content_prefix_unknown(db: StateConnection, content: int, length: int) -> None:
@@ -29,11 +29,11 @@ def mark_content_prefix_unknown(db: StateConnection, content: int, length: int) 
     db.packs.on_corruption(db.packs.missing_content_error(content, stored))
 
 
-def restore_contents(machine: LocalTransactions, contents: Mapping[int, bytes]) -> set[int]:
+def repair_corrupt_contents(machine: LocalTransactionProvider, contents: Mapping[int, bytes]) -> set[int]:
     """Store the correct bytes of those ``contents`` that still exist and are corrupt, and return their ids. Call this
     between entries. A crash may undo the repair; the corruption is then detected again. Raises StorageFull."""
     restored = set[int]()
-    with machine.local_transaction() as (db, packs):
+    with machine.node_local_transaction() as (db, packs):
         packs.start_new_pack_if_incomplete()
         for content, data in contents.items():
             row = db.execute("SELECT data FROM content WHERE id = ? AND typeof(data) = 'integer'", (content,))
@@ -46,7 +46,7 @@ def restore_contents(machine: LocalTransactions, contents: Mapping[int, bytes]) 
                 if corruption.length != len(data):
                     continue
             if is_placeholder(stored):
-                _overwrite_appended(db, content, data)
+                _overwrite_appended_bytes(db, content, data)
                 db.execute("DELETE FROM content WHERE id = ?", (content,))
             else:
                 # Do not overwrite in place: the sector may be bad, or the file missing.
@@ -56,7 +56,7 @@ def restore_contents(machine: LocalTransactions, contents: Mapping[int, bytes]) 
     return restored
 
 
-def _overwrite_appended(db: sqlite3.Connection, content: int, data: bytes) -> None:
+def _overwrite_appended_bytes(db: sqlite3.Connection, content: int, data: bytes) -> None:
     query = "SELECT offset, data FROM content_appended WHERE content = ? AND offset < ?"
     for offset, old in db.execute(query, (content, len(data))).fetchall():
         part = data[offset : offset + len(old)]

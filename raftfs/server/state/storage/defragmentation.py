@@ -10,7 +10,7 @@ import sqlite3
 from typing import Any, Final
 
 from raftfs import limits
-from raftfs.server.state.storage.repacking import StepBudget
+from raftfs.server.state.storage.repacking import ReclaimStepBudget
 
 _PER_FILE_TABLES: Final = (("content", ("id",)), ("version", ("inode",)), ("dirent", ("parent", "name")))
 """The tables with one row per file, each with its primary key, which consists of its first columns."""
@@ -27,7 +27,7 @@ class Defragmenter:
     def record_pruned_rows(self, rows: int) -> None:
         self._pruned_rows += rows
 
-    def step(self, budget: StepBudget) -> bool:
+    def step(self, budget: ReclaimStepBudget) -> bool:
         """Defragment one batch of rows. Return False if there is nothing to do. Raises raw SQLite errors."""
         if self._table_index == len(_PER_FILE_TABLES):
             if self._pruned_rows * 100 <= self._scanned_rows * limits.DEFRAGMENT_PRUNED_PERCENTS:
@@ -36,7 +36,7 @@ class Defragmenter:
         table, key = _PER_FILE_TABLES[self._table_index]
         columns, marks = ", ".join(key), ", ".join("?" * len(key))
         later = f"({columns}) > ({marks})" if self._last_key else "1"
-        rows = self._read_batch(f"SELECT * FROM {table} WHERE {later} ORDER BY {columns}", budget)
+        rows = self._read_row_batch(f"SELECT * FROM {table} WHERE {later} ORDER BY {columns}", budget)
         if not rows:
             self._table_index, self._last_key = self._table_index + 1, ()
             return True
@@ -56,7 +56,7 @@ class Defragmenter:
         self._last_key, self._scanned_rows = last, self._scanned_rows + len(rows)
         return True
 
-    def _read_batch(self, query: str, budget: StepBudget) -> list[tuple[Any, ...]]:
+    def _read_row_batch(self, query: str, budget: ReclaimStepBudget) -> list[tuple[Any, ...]]:
         rows, size = [], 0
         cursor = self._db.execute(query, self._last_key)
         for row in cursor:

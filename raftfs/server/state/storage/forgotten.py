@@ -23,7 +23,7 @@ def has_forgotten_rows(db: sqlite3.Connection) -> bool:
     return bool(db.execute("SELECT EXISTS (SELECT 1 FROM forgotten)").fetchone()[0])
 
 
-class ForgottenEntry(NamedTuple):
+class HiddenHistoryEntry(NamedTuple):
     """A version or deletion that is hidden from a path's history up to the revision ``until``. If the version became
     current again because later ones were forgotten, ``reinstated_at`` is the revision at which it did, and ``since`` is
     the revision at which it originally appeared at the path. Otherwise both are 0."""
@@ -33,12 +33,12 @@ class ForgottenEntry(NamedTuple):
     since: int
 
 
-def load_forgotten_versions(db: sqlite3.Connection, path: str) -> dict[int, ForgottenEntry]:
+def load_forgotten_versions(db: sqlite3.Connection, path: str) -> dict[int, HiddenHistoryEntry]:
     """Return the forgotten entries of a path, keyed by the revision of the version or deletion."""
     rows = db.execute(
         "SELECT revision, max(until), max(back), max(since) FROM forgotten WHERE path = ? GROUP BY revision", (path,)
     ).fetchall()
-    return {revision: ForgottenEntry(*row) for revision, *row in rows}
+    return {revision: HiddenHistoryEntry(*row) for revision, *row in rows}
 
 
 def add_forgotten_version(
@@ -58,7 +58,7 @@ def add_forgotten_version(
     )
 
 
-def clear_pending_deletion(db: sqlite3.Connection, inode: int, revision: int) -> bool:
+def pop_pending_deletion(db: sqlite3.Connection, inode: int, revision: int) -> bool:
     """Delete the ``forgotten`` row that marks a version for deletion. Return True if there was one."""
     return db.execute("DELETE FROM forgotten WHERE inode = ? AND revision = ?", (inode, revision)).rowcount > 0
 

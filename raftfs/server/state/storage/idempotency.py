@@ -35,7 +35,7 @@ class IdempotencyStore:
         """Drop the cached oldest result, after a rollback or after the clock was set back."""
         self._oldest: tuple[int, int] | None = None  # (sequence number, time)
 
-    def check_key(self, key: str, fingerprint: bytes) -> None:
+    def validate_key_and_fingerprint(self, key: str, fingerprint: bytes) -> None:
         size, rules = len(key.encode()), self._meta.rules
         if not 0 < size <= rules.idempotency_key_bytes_max:
             raise Rejected(
@@ -45,7 +45,7 @@ class IdempotencyStore:
         if len(fingerprint) > rules.fingerprint_bytes_max:
             raise Rejected(Code.INVALID, f"a request fingerprint can have at most {rules.fingerprint_bytes_max} bytes")
 
-    def replay(self, key: str, fingerprint: bytes) -> Result | None:
+    def find_result_to_replay(self, key: str, fingerprint: bytes) -> Result | None:
         """Return the result stored under this key, if any. Rejects a key that was used for a different request."""
         if key in self._rows.keys:
             self._rows.flush()

@@ -45,11 +45,11 @@ class NamePrefetcher:
         if key not in self._cache:
             names = self._expected.get(directory, ())
             if len(names) < _BATCH_MIN:
-                return namespace.lookup(self._db, parent, name)
+                return namespace.lookup_inode(self._db, parent, name)
             self._fetch_batch(parent, names[-_LARGE_BATCH:])
             del names[-_LARGE_BATCH:]
             if key not in self._cache:
-                return namespace.lookup(self._db, parent, name)
+                return namespace.lookup_inode(self._db, parent, name)
         return self._cache[key]
 
     def _fetch_batch(self, parent: int, names: list[str]) -> None:

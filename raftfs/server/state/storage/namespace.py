@@ -74,13 +74,13 @@ def to_stat(path: str, version: VersionRow) -> Stat:
     )
 
 
-def lookup(db: sqlite3.Connection, parent: int, name: str) -> int | None:
+def lookup_inode(db: sqlite3.Connection, parent: int, name: str) -> int | None:
     """Return the inode that ``name`` in the directory ``parent`` currently refers to, if any."""
     row = db.execute("SELECT inode FROM dirent WHERE parent = ? AND name = ?", (parent, name)).fetchone()
     return row[0] if row else None
 
 
-def lookup_at(db: sqlite3.Connection, parent: int, name: str, revision: int) -> int | None:
+def lookup_inode_at(db: sqlite3.Connection, parent: int, name: str, revision: int) -> int | None:
     """Return the inode that ``name`` in the directory ``parent`` referred to at ``revision``, if any. Raises Pruned."""
     row = db.execute(
         "SELECT inode FROM dirent WHERE parent = :parent AND name = :name AND rev_from <= :at UNION ALL"
@@ -114,14 +114,14 @@ def find(db: sqlite3.Connection, path: str, revision: int | None = None) -> Vers
     inode: int | None = ROOT_INODE
     for name in paths.components(path):
         assert inode is not None
-        inode = lookup(db, inode, name) if revision is None else lookup_at(db, inode, name, revision)
+        inode = lookup_inode(db, inode, name) if revision is None else lookup_inode_at(db, inode, name, revision)
         if inode is None:
             return None
     assert inode is not None
     return current_version(db, inode) if revision is None else version_at(db, inode, revision)
 
 
-def add_name(db: sqlite3.Connection, parent: int, name: str, inode: int, revision: int) -> None:
+def add_dirent(db: sqlite3.Connection, parent: int, name: str, inode: int, revision: int) -> None:
     db.execute("INSERT INTO dirent VALUES (?, ?, ?, ?)", (parent, name, inode, revision))
 
 
@@ -149,7 +149,7 @@ def replace_version(db: sqlite3.Connection, new: VersionRow, now_ms: int) -> Non
     db.execute("REPLACE INTO version VALUES (?, ?, ?, ?, ?, ?, ?, ?)", new)
 
 
-def is_empty(db: sqlite3.Connection, inode: int) -> bool:
+def is_directory_empty(db: sqlite3.Connection, inode: int) -> bool:
     return db.execute("SELECT 1 FROM dirent WHERE parent = ? LIMIT 1", (inode,)).fetchone() is None
 
 
@@ -164,7 +164,7 @@ def children(db: sqlite3.Connection, parent: int, after: str, limit: int) -> lis
     return [(row[0], VersionRow._make(row[1:])) for row in rows]
 
 
-def children_at(
+def list_children_at(
     db: sqlite3.Connection, parent: int, after: str, limit: int, revision: int
 ) -> list[tuple[str, VersionRow]]:
     """Like ``children``, but for the directory as it was at ``revision``. Raises Pruned."""

@@ -25,17 +25,17 @@ from raftfs.server.state.storage.packs import (
     PackLocation,
     PackReader,
     delete_pack,
-    encode_location,
+    encode_pack_location,
     encode_record,
+    iter_pack_blocks,
     load_pack_rows,
-    read_parts,
-    record_bytes,
+    padded_record_size,
     truncate_pack,
 )
 from raftfs.server.state.storage.schema import StateMeta
 
 
-class PackSizes(NamedTuple):
+class PackSizeLimits(NamedTuple):
     """Contents smaller than ``content_bytes_min`` stay in their rows. A pack holds at most ``pack_bytes_max``."""
 
     content_bytes_min: int = limits.PACKED_BYTES_MIN
@@ -62,7 +62,7 @@ class PackWriter(PackReader):
     it must not reference unsynced pack bytes. Until the WAL is emptied, new contents therefore stay in their rows.
     """
 
-    def __init__(self, database: Path, db: sqlite3.Connection, meta: StateMeta, sizes: PackSizes) -> None:
+    def __init__(self, database: Path, db: sqlite3.Connection, meta: StateMeta, sizes: PackSizeLimits) -> None:
         super().__init__(database)
         assert sizes.pack_bytes_max <= PACK_BYTES_LIMIT
         self._db, self._meta, self.sizes = db, meta, sizes
@@ -86,12 +86,12 @@ class PackWriter(PackReader):
     def _load_newest_pack(self) -> None:
         known = load_pack_rows(self._db)
         number, size, synced, crc = known[-1] if known else (1, 0, 0, 0)
-        is_usable = not self.is_incomplete(number, size)
+        is_usable = not self.is_missing_or_truncated(number, size)
         self._packs = [_PendingPack(number, size, synced, crc, size) if is_usable else _PendingPack(number + 1)]
 
     def start_new_pack_if_incomplete(self) -> None:
         """Start a new pack if the newest one is missing or truncated. No records may be pending."""
-        if self.is_incomplete(self.newest_number, self._packs[-1].size):
+        if self.is_missing_or_truncated(self.newest_pack_number, self._packs[-1].size):
             self._load_newest_pack()
 
     def on_corruption(self, error: CorruptContent) -> None:
@@ -101,21 +101,21 @@ class PackWriter(PackReader):
     # --- within an entry -----------------------------------------------------------------------------------------
 
     @property
-    def is_writable(self) -> bool:
+    def can_append_to_pack(self) -> bool:
         return self.is_wal_droppable and self._meta.format >= PACKS_SINCE and self._packs[-1].number < PACK_NUMBER_LIMIT
 
     def add(self, content: int, data: bytes) -> bytes | int:
         """Append a content to the newest pack and return its location. Return ``data`` if it must stay in its row."""
         if not self.sizes.content_bytes_min <= (length := len(data)) <= PACKED_LENGTH_MAX:
             return data
-        if not self.is_writable:
+        if not self.can_append_to_pack:
             self.first_unpacked = content if self.first_unpacked is None else min(self.first_unpacked, content)
             return data
-        pack, size = self._packs[-1], record_bytes(length)
+        pack, size = self._packs[-1], padded_record_size(length)
         if pack.end + size > self.sizes.pack_bytes_max:
             self.start_new_pack()
             pack = self._packs[-1]
-        location = encode_location(pack.number, pack.end, length)
+        location = encode_pack_location(pack.number, pack.end, length)
         pack.records += encode_record(content, data)
         pack.end += size
         self._unwritten[location] = data
@@ -123,7 +123,7 @@ class PackWriter(PackReader):
         return location
 
     @property
-    def newest_number(self) -> int:
+    def newest_pack_number(self) -> int:
         """The number of the pack that new contents are appended to."""
         return self._packs[-1].number
 
@@ -146,7 +146,7 @@ class PackWriter(PackReader):
         """Count the bytes at this location as dead, because no row references them any more."""
         if isinstance(stored, int):
             location = PackLocation.decode(stored)
-            self._live_deltas[location.number] -= record_bytes(location.length)
+            self._live_deltas[location.number] -= padded_record_size(location.length)
 
     def read(self, content: int, stored: bytes | int) -> bytes:
         unwritten = self._unwritten.get(stored) if isinstance(stored, int) else None
@@ -162,7 +162,7 @@ class PackWriter(PackReader):
             return
         for pack in self._packs:
             if pack.records:
-                self._append(pack, b"".join(pack.records))
+                self._append_to_pack_file(pack, b"".join(pack.records))
                 self._db.execute(
                     "INSERT INTO pack VALUES (?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET"
                     " size = excluded.size, synced = excluded.synced, crc = excluded.crc, live = live + excluded.live",
@@ -175,7 +175,7 @@ class PackWriter(PackReader):
         self._unwritten.clear()
         self._live_deltas.clear()
 
-    def _append(self, pack: _PendingPack, data: bytes) -> None:
+    def _append_to_pack_file(self, pack: _PendingPack, data: bytes) -> None:
         self._open_for_writing(pack)
         self._write_at(self._output_path, self._output_fd, data, pack.size)
         pack.size += len(data)
@@ -195,7 +195,7 @@ class PackWriter(PackReader):
     def _open_for_writing(self, pack: _PendingPack) -> None:
         """Open a pack's file. A new pack is truncated, because a rolled-back entry may have left data in it."""
         if self._output_number != pack.number or pack.size == 0:
-            self._close_output()
+            self._close_output_file()
             if not self.directory.exists():
                 fsync.make_directory(self.directory)
             flags = os.O_RDWR | os.O_CREAT | (0 if pack.size else os.O_TRUNC)
@@ -224,7 +224,7 @@ class PackWriter(PackReader):
         synced = min(size, self._db.execute("SELECT synced FROM pack WHERE number = ?", (number,)).fetchone()[0])
         crc = 0
         with suppress(FileNotFoundError, CorruptData):  # a later read reports the corruption
-            for _, part in read_parts(self.path(number), synced, size):
+            for _, part in iter_pack_blocks(self.path(number), synced, size):
                 crc = google_crc32c.extend(crc, part)
         self._db.execute("UPDATE pack SET size = ?, synced = ?, crc = ? WHERE number = ?", (size, synced, crc, number))
         self._schedule_shrink({number})
@@ -241,7 +241,7 @@ class PackWriter(PackReader):
         return self._packs[-1].size - self._packs[-1].synced
 
     @property
-    def has_unused_bytes(self) -> bool:
+    def has_pending_shrink(self) -> bool:
         """Whether pack files may be deleted or truncated when the WAL is next emptied."""
         return self._packs_to_shrink is None or bool(self._packs_to_shrink)
 
@@ -252,7 +252,7 @@ class PackWriter(PackReader):
             if synced < size:
                 path = self.path(number)
                 with suppress(FileNotFoundError, CorruptData), path.open("r+b") as file:  # reads report corruption
-                    for offset, part in read_parts(path, synced, size):
+                    for offset, part in iter_pack_blocks(path, synced, size):
                         self._write_at(path, file.fileno(), part, offset)
         self._has_rewritten_tails = True
 
@@ -278,9 +278,9 @@ class PackWriter(PackReader):
 
     def on_wal_emptied(self) -> None:
         self.is_wal_droppable = True
-        if not self.has_unused_bytes:
+        if not self.has_pending_shrink:
             return
-        sizes = {self.path(self.newest_number): 0} | {
+        sizes = {self.path(self.newest_pack_number): 0} | {
             self.path(number): size for number, size, _, _ in load_pack_rows(self._db)
         }
         for path in (
@@ -299,9 +299,9 @@ class PackWriter(PackReader):
 
     def close(self) -> None:
         super().close()
-        self._close_output()
+        self._close_output_file()
 
-    def _close_output(self) -> None:
+    def _close_output_file(self) -> None:
         if self._output_fd >= 0:
             os.close(self._output_fd)
         self._output_fd = self._output_number = -1

@@ -57,13 +57,13 @@ class PackLocation(NamedTuple):
         return cls(at >> _OFFSET_BITS, at % 2**_OFFSET_BITS * _ALIGNMENT, stored % 2**_LENGTH_BITS)
 
 
-def encode_location(number: int, offset: int, length: int) -> int:
+def encode_pack_location(number: int, offset: int, length: int) -> int:
     return (number << _OFFSET_BITS | offset // _ALIGNMENT) << _LENGTH_BITS | length
 
 
 def placeholder_location(length: int) -> int:
     """Return a fake pack location that marks a content's first ``length`` bytes as lost; see ``corrupt_contents``."""
-    return encode_location(NO_PACK, _ALIGNMENT, length)
+    return encode_pack_location(NO_PACK, _ALIGNMENT, length)
 
 
 def is_placeholder(stored: int) -> bool:
@@ -72,7 +72,7 @@ def is_placeholder(stored: int) -> bool:
 
 def missing_content_location(stored: int) -> int:
     """Return the location that marks a corrupt content as missing in a database copy, which has no packs."""
-    return stored if is_placeholder(stored) else encode_location(NO_PACK, 0, stored & PACKED_LENGTH_MAX)
+    return stored if is_placeholder(stored) else encode_pack_location(NO_PACK, 0, stored & PACKED_LENGTH_MAX)
 
 
 class CorruptContent(CorruptData):
@@ -103,7 +103,7 @@ def encode_record(content: int, data: bytes) -> tuple[bytes, bytes, bytes]:
     return _CHECKSUM.pack(_checksum(content, data)), data, bytes(-(len(data) + _CHECKSUM.size) % _ALIGNMENT)
 
 
-def record_bytes(length: int) -> int:
+def padded_record_size(length: int) -> int:
     return -(-(length + _CHECKSUM.size) // _ALIGNMENT) * _ALIGNMENT
 
 
@@ -183,7 +183,7 @@ class PackReader:
         finally:
             self._tolerated_errors = None
 
-    def is_incomplete(self, number: int, size: int) -> bool:
+    def is_missing_or_truncated(self, number: int, size: int) -> bool:
         try:
             return self.path(number).stat().st_size < size
         except FileNotFoundError:
@@ -240,11 +240,11 @@ def find_packs_with_lost_tails(db: StateConnection) -> dict[int, int]:
     for number, size, synced, crc in load_pack_rows(db):
         value = 0
         try:
-            for _, part in read_parts(db.packs.path(number), synced, size):
+            for _, part in iter_pack_blocks(db.packs.path(number), synced, size):
                 value = google_crc32c.extend(value, part)
         except (FileNotFoundError, CorruptData):
             value = -1
-        if synced < size and (value != crc or db.packs.is_incomplete(number, size)):
+        if synced < size and (value != crc or db.packs.is_missing_or_truncated(number, size)):
             lost[number] = size
     return lost
 
@@ -256,7 +256,7 @@ def load_pack_rows(db: sqlite3.Connection) -> list[tuple[int, int, int, int]]:
     return db.execute("SELECT number, size, synced, crc FROM pack ORDER BY number").fetchall()
 
 
-def read_parts(path: Path, start: int, stop: int) -> Iterator[tuple[int, bytes]]:
+def iter_pack_blocks(path: Path, start: int, stop: int) -> Iterator[tuple[int, bytes]]:
     """Yield the bytes [start, stop) of a pack in parts, each with its offset."""
     if start >= stop:
         return

@@ -60,7 +60,7 @@ class WalState(NamedTuple):
     frames: int
 
 
-class _Header(NamedTuple):
+class _ChecksumFileHeader(NamedTuple):
     """A header of the checksum file. ``generation`` counts the writes. The checksums cover ``pages`` pages, and include
     the first ``frames`` of the WAL with these ``salts``."""
 
@@ -70,7 +70,7 @@ class _Header(NamedTuple):
     pages: int
 
 
-_EMPTY_HEADER: Final = _Header(0, bytes(8), 0, 0)
+_EMPTY_HEADER: Final = _ChecksumFileHeader(0, bytes(8), 0, 0)
 
 
 def sidecar_path(database: Path, suffix: str) -> Path:
@@ -96,7 +96,7 @@ class PageChecksums:
         self._database = database
         self.path = sidecar_path(database, "-sums")
 
-    def is_empty(self) -> bool:
+    def has_no_checkpointed_pages(self) -> bool:
         """Return True if no page was checkpointed yet, so the database file may not be valid. Raises CorruptData."""
         with self.path.open("rb") as file:
             return self._newest_header(file.read(_CHECKSUMS_OFFSET)).pages == 0
@@ -167,7 +167,7 @@ class PageChecksums:
         offset = (page - 1) * PAGE_BYTES
         data = bytearray(_read_uncached(self._database, fd, offset, PAGE_BYTES))
         if ((found := page_checksum(page, bytes(data))) ^ stored).bit_count() == 1:  # the bit is in the checksum
-            self._write(header, {page: found})
+            self._write_checksums_and_header(header, {page: found})
             return True
         for at, bit in product(range(len(data)), range(8)):
             data[at] ^= 1 << bit
@@ -225,26 +225,28 @@ class PageChecksums:
         newest, pages = self._scan_wal(frames)
         with sidecar_path(self._database, "-wal").open("rb", buffering=0) as file:
             sums = {page: page_checksum(page, os.pread(file.fileno(), PAGE_BYTES, at)) for page, at in newest.items()}
-        self._write(_Header(old.generation + 1, salts, frames, pages or old.pages), sums)
+        self._write_checksums_and_header(
+            _ChecksumFileHeader(old.generation + 1, salts, frames, pages or old.pages), sums
+        )
 
-    def _newest_header(self, raw: bytes) -> _Header:
+    def _newest_header(self, raw: bytes) -> _ChecksumFileHeader:
         """Return the newer of the two headers. Both must be valid, because a crash never tears a single sector."""
         return max(self._decode_header(raw, at) for at in (0, _HEADER_SLOT_BYTES))
 
-    def _decode_header(self, raw: bytes, at: int) -> _Header:
+    def _decode_header(self, raw: bytes, at: int) -> _ChecksumFileHeader:
         part = raw[at : at + _HEADER.size]
         if len(part) == _HEADER.size:
-            header = _Header(*_HEADER.unpack(part)[1:-1])
+            header = _ChecksumFileHeader(*_HEADER.unpack(part)[1:-1])
             if _encode_header(header) == part:
                 return header
         raise CorruptData(f"{self.path} is corrupt at offset {at}")
 
-    def _write(self, header: _Header, sums: dict[int, int]) -> None:
+    def _write_checksums_and_header(self, header: _ChecksumFileHeader, sums: dict[int, int]) -> None:
         fd = os.open(self.path, os.O_RDWR)
         try:
             # A crash may persist only part of this write. The WAL still has every affected page.
             with fsync.guard_write(self.path):
-                for first, run in _checksums_of_adjacent_pages(sums):
+                for first, run in _encode_checksum_runs(sums):
                     os.pwrite(fd, run, _CHECKSUMS_OFFSET + (first - 1) * _CHECKSUM.size)
                 os.pwrite(fd, _encode_header(header), header.generation % 2 * _HEADER_SLOT_BYTES)
             fsync.sync_data(fd, self.path)
@@ -278,7 +280,7 @@ class PageChecksums:
                     yield first + at + 1, block[at * PAGE_BYTES : (at + 1) * PAGE_BYTES]
 
 
-def _encode_header(header: _Header) -> bytes:
+def _encode_header(header: _ChecksumFileHeader) -> bytes:
     head = _HEADER.pack(_MAGIC, *header, 0)[: -_CHECKSUM.size]
     return head + _CHECKSUM.pack(google_crc32c.value(head))
 
@@ -301,7 +303,7 @@ def _read_uncached(path: Path, fd: int, offset: int, size: int) -> bytes:
         return os.pread(fd, size, offset)
 
 
-def _checksums_of_adjacent_pages(sums: dict[int, int]) -> Iterator[tuple[int, bytes]]:
+def _encode_checksum_runs(sums: dict[int, int]) -> Iterator[tuple[int, bytes]]:
     """Yield (first page, encoded checksums) for each run of adjacent pages."""
     for _, group in groupby(enumerate(sorted(sums)), key=lambda pair: pair[1] - pair[0]):
         pages = [page for _, page in group]

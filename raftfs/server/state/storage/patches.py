@@ -17,7 +17,7 @@ from raftfs.server.state.commands import ChunkRef, Patch, PatchFile
 from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.rules import RULES
 from raftfs.server.state.storage.packs import StateConnection
-from raftfs.server.state.storage.pieces import Piece, content_size, read_pieces, whole_chunks
+from raftfs.server.state.storage.pieces import ContentPiece, content_size, find_whole_chunks, read_pieces
 
 PATCHES_SINCE: Final = COMMANDS_SINCE[PatchFile]
 
@@ -44,7 +44,7 @@ class PatchedContent(NamedTuple):
     bytes: int
     chunks: int
 
-    def accepts_patches(self, size: int) -> bool:
+    def accepts_more_patches(self, size: int) -> bool:
         """Return True if a version with this content and size is the newest of its series and has no appended bytes."""
         return self.newest == self.content and size == self.size
 
@@ -76,7 +76,7 @@ def is_range_patched(db: sqlite3.Connection, series: int, last: int, start: int,
     return db.execute(f"SELECT 1 {_OVERLAPPING_SQL} LIMIT 1", parameters).fetchone() is not None
 
 
-def unpatched_chunks(
+def find_unpatched_chunks(
     db: sqlite3.Connection, content: int, start: int, stop: int, limit: int
 ) -> tuple[list[tuple[int, int, ChunkRef]], int]:
     """Return (owning content, offset, chunk) for the unpatched chunks that lie entirely within [start, stop) of a
@@ -86,7 +86,7 @@ def unpatched_chunks(
         content, stop = patched.base, min(stop, patched.size)
     else:
         patched = None
-    found = whole_chunks(db, content, start, stop, limit)
+    found = find_whole_chunks(db, content, start, stop, limit)
     reached = found[-1][0] + found[-1][1].length if len(found) == limit else stop
     return [
         (content, offset, chunk) for offset, chunk in found
@@ -94,7 +94,7 @@ def unpatched_chunks(
     ], reached  # fmt: skip
 
 
-def read_content(db: StateConnection, content: int, start: int, stop: int, limit: int = -1) -> list[Piece]:
+def read_content(db: StateConnection, content: int, start: int, stop: int, limit: int = -1) -> list[ContentPiece]:
     """Like ``read_pieces``, but also for patched contents. Chunks are returned with their overlapping patches attached;
     inline bytes are returned with the patches already applied."""
     patched = find_patched(db, content)
@@ -107,9 +107,9 @@ def read_content(db: StateConnection, content: int, start: int, stop: int, limit
         stop = end = reached  # the limit is reached
     pieces = [_clip_piece(piece, start, end, patched.size) for piece in base_pieces]
     if reached < end:  # patches have extended the content beyond its base
-        pieces.append(Piece(reached, end - reached, None, bytes(end - reached)))
+        pieces.append(ContentPiece(reached, end - reached, None, bytes(end - reached)))
     appended = read_pieces(db, content, end, stop, limit) if end < stop else []
-    return _attach_patches(pieces, _read_patches(db, patched, start, end)) + appended
+    return _attach_or_apply_patches(pieces, _read_patches(db, patched, start, end)) + appended
 
 
 def apply_patches(data: bytes | memoryview, offset: int, patches: Iterable[Patch]) -> bytes:
@@ -122,13 +122,13 @@ def apply_patches(data: bytes | memoryview, offset: int, patches: Iterable[Patch
     return bytes(result)
 
 
-def _clip_piece(piece: Piece, start: int, stop: int, size: int) -> Piece:
+def _clip_piece(piece: ContentPiece, start: int, stop: int, size: int) -> ContentPiece:
     """Clip a piece of a patch base to the file's ``size``, and inline bytes also to the range [start, stop)."""
     if piece.data is None:
         return piece._replace(length=min(piece.length, size - piece.offset))
     first = max(start, piece.offset)
     data = piece.data[first - piece.offset : stop - piece.offset]
-    return Piece(first, len(data), None, data)
+    return ContentPiece(first, len(data), None, data)
 
 
 def _read_patches(db: StateConnection, patched: PatchedContent, start: int, stop: int) -> list[Patch]:
@@ -142,7 +142,7 @@ def _read_patches(db: StateConnection, patched: PatchedContent, start: int, stop
     return [Patch(offset, db.packs.read(content, stored)) for offset, content, stored in rows]
 
 
-def _attach_patches(pieces: list[Piece], patches: list[Patch]) -> list[Piece]:
+def _attach_or_apply_patches(pieces: list[ContentPiece], patches: list[Patch]) -> list[ContentPiece]:
     """Return the pieces, each with its overlapping patches attached (chunks) or applied (inline bytes)."""
     ends, over = [piece.end for piece in pieces], [list[Patch]() for _ in pieces]
     for patch in patches:

@@ -35,7 +35,7 @@ _SIZE_SQL: Final = (
 )
 
 
-class Piece(NamedTuple):
+class ContentPiece(NamedTuple):
     """``length`` bytes of a content, starting at ``offset``: either ``data``, or a prefix of the chunk ``digest`` with
     ``patches`` (oldest first) to apply."""
 
@@ -63,7 +63,7 @@ class InlineByteRun(NamedTuple):
     data: bytes
 
 
-def read_pieces(db: StateConnection, content: int, start: int, stop: int, limit: int = -1) -> list[Piece]:
+def read_pieces(db: StateConnection, content: int, start: int, stop: int, limit: int = -1) -> list[ContentPiece]:
     """Return the pieces that cover the bytes [start, stop) of a content, reading about ``limit`` rows (-1: all). Pieces
     are not clipped to the range, and adjacent inline pieces are merged."""
     # Each of the two tables may return a first row that ends before ``start``.
@@ -72,23 +72,23 @@ def read_pieces(db: StateConnection, content: int, start: int, stop: int, limit:
     )
     # Fetch all rows first: after an error, an unfinished query would pin the connection to this state.
     found = [
-        Piece(offset, length, digest, None if data is None else db.packs.read(content, data))
+        ContentPiece(offset, length, digest, None if data is None else db.packs.read(content, data))
         for offset, length, digest, data in rows.fetchall()
         if offset + length > start
     ]
-    pieces: list[Piece] = []
+    pieces: list[ContentPiece] = []
     # Only a placeholder is empty; see ``PackReader.tolerating_corruption``.
     for inline, group in groupby((one for one in found if one.data != b""), key=lambda piece: piece.digest is None):
         if inline:
             first, *others = group
             data = b"".join(piece.data or b"" for piece in (first, *others))
-            pieces.append(Piece(first.offset, len(data), None, data))
+            pieces.append(ContentPiece(first.offset, len(data), None, data))
         else:
             pieces += group
     return pieces
 
 
-def whole_chunks(
+def find_whole_chunks(
     db: sqlite3.Connection, content: int, start: int, stop: int, limit: int = -1
 ) -> list[tuple[int, ChunkRef]]:
     """Return (offset, chunk) for the chunks that lie entirely within [start, stop) of a content. Inline bytes and
@@ -117,7 +117,7 @@ def append_inline(db: sqlite3.Connection, content: int, offset: int, data: bytes
     db.execute("REPLACE INTO content_appended VALUES (?, ?, ?)", (content, offset, data))
 
 
-def find_inline_run(db: StateConnection, content: int, own_start: int, stop: int) -> InlineByteRun | None:
+def find_compactable_inline_run(db: StateConnection, content: int, own_start: int, stop: int) -> InlineByteRun | None:
     """Return up to CHUNK_BYTES of the inline bytes that follow the last chunk before ``stop``, or None if there are
     none. ``own_start``: the offset at which the content's own pieces start, after any bytes from a patch base."""
     before = db.execute(

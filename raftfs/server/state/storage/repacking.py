@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 from raftfs import limits
 from raftfs.errors import CorruptData
 from raftfs.server.state.storage.pack_writer import PackWriter
-from raftfs.server.state.storage.packs import PACK_NUMBER_SQL, PACKED_LENGTH_MAX, PackLocation, record_bytes
+from raftfs.server.state.storage.packs import PACK_NUMBER_SQL, PACKED_LENGTH_MAX, PackLocation, padded_record_size
 from raftfs.server.state.storage.schema import StateMeta
 
 _IN_PACKS_SQL: Final = (
@@ -43,7 +43,7 @@ _DEAD_PERCENTS_MIN: Final = {
 }
 
 
-class StepBudget(NamedTuple):
+class ReclaimStepBudget(NamedTuple):
     """The limits of one reclamation step: the bytes that it may copy, and the rows or pages that it may change."""
 
     size: int
@@ -63,8 +63,8 @@ class _PackRecords:
 
 
 class Repacker:
-    """Runs rounds of repacking between entries. ``transaction``: see ``StateMachine.local_transaction``. A step that
-    raises has changed nothing and can be retried."""
+    """Runs rounds of repacking between entries. ``transaction``: see ``StateMachine.node_local_transaction``. A step
+    that raises has changed nothing and can be retried."""
 
     def __init__(
         self, db: sqlite3.Connection, meta: StateMeta, packs: PackWriter,
@@ -76,15 +76,15 @@ class Repacker:
         self._current_pack: int | None = None  # the pack being evacuated; its records are sorted
         self._corrupt_packs: dict[int, int] = {}  # pack number → rounds for which it is still skipped
 
-    def step(self, budget: StepBudget, pressure: DiskPressure) -> bool:
+    def step(self, budget: ReclaimStepBudget, pressure: DiskPressure) -> bool:
         """Run one step of repacking. Return False if there is nothing to do. Under ``pressure``, packs with fewer dead
         bytes are repacked too, and contents are not moved out of rows, which frees no space."""
-        if not self._packs.is_writable:
+        if not self._packs.can_append_to_pack:
             return False
-        if not self._planned_packs and not self._plan_round(pressure):
-            return pressure is DiskPressure.NONE and self._move_row_contents_to_pack(budget)
+        if not self._planned_packs and not self._plan_repack_round(pressure):
+            return pressure is DiskPressure.NONE and self._pack_inline_contents(budget)
         if self._scanned < self._scan_stop:
-            self._scan_contents()
+            self._scan_planned_pack_contents()
         else:
             self._evacuate_emptiest_pack(budget, pressure)
         return True
@@ -102,10 +102,10 @@ class Repacker:
         """Return (number, size, live bytes) for each pack."""
         return self._db.execute("SELECT number, size, live FROM pack ORDER BY 1.0 * live / size, number").fetchall()
 
-    def _plan_round(self, pressure: DiskPressure) -> bool:
+    def _plan_repack_round(self, pressure: DiskPressure) -> bool:
         """Choose the packs for a new round. Return False if none is worth repacking."""
         self._corrupt_packs = {number: rounds - 1 for number, rounds in self._corrupt_packs.items() if rounds}
-        newest, size_max = self._packs.newest_number, self._packs.sizes.pack_bytes_max
+        newest, size_max = self._packs.newest_pack_number, self._packs.sizes.pack_bytes_max
         newest_min = size_max // (4 if pressure is DiskPressure.NONE else limits.REPACK_URGENT_PACK_PARTS)
         chosen = [
             number
@@ -120,14 +120,14 @@ class Repacker:
         self._scanned, self._scan_stop, self._current_pack = 0, self._meta.last_content, None
         return bool(chosen)
 
-    def _next_scan_stop(self, after: int) -> int:
+    def _last_id_of_next_scan(self, after: int) -> int:
         """Return the content id at which the next scan step ends. It is found by counting rows, as ids have gaps."""
         query = "SELECT id FROM content WHERE id > ? ORDER BY id LIMIT 1 OFFSET ?"
         found = self._db.execute(query, (after, limits.REPACK_SCANNED_ROWS_MAX)).fetchone()
         return self._meta.last_content if found is None else int(found[0])
 
-    def _scan_contents(self) -> None:
-        stop, limit = self._next_scan_stop(self._scanned), limits.REPACK_FOUND_ROWS_MAX
+    def _scan_planned_pack_contents(self) -> None:
+        stop, limit = self._last_id_of_next_scan(self._scanned), limits.REPACK_FOUND_ROWS_MAX
         rows = self._db.execute(
             _IN_PACKS_SQL, (self._scanned, stop, json.dumps([*self._planned_packs]), limit)
         ).fetchall()
@@ -142,7 +142,7 @@ class Repacker:
         ):  # defer the fullest to the next round
             count -= len(self._planned_packs.popitem()[1].locations)
 
-    def _evacuate_emptiest_pack(self, budget: StepBudget, pressure: DiskPressure) -> None:
+    def _evacuate_emptiest_pack(self, budget: ReclaimStepBudget, pressure: DiskPressure) -> None:
         """Move the last contents of the emptiest pack, then truncate or drop the pack."""
         if self._current_pack is None:
             known = [number for number, _, _ in self._packs_emptiest_first() if number in self._planned_packs]
@@ -161,7 +161,7 @@ class Repacker:
             self._current_pack = None
 
     def _relocate_pack_tail(
-        self, number: int, records: _PackRecords, budget: StepBudget, pressure: DiskPressure
+        self, number: int, records: _PackRecords, budget: ReclaimStepBudget, pressure: DiskPressure
     ) -> int:
         """Move contents from the end of a pack, and return the number of records left for later steps."""
         size, live = self._db.execute("SELECT size, live FROM pack WHERE number = ?", (number,)).fetchone() or (0, 0)
@@ -185,17 +185,17 @@ class Repacker:
             left -= 1
         if left:
             last = PackLocation.decode(records.locations[left - 1])
-            self._packs.truncate(number, last.offset + record_bytes(last.length))
+            self._packs.truncate(number, last.offset + padded_record_size(last.length))
         else:
             self._packs.drop_packs({number})
         return 0 if number in self._corrupt_packs else left
 
-    def _move_row_contents_to_pack(self, budget: StepBudget) -> bool:
+    def _pack_inline_contents(self, budget: ReclaimStepBudget) -> bool:
         """Move contents that were stored in rows, while no pack was writable, into a pack. False if there are none."""
         if self._packs.first_unpacked is None:
             return False
         after = max(self._packs.first_unpacked - 1, 0)
-        stop, found, size = self._next_scan_stop(after), [], 0
+        stop, found, size = self._last_id_of_next_scan(after), [], 0
         rows = self._db.execute(_IN_ROWS_SQL, (after, stop, self._packs.sizes.content_bytes_min, budget.rows))
         for content, data in rows:
             found.append((content, data))

@@ -15,19 +15,19 @@ def add_revision_span(db: sqlite3.Connection, first: int, last: int) -> None:
         db.execute("INSERT INTO jump VALUES (?, ?)", (first, last))
 
 
-def visible_revision(db: sqlite3.Connection, revision: int) -> int:
+def effective_read_revision(db: sqlite3.Connection, revision: int) -> int:
     """Return the revision whose tree a read at ``revision`` sees. A pruned revision is returned unchanged."""
     around = _enclosing_span(db, revision)
     return revision if around is None or revision < _oldest_revision(db) else around[1]
 
 
-def last_visible_before(db: sqlite3.Connection, revision: int) -> int:
+def last_revision_before_command(db: sqlite3.Connection, revision: int) -> int:
     """Return the last revision before the command that used ``revision``, so a read at it sees none of its changes."""
     around = _enclosing_span(db, revision - 1)
     return revision - 1 if around is None else around[0] - 1
 
 
-def span_start(db: sqlite3.Connection, revision: int) -> int:
+def first_revision_of_command(db: sqlite3.Connection, revision: int) -> int:
     row = db.execute(
         "SELECT first, last FROM jump WHERE first <= ? ORDER BY first DESC LIMIT 1", (revision,)
     ).fetchone()

@@ -132,7 +132,7 @@ _BASE_SCHEMA: Final = (
 )
 
 
-class AppliedPosition(NamedTuple):
+class AppliedLogPosition(NamedTuple):
     """The ``index`` and ``term`` of the last applied entry, with the tree's ``revision``, the ``state_hash`` (32 bytes,
     equal on all nodes at the same index) and the active data ``format`` after it."""
 
@@ -186,8 +186,8 @@ class StateMeta:
         for each in fields(StateMeta):
             setattr(self, each.name, getattr(other, each.name))
 
-    def applied_position(self) -> AppliedPosition:
-        return AppliedPosition(self.applied_index, self.applied_term, self.revision, self.state_hash, self.format)
+    def applied_position(self) -> AppliedLogPosition:
+        return AppliedLogPosition(self.applied_index, self.applied_term, self.revision, self.state_hash, self.format)
 
 
 def load_meta(db: sqlite3.Connection, formats: Mapping[int, Rules] = RULES) -> StateMeta:
@@ -200,7 +200,7 @@ def load_meta(db: sqlite3.Connection, formats: Mapping[int, Rules] = RULES) -> S
     return StateMeta(formats, *row)
 
 
-def load_configuration(db: sqlite3.Connection) -> tuple[int, bytes] | None:
+def load_membership_configuration(db: sqlite3.Connection) -> tuple[int, bytes] | None:
     """Return the index and data of the last membership configuration entry, if any."""
     row = db.execute("SELECT at, data FROM membership").fetchone()
     return None if row is None else (row[0], row[1])
@@ -249,7 +249,7 @@ def open_writer(path: Path, version: int = UNDECIDED) -> StateConnection:
         if sums.path.exists():
             _verify_pages(path, sums)
         else:
-            _create_checksums(path, sums)
+            _verify_and_create_checksums(path, sums)
         if wal_references_lost_bytes(path):
             log.warning(
                 "the write-ahead log of %s refers to data that was lost in a power failure; deleted the write-ahead "
@@ -259,12 +259,12 @@ def open_writer(path: Path, version: int = UNDECIDED) -> StateConnection:
             _delete_wal(path)
     for suffix in ("", "-wal", "-shm"):
         remove_world_access(sidecar_path(path, suffix))
-    return _open(path, "rwc", writer=True, version=version)
+    return _open_and_validate(path, "rwc", writer=True, version=version)
 
 
 def _verify_pages(path: Path, sums: PageChecksums) -> None:
     """Verify all pages against their checksums, and delete a truncated WAL. Raises CorruptData."""
-    if sums.is_empty():
+    if sums.has_no_checkpointed_pages():
         return
     db = open_reader(path)
     try:
@@ -272,7 +272,7 @@ def _verify_pages(path: Path, sums: PageChecksums) -> None:
         load_meta(db)
         wal = read_wal_state(path)
     except SQLITE_ERRORS as error:
-        raise translate_error(path, error) from error
+        raise translate_error_or_abort(path, error) from error
     finally:
         db.close()
     if not sums.verify_offline(wal):
@@ -288,25 +288,25 @@ def wal_references_lost_bytes(path: Path) -> bool:
     """Return True if the WAL references unsynced pack bytes that a power failure lost. Such a WAL was never
     checkpointed and can be deleted. Other pack corruption affects single contents, which the running node repairs."""
     sums = PageChecksums(path)
-    if not sums.path.exists() or sums.is_empty() or not sidecar_path(path, "-wal").exists():
+    if not sums.path.exists() or sums.has_no_checkpointed_pages() or not sidecar_path(path, "-wal").exists():
         return False  # packs are used only after the first checkpoint
-    if not (lost := _query_packs(path, "mode=ro", find_packs_with_lost_tails)):
+    if not (lost := _query_with_new_connection(path, "mode=ro", find_packs_with_lost_tails)):
         return False
     try:
         sums.verify_offline(WalState(b"", 0))
-        packs = _query_packs(path, "mode=ro&immutable=1", load_pack_rows)  # makes SQLite ignore the WAL
+        packs = _query_with_new_connection(path, "mode=ro&immutable=1", load_pack_rows)  # makes SQLite ignore the WAL
     except CorruptData:  # part of the WAL was checkpointed, and the packs were synced before that
         return False
     durable = {number: size for number, size, _, _ in packs}
     return any(size > durable.get(number, 0) for number, size in lost.items())
 
 
-def _query_packs(path: Path, uri_params: str, query: Callable[[StateConnection], T]) -> T:
+def _query_with_new_connection(path: Path, uri_params: str, query: Callable[[StateConnection], T]) -> T:
     db = _connect(path, uri_params)
     try:
         return query(db)
     except SQLITE_ERRORS as error:
-        raise translate_error(path, error) from error
+        raise translate_error_or_abort(path, error) from error
     finally:
         db.close()
 
@@ -318,15 +318,15 @@ def _delete_wal(path: Path) -> None:
     fsync.sync_directory(path.parent)
 
 
-def _create_checksums(path: Path, sums: PageChecksums) -> None:
+def _verify_and_create_checksums(path: Path, sums: PageChecksums) -> None:
     """Verify a database that has no page checksums, such as a copy of another one, and create them."""
     log.warning("%s has no page checksums: checking the database and creating them", path)
-    db = _open(path, "rw", writer=True)
+    db = _open_and_validate(path, "rw", writer=True)
     try:
         db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
         found = find_corruption(db)
     except SQLITE_ERRORS as error:
-        raise translate_error(path, error) from error
+        raise translate_error_or_abort(path, error) from error
     finally:
         db.close()
     if found is not None:
@@ -369,7 +369,7 @@ def checkpoint_wal(db: StateConnection, path: Path, *, wait: bool) -> bool:
         if not db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]:
             db.packs.on_wal_emptied()
     except SQLITE_ERRORS as error:
-        raise translate_error(path, error) from error
+        raise translate_error_or_abort(path, error) from error
     return True
 
 
@@ -401,7 +401,7 @@ def close_writer(db: StateConnection, path: Path) -> None:
 
 def open_reader(path: Path) -> StateConnection:
     """Open an existing database read-only; it never checkpoints. Raises DataTooNew, DataTooOld, CorruptData."""
-    return _open(path, "ro", writer=False)
+    return _open_and_validate(path, "ro", writer=False)
 
 
 def _connect(path: Path, uri_params: str) -> StateConnection:
@@ -416,30 +416,30 @@ def _connect(path: Path, uri_params: str) -> StateConnection:
             factory=StateConnection,
         )
     except SQLITE_ERRORS as error:
-        raise translate_error(path, error) from error
+        raise translate_error_or_abort(path, error) from error
     db.packs = PackReader(path)
     return db
 
 
-def _open(path: Path, mode: str, *, writer: bool, version: int = UNDECIDED) -> StateConnection:
+def _open_and_validate(path: Path, mode: str, *, writer: bool, version: int = UNDECIDED) -> StateConnection:
     db = _connect(path, f"mode={mode}")
     try:
         if writer:
-            _prepare_writer(db, version)
+            _configure_and_init_database(db, version)
         else:
             db.execute(f"PRAGMA cache_size = -{STATE_READER_CACHE_BYTES // 1024}")
-        _check_format(db, path)
+        _require_supported_format(db, path)
         load_meta(db)
     except SQLITE_ERRORS as error:
         db.close()
-        raise translate_error(path, error) from error
+        raise translate_error_or_abort(path, error) from error
     except BaseException:
         db.close()
         raise
     return db
 
 
-def _prepare_writer(db: sqlite3.Connection, version: int) -> None:
+def _configure_and_init_database(db: sqlite3.Connection, version: int) -> None:
     if not _read_pragma(db, "auto_vacuum"):  # only for a new database; otherwise SQLite would rewrite the same value
         db.execute("PRAGMA auto_vacuum = INCREMENTAL")  # see shrink_file
     db.execute("PRAGMA journal_mode = WAL")
@@ -467,7 +467,7 @@ def reject_newer_format(path: Path, version: int) -> None:
         )
 
 
-def _check_format(db: sqlite3.Connection, path: Path) -> None:
+def _require_supported_format(db: sqlite3.Connection, path: Path) -> None:
     if _read_pragma(db, "application_id") != _APPLICATION_ID:
         raise CorruptData(f"{path} is not a raftfs state database")
     found = _read_pragma(db, "user_version")
@@ -480,7 +480,7 @@ def _check_format(db: sqlite3.Connection, path: Path) -> None:
         )
 
 
-def shrink_file(db: sqlite3.Connection, pages_max: int, *, keeps_spare: bool) -> bool:
+def shrink_database_file(db: sqlite3.Connection, pages_max: int, *, keeps_spare: bool) -> bool:
     """Shrink the file by moving up to ``pages_max`` pages from its end into free pages. Return False if there is
     nothing to do. ``keeps_spare``: keep some free pages for upcoming writes."""
     if _read_pragma(db, "auto_vacuum") == 0:
@@ -496,7 +496,7 @@ def _read_pragma(db: sqlite3.Connection, name: str) -> int:
     return int(db.execute(f"PRAGMA {name}").fetchone()[0])
 
 
-def translate_error(path: Path, error: Exception) -> Exception:
+def translate_error_or_abort(path: Path, error: Exception) -> Exception:
     """Return the exception to raise for a SQLite error: CorruptData, StorageFull, or the error itself if it is a bug.
 
     Terminate the process if a write or fsync failed. SQLite would retry, and the kernel might then report success for
@@ -508,7 +508,7 @@ def translate_error(path: Path, error: Exception) -> Exception:
     if code in (sqlite3.SQLITE_IOERR_FSYNC, sqlite3.SQLITE_IOERR_DIR_FSYNC):
         fsync.exit_on_failure(path, error)
     if code == sqlite3.SQLITE_IOERR_WRITE:
-        return _diagnose_write_error(path, error)
+        return _diagnose_write_error_or_abort(path, error)
     primary = None if code is None else code & 0xFF
     # SQLite reports a lack of space for the WAL index as an I/O error.
     if primary == sqlite3.SQLITE_FULL or code == sqlite3.SQLITE_IOERR_SHMSIZE:
@@ -519,7 +519,7 @@ def translate_error(path: Path, error: Exception) -> Exception:
     return error
 
 
-def _diagnose_write_error(path: Path, error: Exception) -> StorageFull:
+def _diagnose_write_error_or_abort(path: Path, error: Exception) -> StorageFull:
     """Write a probe file to find out why a write failed, because SQLite reports an exceeded disk quota as an I/O error.
     Return StorageFull if the probe fails for lack of space; otherwise terminate the process."""
     probe = sidecar_path(path, "-probe")

@@ -26,7 +26,7 @@ def record_minute_start_revision(db: sqlite3.Connection, clock_ms: int, revision
     return _minute_start_ms(clock_ms) + _MINUTE_MS
 
 
-def prune_minutes(db: sqlite3.Connection, oldest: int) -> None:
+def prune_minute_index(db: sqlite3.Connection, oldest: int) -> None:
     """Delete the rows of the minutes before the revision ``oldest``. Keep the last of them, so that times at which
     ``oldest`` was current can still be resolved."""
     retained = db.execute(
@@ -38,7 +38,7 @@ def prune_minutes(db: sqlite3.Connection, oldest: int) -> None:
         )
 
 
-def find_revision(db: sqlite3.Connection, time_ms: int, rules: Rules) -> int:
+def find_revision_at_time(db: sqlite3.Connection, time_ms: int, rules: Rules) -> int:
     """Return the revision that was current at ``time_ms``, or at the start of its minute if the events do not reach
     back that far. Raises Pruned if neither is known."""
     current, clock_ms, version = db.execute(

@@ -29,13 +29,13 @@ def find_timeline(db: sqlite3.Connection, revision: int) -> str | None:
     return None if row is None else str(row[0].hex())
 
 
-def load_identity(db: sqlite3.Connection) -> str | None:
+def load_cluster_identity(db: sqlite3.Connection) -> str | None:
     """Return the cluster's identity, or None before the first entry."""
     row = db.execute("SELECT identity FROM cluster_identity").fetchone()
     return None if row is None else str(row[0].hex())
 
 
-class Timelines:
+class TimelineRecorder:
     def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db, self._meta = db, meta
         self._current_term: int | None = None  # cached so that a write needs no query
@@ -43,7 +43,7 @@ class Timelines:
     def reset_cache(self) -> None:
         self._current_term = None
 
-    def end_current(self) -> None:
+    def end_current_timeline(self) -> None:
         """Make the next change start a new timeline."""
         if self._meta.format >= TIMELINES_SINCE:
             self._db.execute(

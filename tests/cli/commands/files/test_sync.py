@@ -13,7 +13,7 @@ import pytest
 
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command
-from raftfs_cli.commands.files.sync import SyncSide, parse_side
+from raftfs_cli.commands.files.sync import SyncSide, parse_sync_side
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import CliResult, Raftfs
 from tests.support.clusters import NO_ELECTIONS
@@ -155,7 +155,7 @@ def test_sync_rejects_two_local_directories(raftfs: Raftfs, photos: Path) -> Non
     ],
 )
 def test_sync_argument_is_parsed_into_a_location(word: str, place: SyncSide) -> None:
-    assert parse_side(word) == place
+    assert parse_sync_side(word) == place
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le"])

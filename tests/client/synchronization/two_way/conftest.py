@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from raftfs import BothSummary, Client
-from raftfs.fault_injection.nemesis.machine import CannotRun, run_cmd
+from raftfs.fault_injection.nemesis.machine import CannotRun, run_program
 from tests.client.synchronization.two_way.store import RestorableStore
 from tests.support.host_resources import skip_unsupported
 
@@ -79,11 +79,11 @@ def mount() -> Iterator[Callable[..., None]]:
     def run(*words: str | Path) -> None:
         Path(words[-1]).mkdir(exist_ok=True)
         try:
-            run_cmd("mount", *map(str, words))
+            run_program("mount", *map(str, words))
         except CannotRun as error:
             skip_unsupported(f"a second file system: {error}")
         mounted.append(Path(words[-1]))
 
     yield run
     for path in reversed(mounted):
-        run_cmd("umount", "--lazy", str(path), check=False)
+        run_program("umount", "--lazy", str(path), check=False)

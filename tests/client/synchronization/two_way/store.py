@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from raftfs import Client, Node, NodeConfig
-from raftfs.client.blocking.loop_thread import LoopThread
+from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.config import MemberConfig, RaftTimes
 from raftfs.testing.ports import free_ports
 from tests.support.clusters import SMALL_RESERVE_BYTES
@@ -27,7 +27,7 @@ class RestorableStore:
         )  # fmt: skip
 
     def __enter__(self) -> Self:
-        self._thread = LoopThread()
+        self._thread = EventLoopThread()
         self._start()
         self.client = Client(self.url, deadline_s=120)
         return self

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import errors
-from raftfs.fault_injection.nemesis.machine import run_cmd
+from raftfs.fault_injection.nemesis.machine import run_program
 from tests.client.synchronization.two_way.conftest import SyncPair, numbered_files, read, write
 
 
@@ -47,7 +47,7 @@ def test_sync_is_rejected_if_a_disk_in_a_subdirectory_is_unmounted(
     (trash,) = pair.sync().trash
     assert Path(trash).parent == pair.here / "my disk" / ".raftfs-trash"
     assert read(Path(trash)) == numbered_files(2, "my disk/")
-    run_cmd("umount", str(pair.here / "my disk"))
+    run_program("umount", str(pair.here / "my disk"))
     write(pair.here, {"my disk/stray.log": ""})
     assert_sync_is_rejected(pair, "my disk is not the directory of the last run")
     shutil.rmtree(pair.here / "my disk")

@@ -18,7 +18,7 @@ from raftfs.client import AsyncClient
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.limits import ARCHIVES_MAX, ARCHIVES_PER_CALLER_MAX
 from raftfs.server.service.authorization import Caller
-from raftfs.server.service.files.download_limit import DownloadSlots
+from raftfs.server.service.files.download_limit import ZipDownloadLimiter
 from tests.server.api.calls import ApiDriver
 from tests.support.three_services import until
 
@@ -91,7 +91,7 @@ async def test_download_limit_reserves_slots_for_users_and_evicts_stalled_downlo
 
 
 async def test_one_token_cannot_take_all_download_slots() -> None:
-    slots, greedy = DownloadSlots(), Caller("greedy", [])
+    slots, greedy = ZipDownloadLimiter(), Caller("greedy", [])
     with ExitStack() as downloads:
         for _ in range(ARCHIVES_PER_CALLER_MAX):
             downloads.enter_context(slots.acquire(greedy))

@@ -41,15 +41,15 @@ def test_proposals_pause_only_once_the_successor_has_all_committed_entries() -> 
     leader, now = FakeLeader(9, 8, b=8, c=3), [0.0]
     one = start_transfer(leader, now, "c")
     one.tick()
-    assert not one.pauses_proposals
+    assert not one.is_pausing_proposals
     leader.others["c"] = 8
     one.tick()
-    assert one.pauses_proposals
+    assert one.is_pausing_proposals
     assert not leader.notified
     leader.state.commit_index = leader.others["c"] = 9
     one.tick()
     one.tick()
-    assert one.pauses_proposals
+    assert one.is_pausing_proposals
     assert leader.notified == ["c"]
 
 
@@ -59,11 +59,11 @@ def test_proposals_resume_and_another_voter_is_tried_if_nobody_takes_over() -> N
     one.tick()
     now[0] = ATTEMPT_TIMEOUT_S
     one.tick()
-    assert not one.pauses_proposals
+    assert not one.is_pausing_proposals
     assert leader.notified == ["b"]
     now[0] = 2 * ATTEMPT_TIMEOUT_S
     one.tick()
-    assert one.pauses_proposals
+    assert one.is_pausing_proposals
     assert leader.notified == ["b", "c"]
 
 

@@ -150,13 +150,13 @@ class ChangesBeforeFirstCommit(Raft):
 class UsesConfigurationAtCommit(Raft):
     """Applies a configuration only once it is committed."""
 
-    def update_configuration(self) -> None:
+    def reload_configuration_from_log(self) -> None:
         newest = self.journal.configuration
         if newest is None or newest[0] <= self.state.commit_index:
-            super().update_configuration()
+            super().reload_configuration_from_log()
 
     def tick(self, applied_index: int) -> None:
-        self.update_configuration()
+        self.reload_configuration_from_log()
         super().tick(applied_index)
 
 

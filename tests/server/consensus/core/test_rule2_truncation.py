@@ -30,7 +30,7 @@ def test_pysyncobj_loses_an_acknowledged_write_when_a_batch_is_resent(plain: PyS
     cluster.clock.advance(0.2)
     cluster.tick("a")  # so are the other nine, in two messages
     network.deliver("a", "b", 100)  # b has all of them
-    assert len(network.in_flight("b", "a")) >= 3
+    assert len(network.messages_in_flight("b", "a")) >= 3
 
     while not first.acknowledged:  # acknowledging the first write makes the leader resend the later ones
         network.deliver("b", "a")
@@ -66,7 +66,7 @@ def test_raftfs_keeps_later_entries_when_a_batch_arrives_twice(guarded: GuardedF
 
     first = cluster.put("a", "first")
     writes = [cluster.put("a", f"{number} {LARGE}") for number in range(9)]
-    batches = network.in_flight("a", "b")
+    batches = network.messages_in_flight("a", "b")
     assert len(batches) == 10
     network.deliver("a", "b", 100)
     while not first.acknowledged:
@@ -77,7 +77,7 @@ def test_raftfs_keeps_later_entries_when_a_batch_arrives_twice(guarded: GuardedF
     cluster.tick("a")
     assert all(write.acknowledged for write in writes)
 
-    again = [m.decode(raw) for raw in network.in_flight("a", "b")]
+    again = [m.decode(raw) for raw in network.messages_in_flight("a", "b")]
     assert all(isinstance(message, m.Append) and not message.entries for message in again)  # nothing is sent twice
     for raw in batches[:2]:  # and if something were, it would do no harm
         cluster.inject("a", "b", m.decode(raw))

@@ -24,7 +24,7 @@ def deliver_stale_ack_after_reelection(cluster: VirtualCluster) -> list[Any]:
     for name in "bce":
         network.reset("a", name)
     cluster.run_only("a", 0.4)  # a and d hold six writes; d's acknowledgement is in flight
-    stale_acks = len(network.in_flight("d", "a"))
+    stale_acks = len(network.messages_in_flight("d", "a"))
     assert stale_acks >= 1
 
     cluster.elect("b")  # by c and e; it overwrites the tails of d and a
@@ -53,7 +53,7 @@ def test_pysyncobj_counts_an_acknowledgement_from_an_earlier_term(plain: PySyncO
     assert all(write.acknowledged for write in writes)
     cluster.crash("a")
     cluster.crash("b")
-    cluster.network.unblock_all()
+    cluster.network.release_all_messages()
     cluster.elect("c")  # three of five are alive, so nothing should be lost
     cluster.run(2.0)
     assert all(write.value not in cluster.values(name) for write in writes for name in "cde")
@@ -68,7 +68,7 @@ def test_raftfs_drops_an_acknowledgement_from_an_earlier_term(guarded: GuardedFa
     assert [raft.match_index(name) == last for name in "bcde"] == [True, False, False, False]
     cluster.crash("a")
     cluster.crash("b")
-    cluster.network.unblock_all()
+    cluster.network.release_all_messages()
     cluster.elect("c")
     cluster.run(2.0)
     assert cluster.values("c") == cluster.values("d") == cluster.values("e") == []

@@ -32,10 +32,10 @@ def test_pysyncobj_applies_a_divergent_tail_on_receiving_part_of_a_snapshot(plai
     for _ in range(100):  # b learns how far a lags, then sends its snapshot in parts
         cluster.clock.advance(0.11)
         cluster.tick("b")
-        while network.in_flight("b", "a") and "serialized" not in network.in_flight("b", "a")[0]:
+        while network.messages_in_flight("b", "a") and "serialized" not in network.messages_in_flight("b", "a")[0]:
             network.deliver("b", "a")
         network.drain()
-        if network.in_flight("b", "a"):
+        if network.messages_in_flight("b", "a"):
             break
     network.deliver("b", "a", 1)  # one part, which verifies nothing
     cluster.tick("a")

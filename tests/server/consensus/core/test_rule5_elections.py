@@ -52,7 +52,7 @@ def test_raftfs_keeps_its_leader_despite_a_one_way_partition(guarded: GuardedFac
     cluster.elect("a")
     term = cluster.term("a")
     receiver, sender = deaf[0], deaf[-1]
-    cluster.network.reset_one_way(sender, receiver)
+    cluster.network.disconnect_one_way(sender, receiver)
     cluster.run(60, step_s=0.05)
     assert leaders(cluster) == ["a"]
     assert {cluster.term(name) for name in "abc"} == {term}
@@ -66,7 +66,7 @@ def test_pysyncobj_deposes_a_live_leader_when_a_partitioned_node_returns(plain: 
     cluster.run(30, step_s=0.05)
     term = cluster.term("a")
     assert cluster.term("c") > term
-    cluster.network.unblock_all()
+    cluster.network.release_all_messages()
     cluster.network.connect("a", "c")
     cluster.run(5, step_s=0.05)
     assert cluster.term("a") > term
@@ -161,7 +161,7 @@ def test_raftfs_grants_a_postponed_pre_vote_only_if_it_is_recent(
     cluster.network.block("b", "c")
     cluster.network.reset("a", "b")
     cluster.tick("b")
-    sent = [m.decode(raw) for raw in cluster.network.in_flight("b", "c")]
+    sent = [m.decode(raw) for raw in cluster.network.messages_in_flight("b", "c")]
     assert any(isinstance(message, m.PreVoteGrant) for message in sent) == granted
 
 
@@ -170,12 +170,12 @@ def test_raftfs_replaces_a_silent_leader_after_the_election_timeout(guarded: Gua
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.2, step_s=STEP_S)
-    cluster.network.block_all("a")
+    cluster.network.hold_back_node_messages("a")
     frozen = cluster.nodes.pop("a")
     cluster.run(2.5, step_s=STEP_S)
     assert len(leaders(cluster)) == 1
     cluster.nodes["a"] = frozen
-    cluster.network.unblock_all()
+    cluster.network.release_all_messages()
     cluster.run(2.5, step_s=STEP_S)
     assert len(leaders(cluster)) == 1
     assert not cluster.is_leader("a")

@@ -111,7 +111,7 @@ def test_raftfs_ignores_a_read_index_requested_before_a_restart(guarded: Guarded
     network.block("a", "c")
     cluster.tick("b")
     network.deliver("b", "a", 10)
-    network.unblock_all()
+    network.release_all_messages()
     cluster.run_only("a", 0.5, step_s=0.05)
     assert read.index is not None
     assert read.index >= cluster.log("a")[-1][0]

@@ -26,7 +26,7 @@ def test_pysyncobj_never_resolves_a_proposal_lost_with_its_connection(plain: PyS
     cluster.run(0.5)
     forwarded = cluster.put("b", "forwarded")
     cluster.tick("b")
-    assert cluster.network.in_flight("b", "a")
+    assert cluster.network.messages_in_flight("b", "a")
     cluster.network.reset("a", "b")
     cluster.network.connect("a", "b")
     cluster.run(120.0)
@@ -84,7 +84,7 @@ def test_pysyncobj_reports_success_for_a_lost_write_after_a_restart(plain: PySyn
     cluster.tick("b")
     network.reset("a", "b")
     network.connect("a", "b")
-    network.unblock_all()
+    network.release_all_messages()
     cluster.run(2.0)
     assert lost.acknowledged
     assert cluster.values("a") == cluster.values("b") == ["of the first life"]
@@ -105,7 +105,7 @@ def test_pysyncobj_retries_a_raising_method_forever_on_every_leader(plain: PySyn
         cluster.clock.advance(0.2)
         with pytest.raises(ValueError, match="a replicated method that raises"):
             cluster.tick("a")
-        sent += cluster.network.in_flight("a", "b")
+        sent += cluster.network.messages_in_flight("a", "b")
     assert sent == []  # no heartbeats either
     assert after.results == []
 
@@ -157,7 +157,7 @@ async def test_raftfs_partitioned_leader_reports_an_unknown_outcome_early(
 
 
 class NeverAbandons(ProposalQueue):
-    def abandon_in_flight(self, why: str) -> None:
+    def fail_in_flight_as_unknown(self, why: str) -> None:
         """Keep waiting: on a slow machine, the others may need longer than a partitioned leader normally waits."""
 
 

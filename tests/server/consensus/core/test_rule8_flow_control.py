@@ -20,7 +20,7 @@ BATCH_BYTES = 1024
 
 
 def entries_sent(cluster: PySyncObjCluster, source: str, target: str) -> int:
-    return sum(len(message.get("entries", ())) for message in cluster.network.in_flight(source, target))
+    return sum(len(message.get("entries", ())) for message in cluster.network.messages_in_flight(source, target))
 
 
 def test_pysyncobj_sends_200_commands_to_two_followers_as_40200_entries(plain: PySyncObjFactory) -> None:
@@ -34,9 +34,9 @@ def test_pysyncobj_sends_200_commands_to_two_followers_as_40200_entries(plain: P
     sent = 0
     for follower in "bc":
         sent += entries_sent(cluster, "a", follower)
-        network.deliver("a", follower, len(network.in_flight("a", follower)))
+        network.deliver("a", follower, len(network.messages_in_flight("a", follower)))
     assert sent == 400  # each entry once to each follower, as it should be
-    while network.in_flight("b", "a"):  # but each acknowledgement triggers a resend
+    while network.messages_in_flight("b", "a"):  # but each acknowledgement triggers a resend
         before = sum(entries_sent(cluster, "a", follower) for follower in "bc")
         network.deliver("b", "a")
         network.deliver("c", "a")
@@ -94,12 +94,12 @@ def test_pysyncobj_slices_its_whole_log_for_each_message(plain: PySyncObjFactory
     journal.largest_slice = 0
     cluster.clock.advance(0.2)
     cluster.tick("a")
-    assert max(len(message["entries"]) for message in cluster.network.in_flight("a", "c")) < 100
+    assert max(len(message["entries"]) for message in cluster.network.messages_in_flight("a", "c")) < 100
     assert journal.largest_slice >= 4000
 
 
 def entries_in_flight(cluster: GuardedCluster, source: str, target: str) -> list[m.WireEntry]:
-    messages = [m.decode(raw) for raw in cluster.network.in_flight(source, target)]
+    messages = [m.decode(raw) for raw in cluster.network.messages_in_flight(source, target)]
     return [entry for message in messages if isinstance(message, m.Append) for entry in message.entries]
 
 
@@ -113,8 +113,8 @@ def test_raftfs_sends_200_commands_to_two_followers_as_400_entries(guarded: Guar
     sent = 0
     for follower in "bc":
         sent += len(entries_in_flight(cluster, "a", follower))
-        network.deliver("a", follower, len(network.in_flight("a", follower)))
-    while network.in_flight("b", "a"):
+        network.deliver("a", follower, len(network.messages_in_flight("a", follower)))
+    while network.messages_in_flight("b", "a"):
         network.deliver("b", "a")
         network.deliver("c", "a")
         cluster.tick("a")
@@ -147,7 +147,7 @@ def test_raftfs_bounds_the_bytes_in_flight_to_an_unresponsive_follower(guarded: 
     in_flight = sum(len(entry.data) for entry in entries_in_flight(cluster, "a", "b"))
     assert PEER_BYTES_IN_FLIGHT_MAX <= in_flight <= PEER_BYTES_IN_FLIGHT_MAX + ENTRY_BYTES_MAX + COMMAND_BYTES_MAX
     assert all(write.acknowledged for write in writes)  # b does not delay replication to c
-    network.unblock("a", "b")
+    network.release_messages("a", "b")
     cluster.run(1.0)
     assert cluster.values("b") == cluster.values("a")
 
@@ -174,10 +174,10 @@ def test_raftfs_bounds_the_number_of_small_entries_in_flight(guarded: GuardedFac
     cluster.network.deliver("a", "c")  # the probe for its match index
     cluster.network.block("a", "c")
     cluster.run(0.5)
-    waiting = [m.decode(raw) for raw in cluster.network.in_flight("a", "c")]
+    waiting = [m.decode(raw) for raw in cluster.network.messages_in_flight("a", "c")]
     in_flight = sum(len(message.entries) for message in waiting if isinstance(message, m.Append))
     assert 0 < in_flight <= PEER_ENTRIES_IN_FLIGHT_MAX
-    cluster.network.unblock_all()
+    cluster.network.release_all_messages()
     cluster.run(2)
     assert len(cluster.values("c")) == count
 
@@ -193,12 +193,12 @@ def test_lagging_follower_gets_more_entries_as_soon_as_it_acknowledges(guarded: 
     cluster.clock.advance(cluster.times.heartbeat_ms / 1000)
     cluster.tick("a")
     parts, largest = [], 0
-    while network.in_flight("a", "c"):
+    while network.messages_in_flight("a", "c"):
         parts.append(len(entries_in_flight(cluster, "a", "c")))
-        messages = map(m.decode, network.in_flight("a", "c"))
+        messages = map(m.decode, network.messages_in_flight("a", "c"))
         largest = max(largest, *(len(message.entries) for message in messages if isinstance(message, m.Append)))
-        network.deliver("a", "c", len(network.in_flight("a", "c")))
-        network.deliver("c", "a", len(network.in_flight("c", "a")))
+        network.deliver("a", "c", len(network.messages_in_flight("a", "c")))
+        network.deliver("c", "a", len(network.messages_in_flight("c", "a")))
     assert cluster.log("c") == cluster.log("a")
     assert parts[:2] == [0, PEER_ENTRIES_IN_FLIGHT_MAX]  # the first message is a probe
     assert max(parts) == PEER_ENTRIES_IN_FLIGHT_MAX

@@ -278,7 +278,7 @@ def test_raftfs_log_is_unchanged_by_replayed_messages(guarded: GuardedFactory) -
     cluster.elect("a")
     cluster.run(0.5)
     write = cluster.put("a", "once")
-    recorded = network.in_flight("a", "b")
+    recorded = network.messages_in_flight("a", "b")
     cluster.run(0.5)
     assert write.acknowledged
     before = cluster.log("b")

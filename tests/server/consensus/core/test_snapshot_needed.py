@@ -135,7 +135,7 @@ def test_log_can_be_compacted_past_the_entries_sent_to_a_silent_member(guarded: 
     write_and_compact(cluster)
     notices = record_snapshot_notices(cluster)
     cluster.run(1, step_s=0.05)
-    cluster.network.unblock_all()
+    cluster.network.release_all_messages()
     cluster.run(3, step_s=0.05)
     assert set(notices["c"]) == {"a"}
     assert cluster.is_leader("a")
@@ -145,10 +145,10 @@ def test_compaction_does_not_reset_the_in_flight_limit_of_a_silent_member(guarde
     cluster = cluster_with_silent_member(guarded)
     for _ in range(5):
         write_and_compact(cluster)
-    in_flight = cluster.network.in_flight("a", "c")
+    in_flight = cluster.network.messages_in_flight("a", "c")
     appends = [message for message in map(m.decode, in_flight) if isinstance(message, m.Append)]
     entries = [entry for message in appends for entry in message.entries]
     assert 100 <= sum(len(entry.data) for entry in entries) < 200, "one more than fits, and no more"
-    cluster.network.unblock_all()
+    cluster.network.release_all_messages()
     cluster.run(3, step_s=0.05)
     assert cluster.is_leader("a")

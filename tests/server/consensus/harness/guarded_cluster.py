@@ -21,7 +21,7 @@ from raftfs.server.consensus.core.raft import Raft
 from raftfs.server.consensus.core.read_index import ReadIndex
 from raftfs.server.consensus.log import segments
 from raftfs.server.consensus.log.entries import COMMANDS_TYPE, decode_batch, encode_batch
-from raftfs.server.consensus.log.journal import BEGUN_FILE_NAME, Journal, RecordGroup
+from raftfs.server.consensus.log.journal import BEGUN_FILE_NAME, Journal, PendingWriteBatch
 from raftfs.server.consensus.log.membership import CONFIGURATION_TYPE, Configuration, decode_configuration
 from raftfs.server.consensus.log.term_file import TermFile
 from raftfs.server.consensus.recovery.rejoin import REJOIN_STAGES, Rejoin, RejoinStage, RejoinState
@@ -71,7 +71,7 @@ class GuardedMember:
     def __init__(self, cluster: GuardedCluster, name: str, state: StoredState, journal: Journal) -> None:
         self.state = state
         self.journal = journal
-        self.flush: RecordGroup | None = None
+        self.flush: PendingWriteBatch | None = None
         self.pending: dict[int, list[tuple[int, Proposal]]] = {}
         self.reads: list[BarrierRead] = []
 
@@ -223,7 +223,7 @@ class GuardedCluster(VirtualCluster):
 
     def _apply(self, name: str) -> None:
         raft = self.nodes[name].raft
-        self.nodes[name].apply(raft.state.commit_index if self.apply_what_is_not_durable else raft.safe_apply_index)
+        self.nodes[name].apply(raft.state.commit_index if self.apply_what_is_not_durable else raft.max_applicable_index)
 
     def put(self, name: str, value: str) -> Proposal:
         """Propose a value, which is appended or rejected immediately."""
@@ -280,7 +280,7 @@ class GuardedCluster(VirtualCluster):
         self._deliver(source, target, m.encode(message))
 
 
-def _write_torn(directory: Path, flush: RecordGroup, torn: random.Random) -> None:
+def _write_torn(directory: Path, flush: PendingWriteBatch, torn: random.Random) -> None:
     """Simulate a power failure during a write: only random sectors of the first part reach the disk."""
     number, offset, buffers = flush.parts[0]
     data = b"".join(buffers)

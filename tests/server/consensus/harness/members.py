@@ -13,7 +13,7 @@ from raftfs.config import RaftTimes
 from raftfs.errors import NotLeader, StorageFull
 from raftfs.server.consensus import CommittedEntry, Configuration, Consensus, Roster
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.interfaces import LogSizes, MemberComponents, MemberEnvironment
+from raftfs.server.consensus.interfaces import LogSizeLimits, MemberComponents, MemberEnvironment
 from raftfs.server.consensus.transport.peer_port import PeerCallbacks
 
 FAST_TIMES = RaftTimes(heartbeat_ms=20, election_timeout_ms_min=150, election_timeout_ms_max=300)
@@ -99,7 +99,7 @@ class MemberGroup:
         self,
         directory: Path,
         names: str,
-        sizes: LogSizes,
+        sizes: LogSizeLimits,
         parts: MemberComponents,
         environment: MemberEnvironment | None,
     ) -> None:
@@ -147,8 +147,8 @@ class MemberGroup:
 
 @asynccontextmanager
 async def running_members(
-    directory: Path, names: str = "abc", sizes: LogSizes = LogSizes(), parts: MemberComponents = MemberComponents(),
-    environment: MemberEnvironment | None = None,
+    directory: Path, names: str = "abc", sizes: LogSizeLimits = LogSizeLimits(),
+    parts: MemberComponents = MemberComponents(), environment: MemberEnvironment | None = None,
 ) -> AsyncIterator[MemberGroup]:  # fmt: skip
     """Yield a group of running, connected members."""
     group = MemberGroup(directory, names, sizes, parts, environment)

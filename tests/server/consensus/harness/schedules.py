@@ -91,7 +91,7 @@ class RandomSchedule:
         late = self.cluster.network.links_with_late_messages()
         if late:
             source, target = self.random.choice(late)
-            self.cluster.network.deliver_late(source, target)
+            self.cluster.network.deliver_late_message(source, target)
             self._check_node(target)
 
     def _tick(self) -> None:
@@ -135,7 +135,7 @@ class RandomSchedule:
             if target in self.cluster.nodes and network.deliver(source, target):
                 self._check_node(target)
         if isinstance(self.cluster, GuardedCluster):
-            network.reset_one_way(source, target, late=self.random.random() < 0.5)
+            network.disconnect_one_way(source, target, late=self.random.random() < 0.5)
         else:
             network.reset(source, target)
 
@@ -179,7 +179,7 @@ class RandomSchedule:
         self.cluster.network.block(*self.random.choice(self.cluster.network.links))
 
     def _unblock_connection(self) -> None:
-        self.cluster.network.unblock(*self.random.choice(self.cluster.network.links))
+        self.cluster.network.release_messages(*self.random.choice(self.cluster.network.links))
 
     def _checkpoint(self) -> None:
         name = self._random_node()
@@ -243,7 +243,7 @@ class RandomSchedule:
                 cluster.start(name)
                 self._on_started(name)
         cluster.network.connect_all()
-        cluster.network.unblock_all()
+        cluster.network.release_all_messages()
         if isinstance(cluster, GuardedCluster):
             cluster.lazy_disk = False
         last: Any = None

@@ -15,7 +15,7 @@ def add(journal: Journal, data: bytes, term: int = 1) -> int:
 
 
 def expire_and_compact(journal: Journal, below: int) -> None:
-    journal.expire_segments(below)
+    journal.mark_segments_expired(below)
     assert journal.has_expired_segments
     journal.delete_segments(journal.compact(keep_segments=4, below=below))
     assert not journal.has_expired_segments

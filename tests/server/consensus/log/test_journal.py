@@ -417,7 +417,7 @@ def tear_last_segment(path: Path, amount: int, journal: Journal) -> None:
 
 def test_segments_are_verified_while_the_log_is_written(tmp_path: Path) -> None:
     def verify() -> int:
-        return sum(segments.verify_segment(path, last) for path, last in journal.durable_files)
+        return sum(segments.verify_segment(path, last) for path, last in journal.durable_segment_files)
 
     journal = open_journal(tmp_path, segment_bytes=1000)
     assert verify() == 0
@@ -428,7 +428,7 @@ def test_segments_are_verified_while_the_log_is_written(tmp_path: Path) -> None:
     fill(journal, 3)
     assert verify() == size, "what waits to be written is not looked at"
     journal.flush()
-    for path, last in journal.durable_files:
+    for path, last in journal.durable_segment_files:
         whole, end = path.read_bytes(), records_end(path)
         for at in (3, 40, 90, end - 1):  # the segment header; a record's header, data and last byte
             corrupt = bytearray(whole)

@@ -140,9 +140,9 @@ def test_interrupted_reset_leaves_the_log_unchanged(tmp_path: Path) -> None:
 
 def test_corrupt_segment_is_deleted_once_all_its_entries_are_applied(tmp_path: Path) -> None:
     journal = long_journal(tmp_path)
-    (newest, _) = journal.durable_files[-1]
+    (newest, _) = journal.durable_segment_files[-1]
     last = journal.last_index
-    journal.discard_corrupt_segment(newest)
+    journal.schedule_corrupt_segment_removal(newest)
     assert journal.has_corrupt_segments
     fill(journal, 1, term=4)
     journal.flush()

@@ -431,7 +431,7 @@ def test_adopted_term_survives_a_power_failure(guarded: GuardedFactory) -> None:
     cluster.restart("b")
     cluster.run_only("b", 0.4)
     assert cluster.states["b"].mark.stage == "terms"
-    cluster.network.unblock("a", "b")
+    cluster.network.release_messages("a", "b")
     cluster.network.drain()
     cluster.network.block("a", "b")
     cluster.tick("b")

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from raftfs.server.consensus import Configuration, PositionFile, RejoinFile
+from raftfs.server.consensus import Configuration, LogPositionFile, RejoinFile
 from raftfs.server.consensus.core.raft import Raft
 from raftfs.server.consensus.messages import LogPosition
 from raftfs.server.consensus.recovery.positions import KnownLogPositions, is_rolled_back
@@ -187,8 +187,8 @@ def test_two_rolled_back_members_wait_for_the_third_and_lose_nothing(imaged: Ima
     assert not cluster.is_leader("b")
     assert not cluster.is_leader("c"), "its log is newer than that of b, but not the newest"
     cluster.network.isolate("a")
-    cluster.network.unblock("a", "b")
-    cluster.network.unblock("a", "c")
+    cluster.network.release_messages("a", "b")
+    cluster.network.release_messages("a", "c")
     cluster.network.connect_all()
     cluster.assert_recovered(["first", "second"])
 
@@ -210,13 +210,13 @@ def test_rolled_back_member_does_not_wait_for_a_removed_voter(imaged: ImagedFact
 
 
 def test_positions_are_read_back_and_a_corrupt_file_counts_as_empty(tmp_path: Path) -> None:
-    file = PositionFile(tmp_path, "a")
+    file = LogPositionFile(tmp_path, "a")
     file.known.advance(LogPosition("b", 2, 17, 15))
     file.write(file.encode())
-    assert PositionFile(tmp_path, "a").known.all() == [LogPosition("b", 2, 17, 15)]
+    assert LogPositionFile(tmp_path, "a").known.all() == [LogPosition("b", 2, 17, 15)]
     path = tmp_path / "positions.json"
     path.write_bytes(path.read_bytes().replace(b",17,", b",97,"))
-    assert PositionFile(tmp_path, "a").known.all() == []
+    assert LogPositionFile(tmp_path, "a").known.all() == []
 
 
 def test_rollback_flag_survives_a_restart_and_is_cleared_by_corruption(tmp_path: Path) -> None:

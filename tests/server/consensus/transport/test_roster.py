@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftfs.server.consensus import Configuration, MemberRecord, Roster, decode_configuration
-from raftfs.server.consensus.log.membership import check_transition, encode_configuration
+from raftfs.server.consensus.log.membership import check_configuration_transition, encode_configuration
 
 
 def records(**uuids: str) -> Configuration:
@@ -189,7 +189,7 @@ def test_empty_node_votes_only_if_all_members_are_empty() -> None:
     assert not found.may_vote
     assert found.awaited_bootstrap_members == ["c"]
     found.admit("c", "uc", True)
-    found.try_bootstrap_as_founder()
+    found.become_founder_if_all_empty()
     assert found.may_vote
 
 
@@ -215,11 +215,11 @@ def test_founder_status_is_persisted() -> None:
         is_fresh=lambda: True,
         save_founder=lambda: saved.append(found.may_vote),
     )
-    found.try_bootstrap_as_founder()
+    found.become_founder_if_all_empty()
     assert saved == []
     found.admit("b", "ub", True)
-    found.try_bootstrap_as_founder()
-    found.try_bootstrap_as_founder()
+    found.become_founder_if_all_empty()
+    found.become_founder_if_all_empty()
     assert saved == [False], "once, before it votes"
     again = Roster(me="a", uuid="ua", configuration=bootstrap, is_founder=True)
     assert again.may_vote
@@ -231,7 +231,7 @@ def test_joining_node_does_not_vote_based_on_its_config_file() -> None:
     found = roster(records(a="", b="", c=""), index=0)
     found.admit("b", "ub", True)
     found.admit("c", "uc", False)
-    found.try_bootstrap_as_founder()
+    found.become_founder_if_all_empty()
     assert not found.may_vote
     found.set_configuration(7, records(c="uc").with_member(learner("a", "ua")).with_member(learner("b", "ub")))
     assert found.may_vote
@@ -254,7 +254,7 @@ def test_node_with_a_configuration_may_vote() -> None:
 )
 def test_invalid_configuration_changes_are_rejected(new: Configuration, why: str) -> None:
     with pytest.raises(ValueError, match=why):
-        check_transition(records(a="ua", b="ub", c="uc"), new)
+        check_configuration_transition(records(a="ua", b="ub", c="uc"), new)
 
 
 @pytest.mark.parametrize(
@@ -267,7 +267,7 @@ def test_invalid_configuration_changes_are_rejected(new: Configuration, why: str
     ],
 )
 def test_valid_configuration_changes_are_accepted(new: Configuration) -> None:
-    check_transition(records(a="ua", b="ub", c="uc"), new)
+    check_configuration_transition(records(a="ua", b="ub", c="uc"), new)
 
 
 def test_configuration_round_trips_and_other_data_is_rejected() -> None:

@@ -27,7 +27,7 @@ async def test_group_is_durable_before_any_put_returns(tmp_path: Path) -> None:
     chunks = {hash_chunk(data): data for data in (os.urandom(50_000) for _ in range(limits.GROUP_CHUNKS_MAX))}
 
     async def put(digest: bytes, data: bytes) -> None:
-        await groups.put_grouped(digest, data, verified=False)
+        await groups.put_with_shared_fsync(digest, data, verified=False)
         steps.append(("told", digest.hex()))
 
     with fsync.simulated(WatchedKernel(lambda what, path: steps.append((what, path.name)))):
@@ -46,9 +46,9 @@ async def test_rejected_chunk_does_not_affect_its_group(tmp_path: Path) -> None:
     workers, background = WorkerPool(4, "test"), BackgroundTasks()
     store = ChunkStore(tmp_path / "chunks")
     groups = GroupCommit(store, workers, background)
-    good = asyncio.create_task(groups.put_grouped(hash_chunk(b"good"), b"good", verified=False))
+    good = asyncio.create_task(groups.put_with_shared_fsync(hash_chunk(b"good"), b"good", verified=False))
     with pytest.raises(DigestMismatch):
-        await groups.put_grouped(hash_chunk(b"good"), b"damaged on its way", verified=False)
+        await groups.put_with_shared_fsync(hash_chunk(b"good"), b"damaged on its way", verified=False)
     groups.close_group()
     await good
     assert store.get(hash_chunk(b"good")) == b"good"
@@ -60,7 +60,7 @@ async def test_stopping_a_node_leaves_no_open_or_temporary_files(tmp_path: Path)
     workers, background = WorkerPool(1, "test"), BackgroundTasks()
     groups = GroupCommit(ChunkStore(tmp_path / "chunks"), workers, background)
     before = len(os.listdir("/proc/self/fd"))
-    waiting = asyncio.create_task(groups.put_grouped(hash_chunk(b"late"), b"late", verified=False))
+    waiting = asyncio.create_task(groups.put_with_shared_fsync(hash_chunk(b"late"), b"late", verified=False))
     await asyncio.sleep(0)
     await background.close()
     await workers.close()

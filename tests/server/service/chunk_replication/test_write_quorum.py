@@ -36,8 +36,8 @@ def test_chunk_goes_to_its_owners_and_two_of_three_form_a_quorum() -> None:
     assert sorted(quorum.choose_targets(())) == ["a", "b", "c"]
     assert quorum.choose_targets(()) == {}
     assert not reached_after(quorum, "c")
-    assert quorum.is_still_reachable(["a"])
-    assert not quorum.is_still_reachable([])
+    assert quorum.is_reachable_with_in_flight(["a"])
+    assert not quorum.is_reachable_with_in_flight([])
     assert reached_after(quorum, "b", "c")
     assert quorum.under_replicated_digests() == [DIGEST]
     assert reached_after(quorum, "a")

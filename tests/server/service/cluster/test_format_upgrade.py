@@ -153,7 +153,7 @@ async def test_command_that_needs_a_newer_format_is_rejected_before_it_is_propos
     await trio.leader.proposer.propose(MakeDirectory("/a"))
     before = len(trio.log.entries)
     with pytest.raises(UpgradeUnfinished, match=f"requires data format {FORMAT_VERSION + 1}") as refused:
-        trio.leader.proposer.require_format(FORMAT_VERSION + 1)
+        trio.leader.proposer.require_data_format(FORMAT_VERSION + 1)
     assert refused.value.outcome == "not_applied"
     assert len(trio.log.entries) == before
     await trio.close()

@@ -175,7 +175,7 @@ async def trimmed_and_quarantined(three: FakeCluster) -> list[int]:
     wrong = await replaced(LARGE)(three)
     digest = blake3(SECRET.ljust(LARGE)).digest()
     await until(lambda: all(digest in three.digests(name) for name in three.names))
-    three.stores["n2"].mark_for_eviction([digest])
+    three.stores["n2"].set_eviction_candidates([digest])
     assert three.stores["n2"].evict([digest], lambda _: True)
     three.chunk_file("n3", digest).write_bytes(SECRET)
     assert not three.stores["n3"].confirm(digest)

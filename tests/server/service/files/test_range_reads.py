@@ -137,7 +137,7 @@ def test_full_disk_gets_no_checksums(tmp_path: Path) -> None:
     space = Space(tmp_path, reserve_bytes=0)
     store = ChunkStore(tmp_path / "chunks", space=space)
     store.put(DIGEST, DATA)
-    space.note_write_failed(tmp_path)
+    space.note_write_out_of_space(tmp_path)
     assert store.get_for_ranges(DIGEST) == DATA
     assert ATTRIBUTE not in os.listxattr(chunk_path(tmp_path / "chunks", DIGEST))
 

@@ -146,7 +146,7 @@ async def test_upload_is_committed_once_and_its_result_is_remembered(three: Fake
     assert (await append(three, b"", 5)).file == seen.file
     with pytest.raises(errors.TooLarge):
         await append(three, b"6", 5)
-    await three.leader.uploads.terminate(NAME, WRITE)
+    await three.leader.uploads.abort_by_name(NAME, WRITE)
     assert await three.read("n2", "/f") == b"12345", "what has become a file stays"
     assert three.machines["n2"].revision == 1
 
@@ -195,7 +195,7 @@ async def test_creating_an_upload_with_an_idempotency_key_happens_once(three: Fa
 async def test_terminated_upload_leaves_no_data(three: FakeCluster) -> None:
     await create(three)
     await append(three, BIG[:-1], 0)
-    await three.leader.uploads.terminate(NAME, WRITE)
+    await three.leader.uploads.abort_by_name(NAME, WRITE)
     with pytest.raises(errors.UploadNotFound):
         await three.leader.uploads.interrupt_and_get_progress(NAME, WRITE)
     while any(three.digests(name) for name in three.names):

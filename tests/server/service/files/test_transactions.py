@@ -88,11 +88,11 @@ async def test_members_of_an_older_release_receive_batched_chunks_one_by_one(thr
 
 async def test_uploads_staged_together_are_aborted_together(three: FakeCluster) -> None:
     await three.leader.uploads.stage_many(NAME, "/later", [b"1", b"2"], WriteOptions())
-    await three.leader.uploads.terminate(NAME, WriteOptions())
+    await three.leader.uploads.abort_by_name(NAME, WriteOptions())
     assert three.leader.reader.find_upload(part_name(NAME, 0)) is None
     assert three.leader.reader.find_upload(part_name(NAME, 1)) is None
     with pytest.raises(errors.UploadNotFound):
-        await three.leader.uploads.terminate(NAME, WriteOptions())
+        await three.leader.uploads.abort_by_name(NAME, WriteOptions())
 
 
 async def test_rejected_transaction_changes_nothing(three: FakeCluster) -> None:

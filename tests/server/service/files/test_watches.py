@@ -11,7 +11,7 @@ async def test_completed_event_read_is_not_reused_by_later_watches(three: FakeCl
     """A completed read may lack newer events. A watch that kept receiving it would spin and block the node."""
     watches = three.leader.watches
     await three.put("/f", b"1")
-    reading = asyncio.create_task(watches._read_events(0))
+    reading = asyncio.create_task(watches._read_events_coalesced(0))
     await asyncio.sleep(0)
     page = watches._pending_reads[0]
     while not page.done():

@@ -74,7 +74,7 @@ async def test_batch_of_small_chunks_stored_again_is_not_collected(three: FakeCl
     contents = [b"1", b"2", b"3"]
     name = "a-name-that-nobody-can-guess"
     await three.leader.uploads.stage_many(name, "/f", contents, WriteOptions())
-    await three.leader.uploads.terminate(name, WriteOptions())
+    await three.leader.uploads.abort_by_name(name, WriteOptions())
     for seconds in (0, 0.9 * GRACE_S):
         three.clock.advance(seconds)
         for service in three.services.values():

@@ -96,10 +96,10 @@ async def test_download_does_not_block_pruning_while_a_majority_is_full(tmp_path
         with three.leader.files.holds.hold_for_download(old.revision, "archive"):
             make_disks_full(three, "n3")
             await prune(three)
-            assert three.leader.reader.read_hold_snapshots()
+            assert three.leader.reader.read_hold_snapshot_names()
             make_disks_full(three, "n2")
             await prune(three)
-            assert not three.leader.reader.read_hold_snapshots()
+            assert not three.leader.reader.read_hold_snapshot_names()
 
 
 async def test_member_that_cannot_apply_the_log_collects_chunks_using_the_leaders_state(tmp_path: Path) -> None:
@@ -130,7 +130,7 @@ async def test_member_without_a_reserve_evicts_its_packs_for_a_smaller_state_sna
         stuck, space = three.services["n3"], three.spaces["n3"]
         space.reserve_bytes = 256 * 1024
         set_free_space(three, 0, "n3")
-        assert not space.release_reserve()
+        assert not space.try_release_reserve_piece()
         three.log.slow.add("n3")
         await three.put("/later", b"later")
         await stuck.snapshot_fetcher.run_round()
@@ -153,6 +153,6 @@ async def test_member_without_a_reserve_evicts_its_packs_for_a_smaller_state_sna
     reader = Reader(tmp_path / "n3" / "state.db")
     assert machine.applied_index == index
     assert reader.stat("/later") is not None
-    assert reader.verify_contents(0)[2] == []
+    assert reader.verify_packed_contents(0)[2] == []
     reader.close()
     machine.close()

@@ -90,7 +90,7 @@ async def test_full_members_evict_surplus_replicas_although_they_lack_chunks(tmp
             await five.services[name].evictor.free_space_if_low()
             assert five.stores[name].has(DIGEST), "there is no hurry"
             if cause == "quota":
-                five.spaces[name].note_write_failed(tmp_path)
+                five.spaces[name].note_write_out_of_space(tmp_path)
             else:
                 five.volumes[name].free_bytes = 0
                 five.spaces[name].measure()

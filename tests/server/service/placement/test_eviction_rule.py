@@ -10,7 +10,13 @@ import pytest
 
 from raftfs import limits
 from raftfs.server.service.placement import eviction_rule
-from raftfs.server.service.placement.eviction_rule import CONDITIONS, Condition, EvictionCase, may_confirm, may_evict
+from raftfs.server.service.placement.eviction_rule import (
+    CONDITIONS,
+    Condition,
+    EvictionInputs,
+    may_confirm_replicas,
+    may_evict,
+)
 from raftfs.server.state import Placement
 
 MEMBERS = ("a", "b", "c", "d", "e")
@@ -39,7 +45,7 @@ class EvictionModel:
         self.tables = [table(1, MEMBERS[:COPIES])]
         self.applied = dict.fromkeys(MEMBERS, 0)
         self.copies = set(MEMBERS)
-        self.pending_evictions: dict[str, EvictionCase] = {}
+        self.pending_evictions: dict[str, EvictionInputs] = {}
         self.now_s = self.last_failure_s = 0.0
         self.guaranteed_replicas = COPIES
 
@@ -67,7 +73,7 @@ class EvictionModel:
     def ask(self, member: str) -> None:
         newest = self.latest_table(member)
         if member in self.copies and not newest.owns_slot(member, 0):
-            self.pending_evictions[member] = EvictionCase(
+            self.pending_evictions[member] = EvictionInputs(
                 member, 0, newest, self.now_s, frozenset(), newest, self.now_s
             )
 
@@ -75,7 +81,7 @@ class EvictionModel:
         for member, case in list(self.pending_evictions.items()):
             if holder not in case.table_at_request.slots[0] or holder not in self.copies:
                 continue
-            if may_confirm(holder, 0, self.latest_table(holder)) or not self.holds:
+            if may_confirm_replicas(holder, 0, self.latest_table(holder)) or not self.holds:
                 if self.yes_is_put:
                     self.pending_evictions.pop(holder, None)
                 self.pending_evictions[member] = case._replace(agreed=case.agreed | {holder})
@@ -151,7 +157,7 @@ def test_treating_confirmations_as_puts_is_safe_without_table_checks() -> None:
     assert first_failing_seed(200, conditions_without(eviction_rule.table_is_unchanged), holds=False) is None
 
 
-CASE = EvictionCase("d", 7, table(4, "abc"), 100.0, frozenset("abc"), table(4, "abc"), 101.0)
+CASE = EvictionInputs("d", 7, table(4, "abc"), 100.0, frozenset("abc"), table(4, "abc"), 101.0)
 
 
 def test_eviction_is_allowed_when_all_owners_confirm() -> None:
@@ -176,7 +182,7 @@ def test_eviction_is_allowed_when_all_owners_confirm() -> None:
         (eviction_rule.confirmations_are_fresh, CASE._replace(now_s=99.0)),
     ],
 )
-def test_each_condition_alone_prevents_an_eviction(condition: Condition, case: EvictionCase) -> None:
+def test_each_condition_alone_prevents_an_eviction(condition: Condition, case: EvictionInputs) -> None:
     assert not may_evict(case)
     assert not condition(case)
     if condition is not eviction_rule.enough_owners_confirmed:
@@ -184,7 +190,7 @@ def test_each_condition_alone_prevents_an_eviction(condition: Condition, case: E
 
 
 def test_only_an_owner_that_is_not_draining_may_confirm() -> None:
-    assert may_confirm("a", 7, table(1, "abc"))
-    assert may_confirm("d", 7, Placement())
-    assert not may_confirm("d", 7, table(1, "abc"))
-    assert not may_confirm("a", 7, table(1, "abc", "a"))
+    assert may_confirm_replicas("a", 7, table(1, "abc"))
+    assert may_confirm_replicas("d", 7, Placement())
+    assert not may_confirm_replicas("d", 7, table(1, "abc"))
+    assert not may_confirm_replicas("a", 7, table(1, "abc", "a"))

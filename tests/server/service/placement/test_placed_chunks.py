@@ -267,11 +267,11 @@ async def test_read_does_not_wait_for_a_silent_owner(five: FakeCluster) -> None:
     await five.put("/f", data)
     service = five.services["n1"]
     service.replicas.pusher.health.silence_timeout_s = 0.1
-    first = service.replicas.fetcher.rank_peers(hash_chunk(data))[-1]
+    first = service.replicas.fetcher.peers_by_ascending_preference(hash_chunk(data))[-1]
     five.network.block(first, "chunk.get")
     assert await five.read("n1", "/f") == data
     assert service.replicas.pusher.health.unresponsive_members() == {first}
-    assert service.replicas.fetcher.rank_peers(hash_chunk(data))[0] == first
+    assert service.replicas.fetcher.peers_by_ascending_preference(hash_chunk(data))[0] == first
     five.network.unblock(first, "chunk.get")
 
 

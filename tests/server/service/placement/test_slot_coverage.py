@@ -75,14 +75,14 @@ async def test_unassigned_chunks_count_as_neither_missing_nor_corrupt(tmp_path: 
         await cluster.backfill("n1")
         cluster.chunk_file("n1", gone).unlink()
         cluster.chunk_file("n1", broken).write_bytes(b"??")
-        service.scrub.start_unthrottled()
+        service.scrub.start_unthrottled_pass()
         await until(lambda: service.scrub.report().finished_ms is not None)
         assert (service.scrub.report().damages, cluster.missing_chunks("n1")) == ([], 0)
         assert service.backfill.is_complete
         await cluster.backfill("n1")
         assert cluster.digests("n1") == {owned}
         cluster.chunk_file("n1", owned).unlink()
-        service.scrub.start_unthrottled()
+        service.scrub.start_unthrottled_pass()
         await until(lambda: cluster.missing_chunks("n1") == 1)
 
 

@@ -44,7 +44,7 @@ def count_corrupt_on_disk(three: FakeCluster, name: str) -> int:
     with closing(Reader(three.folder / name / "state.db")) as reader:
         count, after = 0, 0
         while after is not None:
-            after, _, corruptions = reader.verify_contents(after)
+            after, _, corruptions = reader.verify_packed_contents(after)
             count += len(corruptions)
     return count
 
@@ -263,7 +263,7 @@ async def test_state_snapshot_lacks_only_unrepairable_contents(three: FakeCluste
     await three.network.deliver("n2", "n1", "snapshot.open", b"")
     with closing(Reader(three.folder / "n1" / "snapshot-out" / "1.db")) as copy:
         assert {path: copy.open(path).data for path in FILES} == FILES | {"/1": None}
-        assert len(copy.verify_contents(0)[2]) == 1
+        assert len(copy.verify_packed_contents(0)[2]) == 1
 
 
 async def test_single_member_keeps_serving_when_a_file_is_corrupt(three: FakeCluster) -> None:

@@ -11,7 +11,7 @@ import pytest
 
 from raftfs.errors import InvalidRequest, Unavailable
 from raftfs.server.service.repair.divergence import StateComparison, compare_state_hashes
-from raftfs.server.state import Copy, check_copy
+from raftfs.server.state import Copy, verify_database_copy
 from raftfs.server.state.rules import RULES
 from tests.support.three_services import STALE, FakeCluster, until
 
@@ -131,7 +131,7 @@ async def test_diverged_member_stops_serving_and_fetches_the_majority_state(thre
     await until(service.snapshot_fetcher.restart_needed.is_set)
     assert three.log.leader != odd
     assert three.log.leader is not None
-    copied = check_copy(three.folder / odd / "snapshot" / "incoming.db")
+    copied = verify_database_copy(three.folder / odd / "snapshot" / "incoming.db")
     assert copied.state_hash == three.machines[three.log.leader].state_hash != three.machines[odd].state_hash
     report = service.scrub.report()
     assert [(damage.what, damage.repaired_from) for damage in report.damages] == [(message, three.log.leader)]

@@ -27,7 +27,7 @@ async def _put_and_replicate(three: FakeCluster) -> None:
 
 
 async def _run_scrub_pass(scrub: Scrub) -> None:
-    scrub.start_unthrottled()
+    scrub.start_unthrottled_pass()
     await until(lambda: not scrub.report().running)
 
 

@@ -8,7 +8,7 @@ import threading
 import pytest
 
 from raftfs import limits
-from raftfs.server.state import check_copy
+from raftfs.server.state import verify_database_copy
 from tests.support.three_services import FakeCluster, until
 
 
@@ -27,4 +27,4 @@ async def test_member_keeps_waiting_while_its_state_snapshot_is_being_created(
     unblock.set()
     await asyncio.wait_for(fetcher.restart_needed.wait(), 60)
     await asyncio.gather(*busy)
-    assert check_copy(three.folder / "n2" / "snapshot" / "incoming.db").index == len(three.log.entries)
+    assert verify_database_copy(three.folder / "n2" / "snapshot" / "incoming.db").index == len(three.log.entries)

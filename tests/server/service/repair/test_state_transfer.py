@@ -17,7 +17,15 @@ from raftfs.errors import CorruptData
 from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.consensus import NO_OP, Journal
 from raftfs.server.service.repair.state_transfer import install_state_snapshot
-from raftfs.server.state import Envelope, MakeDirectory, Reader, StateMachine, check_copy, copy_database, encode
+from raftfs.server.state import (
+    Envelope,
+    MakeDirectory,
+    Reader,
+    StateMachine,
+    copy_database,
+    encode,
+    verify_database_copy,
+)
 
 LOCAL_INDEX, SNAPSHOT_INDEX = 5, 40
 
@@ -85,14 +93,14 @@ def test_database_copy_is_a_verified_point_in_time_image(tmp_path: Path) -> None
     state.apply(1, 1, [encode(Envelope(MakeDirectory("/in"), 1))])
     copy_database(tmp_path / "state.db", tmp_path / "copy.db")
     state.apply(2, 1, [encode(Envelope(MakeDirectory("/after"), 2))])
-    assert check_copy(tmp_path / "copy.db").index == 1
-    assert check_copy(tmp_path / "copy.db").state_hash != state.state_hash
+    assert verify_database_copy(tmp_path / "copy.db").index == 1
+    assert verify_database_copy(tmp_path / "copy.db").state_hash != state.state_hash
     state.close()
     raw = bytearray((tmp_path / "copy.db").read_bytes())
     raw[4096 * 3 : 4096 * 3 + 200] = b"\xff" * 200
     (tmp_path / "copy.db").write_bytes(raw)
     with pytest.raises(CorruptData):
-        check_copy(tmp_path / "copy.db")
+        verify_database_copy(tmp_path / "copy.db")
 
 
 def test_snapshot_replaces_the_state_and_the_log(behind: Path) -> None:

@@ -20,7 +20,7 @@ from raftfs.server.state import (
     StateMachine,
     SwitchFormat,
     encode,
-    required_format,
+    min_format_for_command,
 )
 from tests.server.state.driver import Driver, open_test_machine
 
@@ -150,7 +150,7 @@ def test_shares_require_format_4(tmp_path: Path) -> None:
         return StateMachine(path, version=3)
 
     def apply(command: Command) -> Code:
-        return driver.apply_entry(encode(Envelope(command, 1, format=required_format(command))))[0].code
+        return driver.apply_entry(encode(Envelope(command, 1, format=min_format_for_command(command))))[0].code
 
     with Driver(tmp_path / "old.db", open_with_format_3) as driver:
         driver.put("/a/f", b"1", parents=True)

@@ -119,14 +119,14 @@ def test_each_newly_referenced_chunk_gets_one_sequence_number(driver: Driver) ->
     upload = start_upload(driver)
     for position, number in enumerate((3, 1, 3, 2)):
         driver.do(UploadChunk(upload.id, 100 * position, chunk(number)))
-    assert driver.reader.chunks_by_seq(0, 10) == [(1, chunk(3)), (2, chunk(1)), (3, chunk(2))]
-    assert driver.reader.chunks_by_seq(1, 1) == [(2, chunk(1))]
-    assert driver.reader.chunks_by_seq(3, 10) == []
+    assert driver.reader.chunks_in_sequence_order(0, 10) == [(1, chunk(3)), (2, chunk(1)), (3, chunk(2))]
+    assert driver.reader.chunks_in_sequence_order(1, 1) == [(2, chunk(1))]
+    assert driver.reader.chunks_in_sequence_order(3, 10) == []
     assert driver.reader.chunks_by_digest(chunk(1).digest, 1) == [chunk(2)]
     driver.do(UploadAbort(upload.id))
     again = start_upload(driver)
     driver.do(UploadChunk(again.id, 0, chunk(3)))
-    assert driver.reader.chunks_by_seq(0, 10) == [(4, chunk(3))], "held anew, numbered anew"
+    assert driver.reader.chunks_in_sequence_order(0, 10) == [(4, chunk(3))], "held anew, numbered anew"
 
 
 def test_history_keeps_its_chunks(driver: Driver) -> None:

@@ -11,10 +11,10 @@ import pytest
 
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import CorruptData
-from raftfs.server.state import Forget, Prune, Reader, SetSettings, StateMachine, check_state
+from raftfs.server.state import Forget, Prune, Reader, SetSettings, StateMachine, verify_offline_database
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES
 from raftfs.server.state.storage.repacking import DiskPressure
-from raftfs.server.state.wiping import wipe_state
+from raftfs.server.state.wiping import wipe_deleted_data
 from tests.server.state.driver import Driver
 from tests.support.byte_search import files_containing
 
@@ -48,7 +48,7 @@ def write_and_forget(driver: Driver, sizes: list[int], count: int = 300) -> dict
 
 
 def assert_intact(path: Path, live: dict[str, bytes]) -> None:
-    assert check_state(path) is not None
+    assert verify_offline_database(path) is not None
     with closing(StateMachine(path)), closing(Reader(path)) as reader:
         assert {name: reader.open(name).data for name in live} == live
 
@@ -57,14 +57,14 @@ def assert_intact(path: Path, live: dict[str, bytes]) -> None:
 def test_rows_free_pages_the_log_and_packs_are_wiped(tmp_path: Path, secure_delete: str) -> None:
     """OFF is how older releases deleted rows with some builds of SQLite."""
     with Driver(tmp_path / "state.db", open_with_default_packs) as driver:
-        with driver.machine.local_transaction() as (db, _):
+        with driver.machine.node_local_transaction() as (db, _):
             db.execute(f"PRAGMA secure_delete = {secure_delete}")
         live = write_and_forget(driver, [40, 200, 3000])
         assert files_with_secret(tmp_path) >= {"state.db-wal", "1.pack"}
         if secure_delete == "OFF":
-            assert driver.machine.empty_wal()
+            assert driver.machine.try_empty_wal()
             assert "state.db" in files_with_secret(tmp_path)
-        assert all(wipe_state(driver.machine))
+        assert all(wipe_deleted_data(driver.machine))
         assert files_with_secret(tmp_path) == set()
         for number in range(100):  # cached pages must not bring anything back
             driver.put(f"/0.{number}", b"later")
@@ -74,7 +74,7 @@ def test_rows_free_pages_the_log_and_packs_are_wiped(tmp_path: Path, secure_dele
 
 def test_writes_and_repacking_can_interleave_with_every_wipe_step(driver: Driver) -> None:
     live = write_and_forget(driver, [2000], count=400)
-    for number, _ in enumerate(wipe_state(driver.machine)):
+    for number, _ in enumerate(wipe_deleted_data(driver.machine)):
         live[f"/new-{number}"] = random.randbytes(700)
         driver.put(f"/new-{number}", live[f"/new-{number}"])
         driver.machine.reclaim_disk_space(40_000, DiskPressure.FULL)
@@ -90,7 +90,7 @@ def test_wipe_waits_for_a_reader_of_the_old_state(driver: Driver) -> None:
         assert driver.reader.stat("/f") is not None
         driver.do(Forget("/f", [revision]))
         driver.do(Prune())
-        steps = wipe_state(driver.machine)
+        steps = wipe_deleted_data(driver.machine)
         assert [next(steps) for _ in range(3)] == [False] * 3
         assert driver.reader.open("/f").data == SECRET
     assert all(steps)
@@ -101,12 +101,12 @@ def test_database_stays_valid_whichever_wiped_sectors_survive_a_power_loss(tmp_p
     before, after = tmp_path / "before", tmp_path / "after"
     before.mkdir()
     with Driver(before / "state.db", open_with_default_packs) as driver:
-        with driver.machine.local_transaction() as (db, _):
+        with driver.machine.node_local_transaction() as (db, _):
             db.execute("PRAGMA secure_delete = OFF")
         live = write_and_forget(driver, [40, 200])
     shutil.copytree(before, after)
     with closing(StateMachine(after / "state.db")) as machine:
-        assert all(wipe_state(machine))
+        assert all(wipe_deleted_data(machine))
     old, new = (before / "state.db").read_bytes(), (after / "state.db").read_bytes()
     assert len(old) == len(new)
     assert old != new
@@ -118,9 +118,9 @@ def test_database_stays_valid_whichever_wiped_sectors_survive_a_power_loss(tmp_p
 
 def test_corrupt_page_is_reported_and_not_wiped(driver: Driver) -> None:
     write_and_forget(driver, [40], count=20)
-    assert driver.machine.empty_wal()
+    assert driver.machine.try_empty_wal()
     with driver.path.open("r+b") as file:
         file.seek(2 * PAGE_BYTES + 5)  # where the cells of the first table begin
         file.write(b"\x0f\xff")
     with pytest.raises(CorruptData, match="page 3"):
-        all(wipe_state(driver.machine))
+        all(wipe_deleted_data(driver.machine))

@@ -143,7 +143,7 @@ def test_compaction_replaces_inline_bytes_with_a_chunk(sealed: Driver) -> None:
     whole = ref_of(b"abcdef")
     assert sealed.read("/f") == [whole, b"ghi"]
     assert sealed.read("/f", 1) == [ChunkRef(whole.digest, 3)]
-    assert sealed.reader.chunks_by_seq(0, 10) == [(1, whole)]
+    assert sealed.reader.chunks_in_sequence_order(0, 10) == [(1, whole)]
     assert sealed.reader.find_compactable_inline_bytes(sealed.stat("/f").inode, 6) is None
     append(sealed, "/f", b"j")
     assert sealed.read("/f") == [whole, b"ghij"]
@@ -173,7 +173,7 @@ def test_prefix_of_a_chunk_is_exported_without_a_digest(sealed: Driver) -> None:
 
 def test_chunk_is_used_by_exactly_the_versions_that_include_part_of_it(sealed: Driver) -> None:
     sealed.do(Append("/f", 100, upload=upload(sealed, chunk(1))))
-    held = sealed.reader.chunk_uses({chunk(1).digest})
+    held = sealed.reader.find_chunk_uses({chunk(1).digest})
     assert [(each.kind, each.size, each.chunk_bytes) for each in held] == [("file", 109, 100)]
-    held = sealed.reader.chunk_uses({ref_of(b"abcdef").digest})
+    held = sealed.reader.find_chunk_uses({ref_of(b"abcdef").digest})
     assert [(each.size, each.chunk_bytes) for each in held] == [(109, 6), (3, 3), (6, 6), (9, 6)]

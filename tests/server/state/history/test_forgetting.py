@@ -28,7 +28,7 @@ from raftfs.server.state import (
     UploadBegin,
     UploadChunk,
     encode,
-    required_format,
+    min_format_for_command,
 )
 from tests.server.state.driver import Driver, chunk
 from tests.server.state.history.test_history import DAY_MS, prune_all
@@ -217,7 +217,7 @@ def test_forget_requires_format_3(tmp_path: Path) -> None:
         return StateMachine(path, version=2)
 
     def apply(command: Command) -> Code:
-        return driver.apply_entry(encode(Envelope(command, 1, format=required_format(command))))[0].code
+        return driver.apply_entry(encode(Envelope(command, 1, format=min_format_for_command(command))))[0].code
 
     with Driver(tmp_path / "state.db", open_with_format_2) as driver:
         first, second = write_versions(driver, count=2)

@@ -177,13 +177,13 @@ def reuse_fencing_tokens(machine: StateMachine) -> None:
 
 def trust_the_command_clock(machine: StateMachine) -> None:
     """Let the state's time go backwards with a new leader's clock."""
-    original = machine._check_token_and_key
+    original = machine._check_token_and_find_replay
 
     def admit(envelope: Envelope) -> Result | None:
         machine._meta.clock_ms = 0
         return original(envelope)
 
-    machine._check_token_and_key = admit  # type: ignore[method-assign]
+    machine._check_token_and_find_replay = admit  # type: ignore[method-assign]
 
 
 @pytest.mark.parametrize("plant", [accept_every_claim, reuse_fencing_tokens, trust_the_command_clock])

@@ -24,8 +24,8 @@ from raftfs.server.state import (
     Remove,
     Rename,
     ReturnDelegation,
-    check_copy,
     copy_database,
+    verify_database_copy,
 )
 from tests.server.state.driver import Driver, open_test_machine
 
@@ -64,7 +64,7 @@ def test_database_copy_with_locks_passes_its_check_unless_a_value_is_null(driver
     driver.do(LockSet("/f", lease(driver), 1, "write", 0, 10))
     copy_database(driver.path, copy := driver.path.with_name("copy.db"))
     for check in ("quick_check", "integrity_check"):
-        assert check_copy(copy, check) == driver.reader.applied_position()
+        assert verify_database_copy(copy, check) == driver.reader.applied_position()
 
     def run(*statements: str) -> None:
         with closing(sqlite3.connect(copy)) as db:
@@ -74,7 +74,7 @@ def test_database_copy_with_locks_passes_its_check_unless_a_value_is_null(driver
     run(declare.format("is_write INTEGER NOT NULL", "is_write INTEGER"))
     run("UPDATE lock SET is_write = NULL", declare.format("is_write INTEGER", "is_write INTEGER NOT NULL"))
     with pytest.raises(CorruptData, match=r"NULL value in lock\.is_write"):
-        check_copy(copy)
+        verify_database_copy(copy)
 
 
 def test_locks_end_with_their_lease(driver: Driver) -> None:

@@ -23,9 +23,9 @@ from raftfs.server.state import (
     Rename,
     SetMetadata,
     Undelete,
-    changes_for_prefix,
+    changes_seen_under_prefix,
 )
-from raftfs.server.state.queries.events import MovedOut
+from raftfs.server.state.queries.events import MovedOutOfWatchedTree
 from tests.server.state.driver import Driver, open_test_machine
 
 EXPECTED_CHANGES: list[tuple[Command, Change]] = [
@@ -119,13 +119,13 @@ def test_watch_of_a_subtree_reveals_no_paths_outside_it() -> None:
     inside = directory_change("renamed", "/a/b/c", "/a/b/d")
     expected = {
         inside: inside,
-        directory_change("renamed", "/a/b/c", "/secret"): MovedOut("removed", "/a/b/c", True, 0, 7),
+        directory_change("renamed", "/a/b/c", "/secret"): MovedOutOfWatchedTree("removed", "/a/b/c", True, 0, 7),
         directory_change("copied", "/a/b/c", "/secret"): None,
         directory_change("renamed", "/secret", "/a/b/c", replaced=True): Change(
             "copied", "/a/b/c", True, 0, 7, replaced=True
         ),
         directory_change("copied", "/secret", "/a/b"): Change("copied", "/a/b", True, 0, 7),
-        directory_change("renamed", "/a", "/secret"): MovedOut("reset", "/a/b", True, 0, 0),
+        directory_change("renamed", "/a", "/secret"): MovedOutOfWatchedTree("reset", "/a/b", True, 0, 0),
         directory_change("renamed", "/secret", "/a"): reset,
         directory_change("copied", "/a", "/secret"): None,
         directory_change("copied", "/secret", "/a"): reset,
@@ -137,22 +137,22 @@ def test_watch_of_a_subtree_reveals_no_paths_outside_it() -> None:
         Change("created", "/a/bc", False, 0, 1): None,
     }
     for change, seen in expected.items():
-        assert changes_for_prefix([change], "/a/b") == ([] if seen is None else [seen]), change
-        assert changes_for_prefix([change], "/") == [change]
+        assert changes_seen_under_prefix([change], "/a/b") == ([] if seen is None else [seen]), change
+        assert changes_seen_under_prefix([change], "/") == [change]
 
 
 def test_revision_at_maps_event_times_to_revisions(tmp_path: Path) -> None:
     with Driver(tmp_path / "state.db", partial(open_test_machine, events_min=0)) as driver:
-        assert driver.reader.revision_at(0) == 0
+        assert driver.reader.revision_at_time(0) == 0
         for name in "abc":
             driver.put(f"/{name}/{name}", parents=True)
         times = {event.revision: event.time_ms for event in driver.reader.events(0)}
-        assert {revision: driver.reader.revision_at(time_ms) for revision, time_ms in times.items()} == {
+        assert {revision: driver.reader.revision_at_time(time_ms) for revision, time_ms in times.items()} == {
             r: r for r in times
         }
-        assert driver.reader.revision_at(min(times.values()) - 1) == 0
-        assert driver.reader.revision_at(driver.now_ms + 1000) == max(times)
+        assert driver.reader.revision_at_time(min(times.values()) - 1) == 0
+        assert driver.reader.revision_at_time(driver.now_ms + 1000) == max(times)
         driver.now_ms += limits.EVENT_AGE_MS_MAX + 10
         driver.do(Remove("/nothing"))
-        assert driver.reader.revision_at(driver.now_ms - 1000) == max(times), "nothing has changed since"
-        assert driver.reader.revision_at(max(times.values())) == 0, "the beginning of their minute"
+        assert driver.reader.revision_at_time(driver.now_ms - 1000) == max(times), "nothing has changed since"
+        assert driver.reader.revision_at_time(max(times.values())) == 0, "the beginning of their minute"

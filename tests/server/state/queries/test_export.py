@@ -22,7 +22,7 @@ from raftfs.server.state import (
     UploadBegin,
     UploadChunk,
 )
-from raftfs.server.state.queries.export import Export
+from raftfs.server.state.queries.export import SubtreeExport
 from raftfs.server.state.storage import namespace, schema
 from tests.server.state.driver import Driver, chunk
 
@@ -106,7 +106,7 @@ def test_all_pages_show_the_revision_of_the_first(tree: Driver, limit: int) -> N
 
 def test_file_with_many_chunks_spans_several_pages(tree: Driver) -> None:
     revision = tree.machine.revision
-    export = Export("/", None, revision, None, page_bytes=SMALL_PAGE_BYTES)
+    export = SubtreeExport("/", None, revision, None, page_bytes=SMALL_PAGE_BYTES)
     db = schema.open_reader(tree.path)
     top = namespace.find(db, "/")
     assert top is not None
@@ -193,7 +193,7 @@ def test_appends_compacted_between_two_pages_are_exported_once(driver: Driver) -
     assert root is not None
     found, cursor = list[ExportedEntry](), None
     while cursor is not None or not found:
-        page = Export("/", revision, revision, None, SMALL_PAGE_BYTES).read(db, root, cursor, 100)
+        page = SubtreeExport("/", revision, revision, None, SMALL_PAGE_BYTES).read(db, root, cursor, 100)
         if not found:
             found, cursor = list(page.entries), page.next
             tail = driver.reader.find_compactable_inline_bytes(driver.stat("/log").inode, size)

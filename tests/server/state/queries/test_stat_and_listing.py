@@ -7,8 +7,8 @@ import pytest
 from raftfs import limits
 from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, NotFound
 from raftfs.server.state import CommitFile, Copy, Envelope, MakeDirectory, Remove, Rename, SetMetadata, encode
-from raftfs.server.state.queries.glob import Glob
-from raftfs.server.state.queries.listing import ListingQuery, encode_cursor
+from raftfs.server.state.queries.glob import GlobMatcher
+from raftfs.server.state.queries.listing import ListingQuery, encode_listing_cursor
 from tests.server.state.driver import Driver
 
 
@@ -147,11 +147,11 @@ def test_malformed_cursor_is_rejected(tree: Driver, cursor: str) -> None:
 def test_forged_cursor_is_rejected(tree: Driver, revision: int, last: list[str]) -> None:
     query = ListingQuery("/a", True, None)
     with pytest.raises(InvalidRequest):
-        tree.reader.list("/a", limit=1, recursive=True, cursor=encode_cursor(query, revision, last))
+        tree.reader.list("/a", limit=1, recursive=True, cursor=encode_listing_cursor(query, revision, last))
 
 
 def test_listing_resumes_after_an_entry_that_does_not_exist(tree: Driver) -> None:
-    cursor = encode_cursor(ListingQuery("/a", True, None), tree.machine.revision, ["", "x"])
+    cursor = encode_listing_cursor(ListingQuery("/a", True, None), tree.machine.revision, ["", "x"])
     continued = tree.reader.list("/a", limit=100, recursive=True, cursor=cursor)
     assert continued.entries == tree.reader.list("/a", limit=100, recursive=True).entries != []
 
@@ -227,17 +227,17 @@ def test_glob_with_a_slash_requires_a_recursive_listing(tree: Driver) -> None:
 
 
 def test_pathological_glob_does_not_backtrack_exponentially() -> None:
-    glob = Glob("*a" * 400 + "/" + "**/" * 50 + "b")
+    glob = GlobMatcher("*a" * 400 + "/" + "**/" * 50 + "b")
     positions = glob.start()
     for name in ["a" * 255] * 200:
         positions = glob.step(positions, name)
-    assert not glob.accepts(positions)
+    assert not glob.is_match(positions)
 
 
 def test_consecutive_double_stars_are_collapsed() -> None:
-    glob = Glob("**/" * 300 + "b")
+    glob = GlobMatcher("**/" * 300 + "b")
     assert len(glob.start()) == 2
-    assert glob.accepts(glob.step(glob.step(glob.start(), "a"), "b"))
+    assert glob.is_match(glob.step(glob.step(glob.start(), "a"), "b"))
 
 
 def test_page_with_few_matches_ends_early(driver: Driver) -> None:

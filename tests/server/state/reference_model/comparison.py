@@ -313,7 +313,7 @@ class Comparison(RuleBasedStateMachine):
         ranges, copied = [], ()
         for content in (found.content, upload) if also_own else (found.content,):
             stop = 2**40 if content == upload else found.stat.size
-            chunks, _ = self.driver.reader.reusable_chunks(content, 0, stop, 9)
+            chunks, _ = self.driver.reader.find_reusable_chunks(content, 0, stop, 9)
             if chunks:
                 _, offset, chunk = chunks[first % len(chunks)]
                 ranges.append(ContentRange(content, offset, chunk.length))
@@ -406,7 +406,7 @@ class Comparison(RuleBasedStateMachine):
         applied = self.driver.reader.applied_position()
         assert applied.revision == self.driver.machine.revision == self.model.revision
         self.compare_tree(None)
-        held = {ref for _, ref in self.driver.reader.chunks_by_seq(0, 100)}
+        held = {ref for _, ref in self.driver.reader.chunks_in_sequence_order(0, 100)}
         assert held == set(self.driver.reader.chunks_by_digest(b"", 100))
         check_references(self.driver.reader)
         self.compare_quotas()
@@ -419,7 +419,7 @@ class Comparison(RuleBasedStateMachine):
                     expected.path, expected.offset, expected.expires_at_ms
                 )  # fmt: skip
         for key in ("k1", "k2", "k3"):
-            stored = self.driver.reader.stored_result(key)
+            stored = self.driver.reader.find_idempotent_result(key)
             assert (stored and stored[0]) == (self.model.outcomes[key][0] if key in self.model.outcomes else None)
 
     def compare_quotas(self) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from raftfs.errors import Pruned
-from raftfs.server.state import Change, Event, Reader, changes_for_prefix
+from raftfs.server.state import Change, Event, Reader, changes_seen_under_prefix
 from tests.server.state.reference_model.entries import ModelEntry, Names, split
 
 Shape = tuple[bool, int]
@@ -41,7 +41,7 @@ class Mirror:
         return names[: len(self.top)] == self.top
 
     def _apply_event(self, event: Event, reader: Reader) -> None:
-        changes = changes_for_prefix(event.changes, self.prefix)
+        changes = changes_seen_under_prefix(event.changes, self.prefix)
         if len(changes) > 1 and any(change.kind in _KINDS_NEEDING_RESCAN and not change.source for change in changes):
             # A rescan at the event's revision also reflects the event's later changes.
             self._rescan(self.top, reader, event.revision)

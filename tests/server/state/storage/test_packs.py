@@ -31,18 +31,18 @@ from raftfs.server.state import (
     copy_database,
     encode,
 )
-from raftfs.server.state.storage.pack_writer import PackSizes
+from raftfs.server.state.storage.pack_writer import PackSizeLimits
 from raftfs.server.state.storage.packs import PackLocation
 from raftfs.server.state.storage.repacking import DiskPressure
 from tests.server.state.driver import Driver
 from tests.server.state.table_dump import dump_rows
 from tests.support.stages import quick_first
 
-SMALL_PACKS = PackSizes(content_bytes_min=10, pack_bytes_max=20_000)
-NO_PACKS = PackSizes(content_bytes_min=10**6)
+SMALL_PACKS = PackSizeLimits(content_bytes_min=10, pack_bytes_max=20_000)
+NO_PACKS = PackSizeLimits(content_bytes_min=10**6)
 
 
-def open_machine(path: Path, sizes: PackSizes = SMALL_PACKS) -> StateMachine:
+def open_machine(path: Path, sizes: PackSizeLimits = SMALL_PACKS) -> StateMachine:
     return StateMachine(path, version=FORMAT_VERSION, packs=sizes)
 
 
@@ -163,7 +163,7 @@ def test_pack_corruption_is_reported_with_file_and_offset(driver: Driver) -> Non
     message = rf"{path.name} is corrupt at offset 3008"
     with pytest.raises(CorruptData, match=message):
         driver.read("/b")
-    last, size, errors = driver.reader.verify_contents(0)
+    last, size, errors = driver.reader.verify_packed_contents(0)
     assert (last, size, len(errors)) == (None, 6_000, 1)
     assert errors[0].detail.endswith(message)
     assert not copy_database(driver.path, driver.path.with_name("copy.db"))

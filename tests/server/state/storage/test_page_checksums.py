@@ -23,7 +23,7 @@ from raftfs.errors import CorruptData
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.commands import CommitFile, Envelope, MakeDirectory, Remove, encode
 from raftfs.server.state.storage import page_checksums, schema
-from raftfs.server.state.storage.pack_writer import PackSizes
+from raftfs.server.state.storage.pack_writer import PackSizeLimits
 from tests.server.state.table_dump import dump_rows
 from tests.support.stages import quick_first
 
@@ -79,7 +79,7 @@ def hash_rows(path: Path) -> str:
 
 
 def open_machine(path: Path) -> StateMachine:
-    return StateMachine(path, version=FORMAT_VERSION, packs=PackSizes(pack_bytes_max=100_000))
+    return StateMachine(path, version=FORMAT_VERSION, packs=PackSizeLimits(pack_bytes_max=100_000))
 
 
 class StoppedState:
@@ -161,7 +161,7 @@ def open_and_classify(
         if "state.db-packs" not in error.detail:
             raise
         with closing(Reader(directory / "state.db")) as reader:
-            assert reader.verify_contents(0)[2], "the scrub does not find it"
+            assert reader.verify_packed_contents(0)[2], "the scrub does not find it"
         return "found by a read"
     finally:
         machine.close()
@@ -254,7 +254,7 @@ def test_checksums_lost_in_a_crash_are_rewritten(tmp_path: Path, shorter: bool) 
     """The crash preserved the new header but not the checksums; with ``shorter``, not the file's length either."""
     live, dead = tmp_path / "live", tmp_path / "dead"
     live.mkdir()
-    machine = StateMachine(live / "state.db", version=FORMAT_VERSION, packs=PackSizes(content_bytes_min=100_000))
+    machine = StateMachine(live / "state.db", version=FORMAT_VERSION, packs=PackSizeLimits(content_bytes_min=100_000))
     machine.apply(1, 1, [random_envelope(1)])
     machine.checkpoint()
     before = (live / "state.db-sums").read_bytes()
@@ -285,9 +285,9 @@ def test_database_larger_than_1_gib_opens(tmp_path: Path) -> None:
     path = tmp_path / "state.db"
     with closing(StateMachine(path, version=FORMAT_VERSION)) as machine:
         for content in range(1, 18):
-            with machine.local_transaction() as (db, _):
+            with machine.node_local_transaction() as (db, _):
                 db.execute("INSERT INTO content VALUES (?, zeroblob(?))", (content, 2**26))
-            assert machine.empty_wal()
+            assert machine.try_empty_wal()
     with closing(StateMachine(path)) as machine:
         assert machine.verify_pages(page_checksums.LOCK_PAGE - 1, 3) == 3
     path.unlink()

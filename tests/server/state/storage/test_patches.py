@@ -28,7 +28,7 @@ from raftfs.server.state import (
     UploadBegin,
     UploadChunk,
 )
-from raftfs.server.state.queries.export import Export
+from raftfs.server.state.queries.export import SubtreeExport
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.patches import apply_patches
 from tests.server.state.driver import Driver
@@ -114,7 +114,7 @@ def test_compaction_changes_no_file_and_keeps_later_patches(files):
     assert (files.driver.stat("/f"), files.read("/f")[:8]) == (before, b"earlater")
     left = files.reader.patched_content(files.reader.open("/f").content)
     assert (left.base, left.patches, left.bytes, left.chunks) == (early, 1, 5, 1)
-    assert left.accepts_patches(1000)
+    assert left.accepts_more_patches(1000)
 
 
 @pytest.mark.parametrize(
@@ -158,7 +158,7 @@ def test_compaction_with_a_short_upload_is_rejected(files):
 def test_chunk_uses_include_files_patched_over_the_chunk(files):
     files.put("/f", b"a" * 100 + b"b" * 100)
     files.driver.do(files.patch_command("/f", 200, Patch(0, b"x")))
-    uses = files.reader.chunk_uses({blake3(b"b" * 100).digest()})
+    uses = files.reader.find_chunk_uses({blake3(b"b" * 100).digest()})
     assert [(use.kind, use.path) for use in uses] == [("file", "/f"), ("version", "/f")]
 
 
@@ -236,7 +236,7 @@ def test_export_in_small_pages_covers_every_byte_once(files):
     files.driver.do(files.patch_command("/f", 2050, Patch(150, b"x"), Patch(1990, bytes(60))))
     files.driver.do(Append("/f", 300, upload=files.upload(b"a" * 300)))
     data = data[:150] + b"x" + data[151:1990] + bytes(60) + b"a" * 300
-    db, export = files.reader._db, Export("/f", None, files.driver.machine.revision, None, page_bytes=200)
+    db, export = files.reader._db, SubtreeExport("/f", None, files.driver.machine.revision, None, page_bytes=200)
     at, cursor, pages = 0, None, 0
     while not pages or cursor:
         page = export.read(db, namespace.find(db, "/f"), cursor, 10)

@@ -11,8 +11,17 @@ import pytest
 
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import StorageFull
-from raftfs.server.state import Append, CommitFile, Prune, ReclaimResult, Remove, SetSettings, StateMachine, Transaction
-from raftfs.server.state.storage.pack_writer import PackSizes
+from raftfs.server.state import (
+    Append,
+    CommitFile,
+    Prune,
+    ReclaimProgress,
+    Remove,
+    SetSettings,
+    StateMachine,
+    Transaction,
+)
+from raftfs.server.state.storage.pack_writer import PackSizeLimits
 from raftfs.server.state.storage.repacking import DiskPressure
 from tests.server.state.driver import Driver
 from tests.support.host_resources import fill_disk
@@ -22,7 +31,7 @@ KIB, MIB = 2**10, 2**20
 
 
 def machine_factory(pack_bytes: int) -> Callable[[Path], StateMachine]:
-    return lambda path: StateMachine(path, version=FORMAT_VERSION, packs=PackSizes(pack_bytes_max=pack_bytes))
+    return lambda path: StateMachine(path, version=FORMAT_VERSION, packs=PackSizeLimits(pack_bytes_max=pack_bytes))
 
 
 @pytest.fixture
@@ -59,14 +68,16 @@ def free_bytes(disk: Path) -> int:
 def leave_free(driver: Driver, size: int) -> None:
     """Fill the disk except for ``size`` bytes, as another program might."""
     disk = driver.path.parent
-    driver.machine.empty_wal()
+    driver.machine.try_empty_wal()
     (disk / "kept").write_bytes(bytes(size))
     fill_disk(disk)
     (disk / "kept").unlink()
 
 
 def reclaim(driver: Driver) -> None:
-    while driver.machine.reclaim_disk_space(free_bytes(driver.path.parent), DiskPressure.FULL) is not ReclaimResult.ALL:
+    while (
+        driver.machine.reclaim_disk_space(free_bytes(driver.path.parent), DiskPressure.FULL) is not ReclaimProgress.ALL
+    ):
         pass
 
 
@@ -98,7 +109,7 @@ def test_step_that_runs_out_of_space_changes_nothing_and_blocks_nothing(disk: Pa
         leave_free(driver, 256 * KIB)
         with pytest.raises(StorageFull):
             driver.reclaim(DiskPressure.FULL)  # as under a disk quota, which the reported free space ignores
-        assert driver.machine.empty_wal()
+        assert driver.machine.try_empty_wal()
         assert free_bytes(disk) > 200 * KIB, "the failed step has returned what it took"
         driver.do(Remove("/1"))
         assert driver.read("/199") == file_data(199, 20_000)
@@ -114,8 +125,8 @@ def test_dead_packs_are_deleted_before_anything_is_copied(tmp_path: Path) -> Non
         remove_files(driver, [*range(3), *range(10, 17), *range(20, 30)])
         prune(driver)
         deleted = list[str]()
-        while driver.machine.reclaim_disk_space(2**30, DiskPressure.FULL) is ReclaimResult.PART:
-            driver.machine.empty_wal()
+        while driver.machine.reclaim_disk_space(2**30, DiskPressure.FULL) is ReclaimProgress.PART:
+            driver.machine.try_empty_wal()
             if (gone := sorted(before.keys() - pack_sizes(driver).keys() - set(deleted))) == ["3.pack"]:
                 assert pack_sizes(driver) == {name: size for name, size in before.items() if name != "3.pack"}
             deleted += gone
@@ -132,7 +143,7 @@ def test_power_failure_after_any_step_loses_nothing(tmp_path: Path) -> None:
         prune(driver)
         driver.machine.checkpoint()
         steps = 0
-        while driver.machine.reclaim_disk_space(256 * KIB, DiskPressure.FULL) is ReclaimResult.PART:
+        while driver.machine.reclaim_disk_space(256 * KIB, DiskPressure.FULL) is ReclaimProgress.PART:
             steps += 1
             for lost in (["*-shm"], ["*-shm", "*-wal"]):
                 dead = shutil.copytree(live, tmp_path / f"{steps}.{len(lost)}", ignore=shutil.ignore_patterns(*lost))
@@ -146,12 +157,12 @@ def test_pack_is_not_truncated_while_a_reader_may_need_it(tmp_path: Path) -> Non
         create_files(driver, 40, 5_000)
         remove_files(driver, [*range(0, 40, 2)])
         prune(driver)
-        driver.machine.empty_wal()
+        driver.machine.try_empty_wal()
         with driver.reader.transaction():
             driver.reader.applied_position()
-            while (result := driver.machine.reclaim_disk_space(256 * KIB, DiskPressure.FULL)) is ReclaimResult.PART:
+            while (result := driver.machine.reclaim_disk_space(256 * KIB, DiskPressure.FULL)) is ReclaimProgress.PART:
                 pass
-            assert result is ReclaimResult.BLOCKED
+            assert result is ReclaimProgress.BLOCKED
             assert sum(pack_sizes(driver).values()) < 50 * 5_000, "nothing more is copied meanwhile"
             assert all(driver.read(f"/{number}") == file_data(number, 5_000) for number in range(1, 40, 2))
         driver.reclaim(DiskPressure.FULL)

@@ -49,7 +49,7 @@ def test_recent_times_are_exact_and_older_times_round_down_to_the_minute(tmp_pat
         exact = {DAY_MS - 1: 5, DAY_MS: 6, DAY_MS + 9_999: 6, DAY_MS + 10_000: 7, 2 * DAY_MS: 7}
         minutes = {-1: 0, 0: 0, 15_000: 0, MINUTE_MS: 2, 75_000: 2, 2 * MINUTE_MS: 4, 299_999: 4, 6 * MINUTE_MS: 5}
         for time_ms, revision in {**exact, **minutes}.items():
-            assert driver.reader.revision_at(NOON_MS + time_ms) == revision, time_ms
+            assert driver.reader.revision_at_time(NOON_MS + time_ms) == revision, time_ms
 
 
 def test_minutes_are_pruned_with_the_history(tmp_path: Path) -> None:
@@ -60,9 +60,9 @@ def test_minutes_are_pruned_with_the_history(tmp_path: Path) -> None:
         create_directories_at(driver, 4 * MINUTE_MS, 10 * DAY_MS, 20 * DAY_MS, 30 * DAY_MS)
         driver.do(Prune(), at_ms=NOON_MS + 40 * DAY_MS)
         with pytest.raises(Pruned):
-            driver.reader.revision_at(NOON_MS + MINUTE_MS)
-        assert driver.reader.revision_at(NOON_MS + 4 * MINUTE_MS) == 4
-        assert driver.reader.revision_at(NOON_MS + 10 * DAY_MS) == 5
+            driver.reader.revision_at_time(NOON_MS + MINUTE_MS)
+        assert driver.reader.revision_at_time(NOON_MS + 4 * MINUTE_MS) == 4
+        assert driver.reader.revision_at_time(NOON_MS + 10 * DAY_MS) == 5
 
 
 def test_setting_the_clock_back_deletes_future_minutes(tmp_path: Path) -> None:
@@ -70,8 +70,8 @@ def test_setting_the_clock_back_deletes_future_minutes(tmp_path: Path) -> None:
         create_directories_at(driver, 0, 365 * DAY_MS)
         assert driver.do(SetClock(NOON_MS + MINUTE_MS), at_ms=NOON_MS).code is Code.OK
         create_directories_at(driver, 2 * MINUTE_MS, 3 * MINUTE_MS, DAY_MS, 2 * DAY_MS)
-        assert driver.reader.revision_at(NOON_MS + 3 * MINUTE_MS) == 3
-        assert driver.reader.revision_at(NOON_MS + 4 * MINUTE_MS) == 4
+        assert driver.reader.revision_at_time(NOON_MS + 3 * MINUTE_MS) == 3
+        assert driver.reader.revision_at_time(NOON_MS + 4 * MINUTE_MS) == 4
 
 
 def test_format_switch_backfills_minutes_and_removals_from_events(tmp_path: Path) -> None:
