@@ -141,7 +141,7 @@ def with_client_options(command: Callable[..., None]) -> Callable[..., None]:
 
 
 def with_read_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Like ``with_client_options``, plus the consistency and revision options that ``read_options`` returns."""
+    """Like ``with_client_options``, plus the consistency and revision options that ``read_option_kwargs`` returns."""
     return _add_options_to_command(
         command, _declare_read_options, _declare_json_option, _declare_connection_options, change=_shorten_help
     )

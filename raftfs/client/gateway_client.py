@@ -45,7 +45,7 @@ class KeyListingEntry(msgspec.Struct, gc=False):
 
 
 class KeyListingPage(msgspec.Struct):
-    """One page of a listing in S3 key order: an ``EntryList`` whose entries are ``ListedEntry`` objects."""
+    """One page of a listing in S3 key order: an ``EntryList`` whose entries are ``KeyListingEntry`` objects."""
 
     entries: list[KeyListingEntry]
     next: str | None

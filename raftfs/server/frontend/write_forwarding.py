@@ -277,7 +277,7 @@ class ForwardedWrite:
 
     async def _wait_for_response(self, leader: str, sending: Coroutine[Any, Any, NodeResponse]) -> NodeResponse:
         """Wait for the leader's response. Whenever the request stalls, query the other nodes for a leader change.
-        Raises ATTEMPT_ERRORS and _NoResponse."""
+        Raises ATTEMPT_ERRORS and _NoResponseError."""
         task = asyncio.ensure_future(sending)
         loop, body = asyncio.get_running_loop(), self._request.body
         adapt = self._directory.adaptive_timeout.load_adjusted_timeout_s

@@ -337,7 +337,7 @@ class SimNetwork:
         except RaftfsError as error:
             result = error
         except Exception as error:
-            result = RaftfsError(f"internal error: {type(error).__name__}")  # as BulkServer reports it
+            result = RaftfsError(f"internal error: {type(error).__name__}")  # as PeerRpcServer reports it
         await self._wait_until_reachable(target.name, source.name)
         when = self.loop.now_s + self.latency_s(target.name, source.name)
         self.loop.call_at_loop_time(when, _resolve_future, response, result, context=source.process.context)

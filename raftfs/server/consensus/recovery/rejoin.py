@@ -69,8 +69,9 @@ class _CatchUpTarget(msgspec.Struct, frozen=True):
 class Rejoin:
     """Drives a member through the stages of a rejoin. Does nothing while ``mark.stage`` is None.
 
-    ``verified_index`` and ``adopt``: see ``Raft.verified_index`` and ``Raft.adopt_term``. ``known_voters``: see
-    ``RaftHooks``. ``voters()`` returns the index and the voters of the newest configuration in the log.
+    ``verified_index`` and ``adopt``: see ``Raft.leader_matched_index`` and ``Raft.adopt_term``.
+    ``known_voters``: see ``RaftHooks``. ``voters()`` returns the index and the voters of the newest
+    configuration in the log.
     """
 
     def __init__(

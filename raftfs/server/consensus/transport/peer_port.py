@@ -501,7 +501,7 @@ class PeerTransport:
                 try:
                     self._on_outgoing_opened(peer, channel, connection)
                     while await frames.get() is not None:
-                        pass  # the peer sends only bulk responses here, and BulkClient receives those
+                        pass  # the peer sends only bulk responses here, and PeerRpcClient receives those
                 finally:
                     self._on_outgoing_lost(peer, channel)
                     connection.abort()

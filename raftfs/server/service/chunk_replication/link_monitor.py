@@ -42,8 +42,8 @@ class LinkMonitor:
 
     @contextmanager
     def track_transfer_wait(self, members: Callable[[], Iterable[str]]) -> Iterator[Callable[[], float]]:
-        """Register the ``with`` block as waiting for transfers with ``members()``, for ``is_transferring``. Yield a
-        function that returns when bytes last moved to or from those members."""
+        """Register the ``with`` block as waiting for transfers with ``members()``, for ``is_awaiting_active_transfer``.
+        Yield a function that returns when bytes last moved to or from those members."""
 
         def moved_s() -> float:
             return self.last_activity_s(members())

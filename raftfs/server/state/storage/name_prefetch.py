@@ -40,7 +40,7 @@ class NamePrefetcher:
         self._cache.clear()
 
     def lookup(self, directory: str, parent: int, name: str) -> int | None:
-        """Like ``namespace.lookup``, but batched. ``directory``: the path of ``parent``."""
+        """Like ``namespace.lookup_inode``, but batched. ``directory``: the path of ``parent``."""
         key = parent, name
         if key not in self._cache:
             names = self._expected.get(directory, ())
