@@ -147,11 +147,11 @@ def test_cluster_time_is_not_trusted_right_after_a_clock_step() -> None:
     assert not alone.clocks.is_safe_for_expiry
     alone.now_s += CLOCK_PROVED_S
     assert alone.clocks.is_safe_for_expiry
-    alone.local_clock_ahead_ms = 20_000  # distrusted for as long as the step was
+    alone.ahead_ms = 20_000  # distrusted for as long as the step was
     alone.clocks.time_ms()
     assert not alone.clocks.is_safe_for_expiry
     alone.now_s += 20
-    assert alone.clocks.is_trusted
+    assert alone.clocks.is_safe_for_expiry
 
 
 def test_clock_step_stays_pending_until_the_clock_is_corrected() -> None:
