@@ -29,7 +29,7 @@ UNFINISHED_DIR: Final = "unfinished"
 MANIFEST_SUFFIX: Final = ".jsonl"
 
 
-class BackupDirectoryMarker(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class DirectoryMarker(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The content of the file that identifies a backup directory: its format and the ID of the backed-up cluster."""
 
     raftfs_backups: int
@@ -42,7 +42,7 @@ class BackupDirectoryMarker(msgspec.Struct, frozen=True, forbid_unknown_fields=T
 class Source(Protocol):
     """A backup directory or tar file, opened for reading."""
 
-    mark: BackupDirectoryMarker
+    mark: DirectoryMarker
     """The format version of the backups, and the ID of their cluster."""
 
     def names(self) -> list[str]:
@@ -85,10 +85,10 @@ def object_path(digest: str) -> str:
     return f"{OBJECTS_DIR}/{digest[:2]}/{digest}"
 
 
-def parse_marker_file(data: bytes, where: str) -> BackupDirectoryMarker:
+def parse_marker_file(data: bytes, where: str) -> DirectoryMarker:
     """Decode and validate the marker file of a backup directory. Raises CorruptData, DataTooNew."""
     try:
-        mark = msgspec.json.decode(data, type=BackupDirectoryMarker)
+        mark = msgspec.json.decode(data, type=DirectoryMarker)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise CorruptData(f"{where} is corrupt: {describe_decode_error(error)}") from None
     if mark.raftfs_backups > FORMAT:
@@ -133,7 +133,7 @@ class BackupDirectory:
                     raise InvalidRequest(
                         f"{path} is not empty and is not a raftfs backup directory: choose another directory"
                     )
-                fsync.write_durably(marker, BackupDirectoryMarker(FORMAT, cluster_id).encode())
+                fsync.write_durably(marker, DirectoryMarker(FORMAT, cluster_id).encode())
             found = cls(path, exclusive=True)
             if found.mark.cluster_id != cluster_id:
                 found.close()
