@@ -48,7 +48,7 @@ run: dev  ## install into .venv and run three nodes and a frontend until Ctrl-C
 dev:  ## make .venv with raftfs in it, linked to this work tree
 	@$(ENVIRONMENT)
 
-test:  ## lint, types, import rules, quick tests and one real cluster: 6 to 9 minutes
+test:  ## lint, types, import rules, quick tests and one real cluster: under 6 minutes
 	@$(ENVIRONMENT) test
 	@$(TOGETHER) check-style check-types check-imports pytest-quick
 

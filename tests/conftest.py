@@ -11,9 +11,10 @@ import pytest
 from hypothesis import settings
 
 TESTS_ROOT = Path(__file__).parent
-CLUSTER_TEST_DIRS = tuple(TESTS_ROOT / name for name in ("dashboard", "fsspec", "mount"))
+CLUSTER_TEST_DIRS = tuple(TESTS_ROOT / name for name in ("dashboard", "follow", "fsspec", "mount"))
 CLUSTER_TEST_DIRS += tuple(
-    TESTS_ROOT / "system" / name for name in ("corruption", "faults", "install", "operations", "upgrades")
+    TESTS_ROOT / "system" / name
+    for name in ("corruption", "faults", "install", "operations", "security", "tls", "upgrades")
 )
 
 # Use the same examples in every run: a new example could expose an old bug while an unrelated change is being tested.
