@@ -123,12 +123,12 @@ class RetryQueue:
         found = {
             failure
             for path in job.affected_paths
-            for near in self._overlapping_failed_paths(path, job)
+            for near in self._overlap_candidates(path, job)
             for failure in self._failures_by_path.get(near, ())
         }
         return sorted(found, key=lambda failure: failure.file)
 
-    def _overlapping_failed_paths(self, path: str, job: ExecJob) -> Iterator[str]:
+    def _overlap_candidates(self, path: str, job: ExecJob) -> Iterator[str]:
         if job.type != "file":
             yield from (known for known in self._failures_by_path if paths.is_inside(known, path))
         while path != paths.ROOT:

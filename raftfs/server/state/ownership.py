@@ -90,7 +90,7 @@ class OwnershipGuard:
     # Leases and locks
 
     def _guard_lease_acquire(self, command: LeaseAcquire, handler: CommandHandler) -> Result:
-        if self._is_fair_share_enforced() and find_lease(self._db, command.name, self._meta.clock_ms) is None:
+        if self._is_caller_limited() and find_lease(self._db, command.name, self._meta.clock_ms) is None:
             self._enforce_fair_share("lease", self._meta.rules.leases_max)
         result = handler(command)
         assert result.lease is not None, "the handler returns the new lease"
@@ -109,13 +109,13 @@ class OwnershipGuard:
         self._check_file_lock_access(command)
         for number in (command.owner, command.start, command.stop):
             check_range("owner, start or stop of a lock", number, 0, INTEGER_MAX)
-        if self._is_fair_share_enforced() and (command.kind != "none" or self._unlock_splits_a_lock(command)):
+        if self._is_caller_limited() and (command.kind != "none" or self._unlock_splits_a_lock(command)):
             self._enforce_fair_share("lock", self._meta.rules.leases_max, command.lease.token)
         return handler(command)
 
     def _guard_delegate(self, command: Delegate, handler: CommandHandler) -> Result:
         self._check_file_lock_access(command)
-        if self._is_fair_share_enforced():
+        if self._is_caller_limited():
             self._enforce_fair_share("lock", self._meta.rules.leases_max, command.lease.token)
         return handler(command)
 
@@ -123,7 +123,7 @@ class OwnershipGuard:
         """Return a delegation if the caller may change the file's locks. The locks that it reports were already granted
         locally, so they may exceed the caller's fair share by a quarter of the limit on locks."""
         self._check_file_lock_access(command)
-        if command.locks and self._is_fair_share_enforced():
+        if command.locks and self._is_caller_limited():
             limit = self._meta.rules.leases_max
             self._enforce_fair_share("lock", limit + limit // 2 - len(command.locks), command.lease.token)
         return handler(command)
@@ -179,7 +179,7 @@ class OwnershipGuard:
         return result
 
     def _guard_token_create(self, command: TokenCreate, handler: CommandHandler) -> Result:
-        is_limited = self._is_fair_share_enforced()
+        is_limited = self._is_caller_limited()
         if is_limited and find_token(self._db, name=command.name) is None:
             self._enforce_fair_share("token", self._meta.rules.tokens_max)
         result = handler(command)
@@ -201,7 +201,7 @@ class OwnershipGuard:
         if found is None or (command.files, command.bytes) == (None, None):
             return handler(command)
         is_new = self._db.execute("SELECT 1 FROM quota WHERE inode = ?", (found.inode,)).fetchone() is None
-        if is_new and self._is_fair_share_enforced():
+        if is_new and self._is_caller_limited():
             self._enforce_fair_share("quota", self._meta.rules.quotas_max)
         result = handler(command)
         if is_new:
@@ -211,7 +211,7 @@ class OwnershipGuard:
     def _guard_snapshot_change(self, command: SnapshotCreate | SnapshotDelete, handler: CommandHandler) -> Result:
         """Create or delete a snapshot, and record the owner of a new one. An administrator may change any snapshot. A
         token that may only read the whole tree (such as a backup job's) may not change other tokens' snapshots."""
-        if self._is_fair_share_enforced():
+        if self._is_caller_limited():
             if self._db.execute("SELECT 1 FROM snapshot WHERE name = ?", (command.name,)).fetchone() is None:
                 if isinstance(command, SnapshotCreate):
                     self._enforce_fair_share("snapshot", self._meta.rules.snapshots_max)
@@ -226,7 +226,7 @@ class OwnershipGuard:
 
     # The owner table
 
-    def _is_fair_share_enforced(self) -> bool:
+    def _is_caller_limited(self) -> bool:
         return not token_has_role(self._db, self._meta.token, "admin", paths.ROOT)
 
     def _find_owner_token(self, kind: str, key: int | str) -> int | None:

@@ -2,9 +2,9 @@
 
 A member that does not own a chunk's slot evicts its replica only after the chunk has been *put* to every owner:
 
-1. It requests confirmations from the owners in its latest table. An owner confirms if ``may_confirm`` allows it, after
-   treating the request as a put of an existing chunk (``ChunkStore.confirm``): it reads and verifies the chunk,
-   restarts its grace period and makes its name durable.
+1. It requests confirmations from the owners in its latest table. An owner confirms if ``may_confirm_replicas`` allows
+   it, after treating the request as a put of an existing chunk (``ChunkStore.confirm``): it reads and verifies the
+   chunk, restarts its grace period and makes its name durable.
 2. With the chunk's directory locked, it evicts the replica if all ``CONDITIONS`` hold and (as the chunk store checks)
    the chunk is not pinned and was not put locally since the request. Confirming a replica counts as a put.
 
