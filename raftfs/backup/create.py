@@ -27,7 +27,7 @@ from raftfs.backup.tar import TarWriter
 from raftfs.client import AsyncClient
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry, TreePage
-from raftfs.client.progress import ProgressCallback, TransferProgress
+from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.disk import fsync
 from raftfs.disk.private_files import open_private
 from raftfs.errors import AlreadyExists, BadAnswer, CorruptData, Diverged, InvalidRequest, NotFound, Pruned
@@ -144,7 +144,7 @@ class _BackupRun:
         concurrency: int,
     ) -> None:
         self._client, self._target, self._catalog = client, target, catalog
-        self._tally, self._concurrency = TransferProgress(report, None, 0), concurrency
+        self._tally, self._concurrency = Tally(report, None, 0), concurrency
         self._revision = 0
         self._new_objects = self._new_bytes = 0
 

@@ -25,7 +25,7 @@ from raftfs.client import AsyncClient
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.http.body import Body, BytesBody
-from raftfs.client.progress import ProgressCallback, TransferProgress
+from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.disk.file_attributes import undo_inherited
 from raftfs.errors import AlreadyExists, Conflict, CorruptData, Forbidden, InvalidRequest, NotFound, PreconditionFailed
 
@@ -135,7 +135,7 @@ class _RestoreRun:
             with suppress(Forbidden):  # without permission to read everything, continue without a pinned revision
                 pinned = await stack.enter_async_context(pinned_revision(self._client))
             revisions = [await self._check_conflicts(top, target, pinned) for top, target in roots]
-            tally = TransferProgress(report, self._size, self._files)
+            tally = Tally(report, self._size, self._files)
             for (top, target), revision in zip(roots, revisions, strict=True):
                 await self._restore_subtree(top, target, revision, tally, concurrency)
         reached = 0
@@ -191,9 +191,7 @@ class _RestoreRun:
 
     # Writing
 
-    async def _restore_subtree(
-        self, top: str, target: str, revision: int, tally: TransferProgress, concurrency: int
-    ) -> None:
+    async def _restore_subtree(self, top: str, target: str, revision: int, tally: Tally, concurrency: int) -> None:
         async with aclosing(self._iter_pairs(top, target, ClusterTree(self._client, target, revision))) as pairs:
             lock = asyncio.Lock()
 

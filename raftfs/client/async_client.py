@@ -22,7 +22,7 @@ from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.local import names as local_names
 from raftfs.client.local import temporary_files
 from raftfs.client.options import Configured, StrPath
-from raftfs.client.progress import ProgressCallback, TransferProgress, progress_reporter
+from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
 from raftfs.client.time_parsing import Moment
 from raftfs.models import Consistency, Entry
 from raftfs.paths import StorePath
@@ -98,7 +98,7 @@ class AsyncClient(FileTransferMixin):
             await asyncio.to_thread(open_local_body, local) if isinstance(local, (str, PathLike)) else make_body(local)
         )
         with progress_reporter(progress, name) as report:
-            tally = TransferProgress(report, body.size, 1)
+            tally = Tally(report, body.size, 1)
             return await self._upload_file(
                 name, body, tally, timeout,
                 if_absent=if_absent, if_match=if_match, content_type=content_type, metadata=metadata,
@@ -131,7 +131,7 @@ class AsyncClient(FileTransferMixin):
         query = encoding.read_query_params(consistency, max_staleness, revision)
         target = _download_destination(local, name) if isinstance(local, (str, PathLike)) else local
         with progress_reporter(progress, name) as report:
-            tally = TransferProgress(report, None, 1)
+            tally = Tally(report, None, 1)
             with adding_hints_to_errors(is_a_directory="use get_tree to download a directory"):
                 async with enforce_call_timeout(timeout):
                     return await self._download_file(name, target, query, tally, timeout)
@@ -355,7 +355,7 @@ class AsyncClient(FileTransferMixin):
         abandoned = await asyncio.to_thread(temporary_files.find_abandoned, map(to_local, [top, *directories]))
         with progress_reporter(progress, top) as report:
             sizes = {entry.path: entry.size for entry in files}
-            tally = TransferProgress(report, sum(sizes.values()), len(sizes))
+            tally = Tally(report, sum(sizes.values()), len(sizes))
             await self.fetch_files(top, sizes, to_local, tally, concurrency, revision=revision, consistency=consistency)
         abandoned = [path for path in abandoned if path.relative_to(local).as_posix() not in names]
         await asyncio.to_thread(temporary_files.remove_abandoned_downloads, abandoned)

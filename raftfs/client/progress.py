@@ -31,7 +31,7 @@ ProgressCallback: TypeAlias = Callable[[Progress], object]
 """Called frequently on the client's event loop (a separate thread for ``Client``), so it should return quickly."""
 
 
-class TransferProgress:
+class Tally:
     """Sums the progress of all files of a transfer, and reports the total to a callback."""
 
     def __init__(self, report: ProgressCallback | None, total_bytes: int | None, total_files: int) -> None:

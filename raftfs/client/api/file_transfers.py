@@ -19,7 +19,7 @@ from raftfs.client.http.body import Body, PathBody, open_local_body
 from raftfs.client.http.download import open_download
 from raftfs.client.http.encoding import Ack
 from raftfs.client.http.upload_records import find_or_create_upload
-from raftfs.client.progress import ProgressCallback, TransferProgress
+from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.disk.file_attributes import metadata_for_mode
 from raftfs.errors import DeadlineExceeded, Forbidden, RaftfsError, Unauthorized, Unavailable
 from raftfs.models import Consistency, Entry
@@ -34,7 +34,7 @@ class FileTransferMixin(StoreCalls):
         self,
         name: str,
         body: Body,
-        tally: TransferProgress,
+        tally: Tally,
         timeout: float | None,
         content_type: str | None = None,
         metadata: Mapping[str, str] | None = None,
@@ -61,7 +61,7 @@ class FileTransferMixin(StoreCalls):
         return entry
 
     async def _download_file(
-        self, name: str, local: Path | IO[bytes], query: Mapping[str, str], tally: TransferProgress, timeout: float
+        self, name: str, local: Path | IO[bytes], query: Mapping[str, str], tally: Tally, timeout: float
         | None, changed_ns: int | None = None,
     ) -> int:  # fmt: skip
         """Download one file and return its size. ``changed_ns``: the modification time to set, or None for now."""
@@ -94,7 +94,7 @@ class FileTransferMixin(StoreCalls):
         """
         conditions = conditions or {}
         sent: dict[str, int] = {}
-        tally = TransferProgress(report, sum(size for _, _, size in files), len(files))
+        tally = Tally(report, sum(size for _, _, size in files), len(files))
         batcher, time_s = transfer.FileBatcher(files), asyncio.get_running_loop().time
 
         def record_sent(name: str, result: Entry | OperationResult) -> None:
@@ -141,7 +141,7 @@ class FileTransferMixin(StoreCalls):
     async def _upload_batch(
         self,
         files: list[LocalFile],
-        tally: TransferProgress,
+        tally: Tally,
         get_metadata: transfer.MetadataFromStat,
         conditions: Mapping[str, Mapping[str, Any]],
     ) -> dict[str, OperationResult]:
@@ -171,7 +171,7 @@ class FileTransferMixin(StoreCalls):
         return dict(zip(contents, results, strict=True))
 
     async def fetch_files(
-        self, top: str, sizes: dict[str, int], place: Callable[[str], Path], tally: TransferProgress, concurrency: int,
+        self, top: str, sizes: dict[str, int], place: Callable[[str], Path], tally: Tally, concurrency: int,
         *, revision: int | None, consistency: Consistency = "linearizable", together: bool = True,
         changed_ns: Mapping[str, int] | None = None,
     ) -> None:  # fmt: skip

@@ -31,7 +31,7 @@ from raftfs.client.local import names as local_names
 from raftfs.client.local import symlinks, temporary_files
 from raftfs.client.local.filters import ExcludeRules
 from raftfs.client.local.names import ancestor_paths
-from raftfs.client.progress import ProgressCallback, TransferProgress, progress_reporter
+from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
 from raftfs.client.synchronization import deletion_limit
 from raftfs.disk.file_attributes import execution_changes, is_executable, metadata_for_stat, read_attributes
 from raftfs.errors import (
@@ -394,7 +394,7 @@ async def sync_from_store(client: FileTransferMixin, top: str, local: Path, opti
     await asyncio.to_thread(transfer.create_directories, dirs)
     abandoned = await asyncio.to_thread(temporary_files.find_abandoned, dirs)
     with progress_reporter(options.progress, top) as report:
-        tally = TransferProgress(report, sum(sizes.values()), len(sizes))
+        tally = Tally(report, sum(sizes.values()), len(sizes))
         needed = {name: files[name] for name in sizes}
         together = 2 * len(sizes) > len(files)
         await _download_files(client, top, needed, to_local, tally, options.concurrency, revision, together=together)
@@ -427,7 +427,7 @@ def _plan_symlink_replacement(
 
 
 async def _download_files(
-    client: FileTransferMixin, top: str, files: RemoteEntries, to_local: Callable[[str], Path], tally: TransferProgress,
+    client: FileTransferMixin, top: str, files: RemoteEntries, to_local: Callable[[str], Path], tally: Tally,
     concurrency: int, revision: int, *, together: bool,
 ) -> None:  # fmt: skip
     """Download the large files one at a time, each in concurrent chunks, and then all other files."""

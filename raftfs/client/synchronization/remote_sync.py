@@ -21,7 +21,7 @@ from raftfs.client.http.body import SeekableBody
 from raftfs.client.http.endpoints import LEADER_REQUEST
 from raftfs.client.http.responses import parse_model, read_response
 from raftfs.client.options import Configured, create_client_ignoring_env
-from raftfs.client.progress import TransferProgress, progress_reporter
+from raftfs.client.progress import Tally, progress_reporter
 from raftfs.client.synchronization.local_sync import (
     RemoteEntries,
     SyncOptions,
@@ -154,7 +154,7 @@ class _RemoteSyncRun:
                 if path != paths.ROOT:
                     await self._target_client.mkdir(path, parents=True, exist_ok=True)
         with progress_reporter(self._options.progress, self._target) as report:
-            tally = TransferProgress(report, sum(sizes.values()), len(sizes))
+            tally = Tally(report, sum(sizes.values()), len(sizes))
 
             batches = transfer.FileBatcher([(Path(name), name, size) for name, size in sizes.items()])
 
@@ -187,7 +187,7 @@ class _RemoteSyncRun:
                 return False
         return True
 
-    async def _try_copy_batch(self, entries: list[TreeEntry], tally: TransferProgress) -> bool:
+    async def _try_copy_batch(self, entries: list[TreeEntry], tally: Tally) -> bool:
         """Copy small files in one transaction. Return False if the store rejects it; the caller then copies the files
         individually, so that only the offending file fails."""
         transaction = Transaction()
@@ -221,7 +221,7 @@ class _RemoteSyncRun:
         known = self._target_entries.get(paths.relative_to(entry.path, self._source))
         return undo_inherited(_metadata_for_copy(entry), known.metadata if known else {})
 
-    async def _copy_file(self, name: str, entry: TreeEntry, tally: TransferProgress) -> None:
+    async def _copy_file(self, name: str, entry: TreeEntry, tally: Tally) -> None:
         path = paths.join(self._target, name)
         moved = tally.progress_callback_for_file(path)
         parts: list[Slice | _RemoteFileRangeBody]

@@ -16,7 +16,7 @@ from raftfs.client.api.file_transfers import FileTransferMixin
 from raftfs.client.api.transfer import BothSummary
 from raftfs.client.local import names, temporary_files
 from raftfs.client.local.filters import ExcludeRules
-from raftfs.client.progress import ProgressCallback, TransferProgress, progress_reporter
+from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
 from raftfs.client.synchronization import deletion_limit
 from raftfs.client.synchronization.local_sync import entry_mtime_ns, is_directory_by_path, remove_remote_entries
 from raftfs.client.synchronization.remote_sync import fetch_cluster_id
@@ -233,7 +233,7 @@ class _TwoWayRun:
         sizes = {entry.path: entry.size for entry in entries.values()}
         try:
             await self._client.fetch_files(
-                self._top, sizes, staged.__getitem__, TransferProgress(report, sum(sizes.values()), len(sizes)),
+                self._top, sizes, staged.__getitem__, Tally(report, sum(sizes.values()), len(sizes)),
                 self._concurrency, revision=self._record.revision, together=2 * len(entries) > len(plan.stored),
                 changed_ns={entry.path: entry_mtime_ns(entry) for entry in entries.values()},
             )  # fmt: skip
