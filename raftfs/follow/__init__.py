@@ -28,4 +28,4 @@ __all__ = [
     "switch_over",
 ]
 
-change_sites, go_back = switch_over, fail_back  # the names in release 0.1.2
+Rate, change_sites, go_back = ScheduledRateLimit, switch_over, fail_back  # the names in release 0.1.2
