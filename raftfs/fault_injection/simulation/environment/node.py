@@ -71,6 +71,11 @@ class EmptyChunkStore(SimChunkStore):
     def put(self, digest: bytes, data: Data, *, verified: bool = False) -> bool:
         raise NotImplementedError("there are no large files in this simulation")
 
+    def pin(self, *digests: bytes) -> None:
+        pass
+
+    unpin = pin
+
     def has(self, digest: bytes) -> bool:
         return False
 
