@@ -1,4 +1,4 @@
-"""What a benchmark set works with: its options, scratch directory, rounds and results."""
+"""The context of a benchmark set: its options, scratch directory, rounds and results."""
 
 from __future__ import annotations
 
