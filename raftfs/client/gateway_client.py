@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import replace
 from functools import cached_property
 from typing import Final, TypeVar
+from urllib.parse import quote
 
 import msgspec
 
@@ -18,10 +19,11 @@ from raftfs.client.http.download import Download, open_download_with_entry
 from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.pending_read import PendingRead, ResponseCallback
 from raftfs.client.http.request import Request
-from raftfs.client.http.responses import parse_entry, read_response
+from raftfs.client.http.responses import parse_entry, read_response, read_response_as_model
+from raftfs.client.options import Options
 from raftfs.errors import BadAnswer
 from raftfs.http import header_names
-from raftfs.models import Entry, EntryList, EntryType, UploadList, VersionList
+from raftfs.models import Entry, EntryList, EntryType, S3Secret, UploadList, VersionList
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.outgoing.sessions import NodeResponse
 from raftfs.paths import StorePath
@@ -65,6 +67,17 @@ class _AnonymousTransport(MultiplexedTransport):
 
     def start_read(self, method: str, target: str, on_response: ResponseCallback) -> PendingRead | None:
         return None  # the request would lack the "public" parameter
+
+
+class _S3KeyTransport(MultiplexedTransport):
+    def __init__(self, options: Options, key_digest: bytes) -> None:
+        super().__init__(options)
+        self._authorization = f"{header_names.S3_KEY_SCHEME} {key_digest.hex()}"
+
+    def _build_headers(self, request: Request) -> dict[str, str]:
+        headers = super()._build_headers(request)
+        headers["Authorization"] = self._authorization
+        return headers
 
 
 class GatewayClient(AsyncClient):
@@ -114,6 +127,15 @@ class GatewayClient(AsyncClient):
         headers = encoding.condition_headers(if_match)
         request = Request("DELETE", encoding.file_url_path(path), headers=headers, mutation=True)
         return await self._transport.send(request, consume)
+
+    async def read_s3_secret(self, name: str) -> tuple[str, bool]:
+        """Return the secret of an S3 key, and whether all nodes reject an ``S3KeyClient`` whose key is revoked."""
+
+        async def consume(response: NodeResponse) -> tuple[str, bool]:
+            found = await read_response_as_model(S3Secret, response)
+            return found.secret, header_names.CHECKS_S3_KEYS in response.headers
+
+        return await self._transport.send(Request("GET", f"/v1/tokens/{quote(name, safe='')}/s3"), consume)
 
     async def first_entry_in_key_order(self, path: StorePath) -> Entry | None:
         """Return a directory's first entry in S3 key order: the directory itself if it is empty or has metadata."""
@@ -177,3 +199,14 @@ class AnonymousClient(GatewayClient):
     @cached_property
     def _transport(self) -> MultiplexedTransport:
         return _AnonymousTransport(self.options)
+
+
+class S3KeyClient(GatewayClient):
+    """A client for a cluster without access control. Its requests name an S3 key, by the digest of the key's token."""
+
+    def __init__(self, options: Options, key_digest: bytes) -> None:
+        self.options, self._key_digest = options, key_digest
+
+    @cached_property
+    def _transport(self) -> MultiplexedTransport:
+        return _S3KeyTransport(self.options, self._key_digest)

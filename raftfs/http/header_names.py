@@ -27,6 +27,11 @@ META_PREFIX: Final = "Raftfs-Meta-"
 IDEMPOTENCY_KEY: Final = "Idempotency-Key"
 REPLAYED: Final = "Idempotent-Replayed"
 PARENT_EMPTY: Final = "Raftfs-Parent-Empty"  # a hint for the S3 gateway, not part of the public API
+S3_KEY_SCHEME: Final = "Raftfs-S3-Key"
+"""The Authorization scheme with which an S3 gateway names a key, by its token's digest, to nodes without access
+control. Not part of the public API."""
+CHECKS_S3_KEYS: Final = "Raftfs-Checks-S3-Keys"
+"""Sent with the secret of an S3 key if all nodes reject requests that name a revoked key with ``S3_KEY_SCHEME``."""
 REPR_DIGEST: Final = "Repr-Digest"
 CERTIFICATE: Final = "Raftfs-Certificate"
 """Set by a forwarder: the common name in the client's certificate. Trusted only if the node recognises the forwarder's

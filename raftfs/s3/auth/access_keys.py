@@ -8,10 +8,10 @@ import time
 from functools import partial
 from typing import Final
 
-from raftfs.client.gateway_client import AnonymousClient, GatewayClient
+from raftfs.client.gateway_client import AnonymousClient, GatewayClient, S3KeyClient
 from raftfs.client.options import Options, create_client_ignoring_env
 from raftfs.errors import NotFound
-from raftfs.net.tokens import s3_token
+from raftfs.net.tokens import digest_of, s3_token
 
 _CACHE_TTL_S: Final = 10.0
 _CACHED_KEYS_MAX: Final = 10_000
@@ -19,11 +19,11 @@ _CACHED_KEYS_MAX: Final = 10_000
 
 class AccessKeyCache:
     """A cache of the access keys that this gateway has seen. ``options`` holds the gateway's own endpoints and
-    credentials. Without credentials, the cluster has no access control and all keys share ``gateway_store``.
+    credentials. Without credentials, the cluster has no access control.
 
-    Revocation takes effect with the next request. With access control the nodes reject a revoked key's token, so
-    secrets can be cached. Without it the gateway is the only guard: every request waits for a linearizable read of the
-    secret that was sent after the request arrived.
+    Revocation takes effect with the next request. If ``nodes_check_tokens``, the nodes reject the requests of a revoked
+    key's client, so secrets can be cached. Otherwise (older nodes without access control, or nodes that ignore the
+    gateway's credentials) every request waits for a linearizable read of the secret, sent after the request arrived.
     """
 
     def __init__(self, options: Options) -> None:
@@ -46,7 +46,7 @@ class AccessKeyCache:
         return self._options.endpoints
 
     async def get_secret(self, access_key: str) -> str | None:
-        """Return the key's secret, or None for an unknown key. The cache is used only if access control is on."""
+        """Return the key's secret, or None for an unknown key. The cache is used only if the nodes check keys."""
         cached = self.cached_secret(access_key) if self.nodes_check_tokens else None
         return cached or await self.fetch_secret(access_key)
 
@@ -67,11 +67,13 @@ class AccessKeyCache:
         self._reads_in_flight[access_key] = self._queued_reads.pop(access_key)
         now_s = time.monotonic()
         try:
-            secret = await self.gateway_store.token_s3_secret(access_key)
+            secret, nodes_check_keys = await self.gateway_store.read_s3_secret(access_key)
         except NotFound:  # a missing key is not cached, as it may be created at any moment
             self._secrets.pop(access_key, None)
             return None
-        if self._has_credentials and (self._auth_checked_s is None or now_s - self._auth_checked_s >= _CACHE_TTL_S):
+        if not self._has_credentials:
+            self.nodes_check_tokens = nodes_check_keys
+        elif self._auth_checked_s is None or now_s - self._auth_checked_s >= _CACHE_TTL_S:
             self.nodes_check_tokens = (await self.gateway_store.whoami()).name is not None
             self._auth_checked_s = now_s
         if len(self._secrets) >= _CACHED_KEYS_MAX:
@@ -93,12 +95,16 @@ class AccessKeyCache:
         return None
 
     def client_for_secret(self, secret: str) -> GatewayClient:
-        if not self._has_credentials:
-            return self.gateway_store
         if secret not in self._stores:
-            options = dataclasses.replace(self._options, token=s3_token(secret))
-            self._stores[secret] = GatewayClient.from_options(options)
+            self._stores[secret] = self._create_client(s3_token(secret))
         return self._stores[secret]
+
+    def _create_client(self, token: str) -> GatewayClient:
+        if self._has_credentials:
+            return GatewayClient.from_options(dataclasses.replace(self._options, token=token))
+        digest = digest_of(token)
+        assert digest is not None
+        return S3KeyClient(self._options, digest)
 
     async def close(self) -> None:
         reads = [*self._queued_reads.values(), *self._reads_in_flight.values()]

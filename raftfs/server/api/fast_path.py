@@ -7,6 +7,7 @@ one read barrier; those that arrive during that wait share the next.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from contextlib import nullcontext
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Final, Protocol
@@ -19,6 +20,7 @@ from raftfs.http.fast_path import Continuation, FastPathCall, return_or_raise
 from raftfs.http.http11 import encode_response
 from raftfs.http.interned_headers import InternedHeaders
 from raftfs.http.response import Response
+from raftfs.server.api.access.s3_keys import find_key_caller
 from raftfs.server.api.files.reading import file_response, head_response
 from raftfs.server.api.files.writing import file_deleted_response, put_file_command, put_response, revision_headers
 from raftfs.server.api.protocol.entry_fields import parse_idempotency_key
@@ -44,6 +46,15 @@ _GETS_PER_BATCH_MAX: Final = 64  # served before yielding to the event loop
 def _parse_put_headers(headers: InternedHeaders, parents: bool) -> tuple[CommitFile, str | None]:
     """Return the command (without path and data) and the idempotency key that the headers of a PUT specify."""
     return put_file_command(headers, parents), parse_idempotency_key(headers)
+
+
+def _send_response(respond: Callable[[Result], Response], call: FastPathCall, result: Result) -> None:
+    response = respond(result)
+    call.respond(response, encode_response(response))
+
+
+async def _await_response(respond: Callable[[Result], Response], proposal: asyncio.Future[Result]) -> Response:
+    return respond(raise_if_rejected(await proposal))
 
 
 class SlowPathApp(Protocol):
@@ -78,14 +89,17 @@ class NodeFastPath:
         if auth is not None:
             if (caller := auth.authorize_from_local_state(request)) is None:
                 return None
-        elif not self._allows_anonymous(request.headers):
+        elif self._allows_anonymous(request.headers):
+            caller = find_key_caller(self._service.access, request)  # an error declines the request
+        else:
             return None
         resume: Continuation = partial(self._app.resume_on_slow_path, request, caller)
         try:
-            if auth is None or caller is None:
+            if caller is None:
                 pending = self._propose_put_or_delete(call, caller) if request.write else None
             else:
-                auth.rate_limit_and_record_caller(request, caller)
+                if auth is not None:
+                    auth.rate_limit_and_record_caller(request, caller)
                 with self._service.access.acting_as(caller):
                     pending = self._propose_put_or_delete(call, caller) if request.write else None
         except RaftfsError as error:
@@ -103,51 +117,44 @@ class NodeFastPath:
 
     def _propose_put_or_delete(self, call: FastPathCall, caller: Caller | None) -> PreparedWrite:
         """Propose the write to Raft. Return a function that awaits its response, in case the slow path takes over."""
-        return self._propose_put(call) if call.request.method == "PUT" else self._propose_delete(call, caller)
-
-    def _propose_delete(self, call: FastPathCall, caller: Caller | None) -> PreparedWrite:
         request = call.request
-        write = WriteOptions(parse_idempotency_key(request.headers) or request.spare_key, request.timeout_s)
-        proposal = self._service.proposer.propose_idempotent_nowait(Remove(request.path, "file", False, None), write)
+        assert isinstance(request.headers, InternedHeaders), "fast-path requests have interned headers"
+        if request.method == "DELETE":
+            respond = partial(self._deletion_response, request.path, caller)
+            remove, key = Remove(request.path, "file", False, None), parse_idempotency_key(request.headers)
+            return partial(_await_response, respond, self._propose(call, remove, key, partial(_send_response, respond)))
+        data = request.body.bytes_or_stream()
+        assert isinstance(data, bytes), "fast-path requests have complete bodies"
+        command, key = _parse_put_headers(request.headers, request.query_contains("parents=true"))
+        command = replace(command, path=request.path, size=len(data), data=data)
+        return partial(put_response, command, self._propose(call, command, key, self._send_entry))
 
-        def respond(result: Result) -> Response:
-            return file_deleted_response(self._service.reader, request.path, raise_if_rejected(result), caller)
+    def _propose(
+        self, call: FastPathCall, command: CommitFile | Remove, key: str | None,
+        send: Callable[[FastPathCall, Result], None],
+    ) -> asyncio.Future[Result]:  # fmt: skip
+        """Propose a command, and ``send`` the response once it has been applied."""
 
-        def on_done(_: asyncio.Future[Result]) -> None:
+        def on_done(proposal: asyncio.Future[Result]) -> None:
             try:
-                response = respond(proposal.result())
-                call.respond(response, encode_response(response))
+                send(call, raise_if_rejected(proposal.result()))
             except (Exception, asyncio.CancelledError):  # the slow path sees the same error and handles it
                 call.fall_back_to_slow_path()
 
-        async def wait() -> Response:
-            return respond(await proposal)
-
-        proposal.add_done_callback(on_done)
-        return wait
-
-    def _propose_put(self, call: FastPathCall) -> PreparedWrite:
-        request = call.request
-        data = request.body.bytes_or_stream()
-        assert isinstance(data, bytes), "fast-path requests have complete bodies"
-        assert isinstance(request.headers, InternedHeaders), "fast-path requests have interned headers"
-        command, key = _parse_put_headers(request.headers, request.query_contains("parents=true"))
-        command = replace(command, path=request.path, size=len(data), data=data)
-        write = WriteOptions(key or request.spare_key, request.timeout_s)
+        write = WriteOptions(key or call.request.spare_key, call.request.timeout_s)
         proposal = self._service.proposer.propose_idempotent_nowait(command, write)
-        proposal.add_done_callback(partial(self._on_put_done, call))
-        return partial(put_response, command, proposal)
+        proposal.add_done_callback(on_done)
+        return proposal
 
-    def _on_put_done(self, call: FastPathCall, proposal: asyncio.Future[Result]) -> None:
-        try:
-            result = raise_if_rejected(proposal.result())
-            status, data = encode_entry_response(result)
-            if self._app.has_audit_log:  # the audit log needs only the status and revision
-                call.respond(Response(status=status, headers=revision_headers(result)), data)
-            else:
-                call.relay_raw_response(status, data)
-        except (Exception, asyncio.CancelledError):  # the slow path sees the same error and handles it
-            call.fall_back_to_slow_path()
+    def _deletion_response(self, path: str, caller: Caller | None, result: Result) -> Response:
+        return file_deleted_response(self._service.reader, path, result, caller)
+
+    def _send_entry(self, call: FastPathCall, result: Result) -> None:
+        status, data = encode_entry_response(result)
+        if self._app.has_audit_log:  # the audit log needs only the status and revision
+            call.respond(Response(status=status, headers=revision_headers(result)), data)
+        else:
+            call.relay_raw_response(status, data)
 
     async def _serve_queued_reads(self) -> None:
         try:

@@ -26,6 +26,8 @@ from tests.s3.test_notifications import wait_for
 from tests.server.api.test_fast_path import requires_fast_path
 from tests.support.clusters import SMALL_RESERVE_BYTES
 
+without_access_control = pytest.mark.parametrize("ways", ["no access control"], indirect=True)
+
 
 @pytest.fixture(scope="module", params=["access control", "no access control", "a token that the nodes ignore"])
 def ways(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[GatewayPair]:
@@ -101,3 +103,23 @@ def test_replaced_key_works_immediately_and_its_old_secret_does_not(ways: Gatewa
     new = new_key(ways, "replaced")
     assert exchange(new.url, signed(new, "/bucket/k")).endswith(b"kept")
     assert exchange(old.url, signed(old, "/bucket/k")).startswith(b"HTTP/1.1 403 ")
+
+
+@without_access_control
+def test_secret_is_not_read_for_each_request(ways: GatewayPair) -> None:
+    s3 = new_key(ways, "cached").client()
+    before = ways.node_request_count("token/s3")
+    for _ in range(10):
+        s3.put_object(Bucket="bucket", Key="cached", Body=b"x")
+        s3.head_object(Bucket="bucket", Key="cached")
+    assert 1 <= ways.node_request_count("token/s3") - before <= 3
+
+
+@without_access_control
+def test_key_has_no_permissions_or_limits_without_access_control(ways: GatewayPair) -> None:
+    fs = ways.endpoint.fs
+    secret = fs.token_create("narrow", ["reader:/other"], s3=True, expires_s=3600, requests_per_s=1)
+    s3 = ways.endpoint._replace(key="narrow", secret=secret).client()
+    for _ in range(5):
+        s3.put_object(Bucket="bucket", Key="published", Body=b"x", ACL="public-read")
+    assert [share.expires_ms for share in fs.shares()] == [None]

@@ -6,9 +6,10 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from raftfs.errors import AlreadyExists, NotFound
-from raftfs.http import Request, Response, json_response
+from raftfs.http import Request, Response, header_names, json_response
 from raftfs.models import S3Secret, TokenEntry, TokenList, TokenRequest, Whoami
 from raftfs.paths import ROOT, normalize
+from raftfs.server.api.access.s3_keys import S3_KEY_CHECK_SINCE
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.parameters import FLAG_SCHEMA
@@ -95,7 +96,8 @@ class TokenRoutes(RouteGroup):
         secret = self.service.access.s3_secret(request.path)
         if secret is None:
             raise NotFound(f"there is no S3 key {request.path!r}")
-        return json_response({"secret": secret})
+        checks_keys = current_caller() is None and self.service.reader.applied_position().format >= S3_KEY_CHECK_SINCE
+        return json_response({"secret": secret}, headers={header_names.CHECKS_S3_KEYS: "true"} if checks_keys else None)
 
     @json_write_endpoint(
         "DELETE /v1/tokens/{name}",

@@ -1,0 +1,56 @@
+"""Revocation of S3 keys on a node without access control.
+
+An S3 gateway names the key of each request in the Authorization header. The node rejects a revoked key exactly as it
+would a revoked token, but applies neither the key's permissions nor its rate limit. This authenticates nobody: it only
+saves the gateway a separate read of the key for each request.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable
+from functools import lru_cache
+from typing import Final
+
+from raftfs.errors import Unauthorized
+from raftfs.http import Request, Response, header_names
+from raftfs.server.service.authorization import ALL_PERMISSIONS, AccessControl, Caller
+
+S3_KEY_CHECK_SINCE: Final = 5
+"""The first format in which all members run a release that checks S3 keys. Older releases ignore the header."""
+_KEY_HEADER: Final = re.compile(rf"{header_names.S3_KEY_SCHEME} ([0-9a-f]{{64}})")
+_SHARE_ROUTES: Final = ("shares", "share")
+
+
+def find_key_caller(access: AccessControl, request: Request) -> Caller | None:
+    """Return the caller for the request's S3 key, or None if it names none. Raises Unauthorized if the key is not in
+    this node's state, which may be outdated."""
+    if (digest := _key_digest(request.headers.get("Authorization"))) is None:
+        return None
+    if (found := access.find_caller(digest)) is None:
+        raise Unauthorized("the S3 key is unknown to this node")
+    return _unrestricted(found)
+
+
+async def run_with_key(
+    access: AccessControl, request: Request, handler: Callable[[Request], Awaitable[Response]]
+) -> Response:
+    """Run a handler, provided that the request's S3 key, if any, is valid. Raises Unauthorized, Unavailable."""
+    if (digest := _key_digest(request.headers.get("Authorization"))) is None:
+        return await handler(request)
+    caller = _unrestricted(await access.authenticate(digest=digest, timeout_s=request.remaining_s()))
+    with access.acting_as(caller, counted=False):
+        if request.route not in _SHARE_ROUTES:
+            return await handler(request)
+        await access.require_valid_caller(request.remaining_s())
+    return await handler(request)  # a share that belonged to the key would expire with it
+
+
+def _unrestricted(caller: Caller) -> Caller:
+    return Caller(caller.name, ALL_PERMISSIONS, caller.token)
+
+
+@lru_cache(256)
+def _key_digest(header: str | None) -> bytes | None:
+    found = None if header is None else _KEY_HEADER.fullmatch(header)
+    return None if found is None else bytes.fromhex(found[1])
