@@ -20,6 +20,7 @@ from raftfs.limits import HEADERS_MAX
 
 _REQUEST_LINE: Final = re.compile(rb"(GET|HEAD|PUT|POST|PATCH|DELETE) (/[!-~]*) HTTP/1\.1\r\n")
 _HEADER_LINES: Final = re.compile(rb"(?:[\w!#$%&'*+.^`|~-]+:[ \t]*(?:[!-~][ -~\t]*)?\r\n)*", re.ASCII)
+_HEADER_FIELD: Final = re.compile(r"([^:]+):[ \t]*((?:.*[!-~])?)[ \t]*\r\n")
 _SPECIAL_HEADERS: Final = frozenset({"transfer-encoding", "expect", "upgrade", "connection", "te", "trailer"})
 _REASON_PHRASES: Final = {status.value: status.phrase for status in HTTPStatus}
 # An ``istr`` key is faster to look up than a ``str``.
@@ -61,19 +62,23 @@ def _parse_headers(lines: bytes) -> tuple[InternedHeaders, int | None, bool] | N
     is cached, because clients mostly repeat the same headers."""
     if _HEADER_LINES.fullmatch(lines) is None:
         return None
-    headers: CIMultiDict[str] = CIMultiDict()
-    names = set()
-    for line in lines.decode().split("\r\n")[:-1]:
-        name, _, value = line.partition(":")
-        names.add(name.lower())
-        headers.add(name, value.strip(" \t"))
-    if len(names) != len(headers) or len(names) > HEADERS_MAX or "host" not in names:
+    headers = InternedHeaders(CIMultiDict(_HEADER_FIELD.findall(lines.decode())))
+    if (special := _find_special_headers(tuple(headers))) is None:
         return None
-    text = headers.get("Content-Length", "0")
-    length = int(text) if is_digits(text) and "transfer-encoding" not in names else None
-    special = names & _SPECIAL_HEADERS
+    text = headers.get(_LENGTH_HEADER)
+    length = None if "transfer-encoding" in special else 0 if text is None else int(text) if is_digits(text) else None
     is_simple = not special or (special == {"connection"} and headers["Connection"].lower() == "keep-alive")
-    return InternedHeaders(headers), length, is_simple
+    return headers, length, is_simple
+
+
+@lru_cache(_HEADER_CACHE_SIZE)
+def _find_special_headers(names: tuple[str, ...]) -> frozenset[str] | None:
+    """Return the headers that request special handling, or None if the names are unusual. The result is cached, because
+    even a client that signs each request repeats the names."""
+    found = frozenset(map(str.lower, names))
+    if len(found) != len(names) or len(found) > HEADERS_MAX or "host" not in found:
+        return None
+    return found & _SPECIAL_HEADERS
 
 
 def encode_response_head(

@@ -9,9 +9,11 @@ from __future__ import annotations
 import asyncio
 import sys
 import time
-from collections.abc import AsyncIterator
-from typing import Protocol, cast
+from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import partial
+from typing import Final, Protocol, cast
 
+from raftfs.errors import Unavailable
 from raftfs.http.body import RequestBody
 from raftfs.http.connections import multiplexed_connection
 from raftfs.http.connections.aiohttp_server import AiohttpHandler, AiohttpServer
@@ -24,8 +26,16 @@ from raftfs.http.fast_path import FastPathCall
 from raftfs.http.http11 import RequestHead, encode_response_head, parse_request_head
 from raftfs.http.request import ConnectionPeer, Request
 from raftfs.http.response import Response
-from raftfs.limits import BODY_IDLE_S_MAX, PLAIN_BODY_BYTES_MAX, PLAIN_HEAD_BYTES_MAX, PLAIN_WAIT_S_MAX
+from raftfs.limits import (
+    BODY_IDLE_S_MAX,
+    PLAIN_BODY_BYTES_MAX,
+    PLAIN_HEAD_BYTES_MAX,
+    PLAIN_WAIT_S_MAX,
+    WRITE_SLICE_BYTES,
+)
 from raftfs.net.file_parts import LocalPart, SocketPart
+
+_FIRST_WRITE_BYTES_MAX: Final = PLAIN_HEAD_BYTES_MAX + WRITE_SLICE_BYTES  # a head and one slice of the body
 
 
 class ConnectionAcceptor(RequestServer, Protocol):
@@ -203,16 +213,33 @@ class HttpConnection(asyncio.Protocol):
                 self.run_on_slow_path(request)
 
     def run_on_slow_path(self, request: Request) -> None:
-        self._call, self._task = None, asyncio.get_running_loop().create_task(self._run_request(request))
+        self._call = None
+        self._task = asyncio.create_task(self._run_request(partial(self.server.dispatcher.dispatch, request, self)))
         self._is_cancellable = request.method in READ_METHODS
         self._probe_half_closed_client()
 
     def write_response(self, status: int, data: bytes) -> None:
         self._call, self.idle_since_s = None, time.monotonic()
-        if self._transport is not None:
-            if not self._transport.is_closing():
-                self._transport.write(data)
+        if self._transport is None:
+            return
+        is_long = len(data) > _FIRST_WRITE_BYTES_MAX
+        if not self._transport.is_closing():
+            self._transport.write(memoryview(data)[:_FIRST_WRITE_BYTES_MAX] if is_long else data)
+        if is_long or self._writable is not None:
+            self._is_cancellable = False
+            self._task = asyncio.create_task(self._run_request(partial(self._send_rest_of_response, data)))
+        else:
             self._start_next_request_or_close(self._transport)
+
+    async def _send_rest_of_response(self, data: bytes) -> None:
+        """Complete a fast-path response at the client's pace. Raises ConnectionError, also if the client stalls."""
+        try:
+            await self._drain()
+            for start in range(_FIRST_WRITE_BYTES_MAX, len(data), WRITE_SLICE_BYTES):
+                self._require_transport().write(memoryview(data)[start : start + WRITE_SLICE_BYTES])
+                await self._drain()
+        except Unavailable as error:
+            raise ConnectionResetError(f"response aborted: {error}") from error
 
     def _schedule_aiohttp_fallback(self) -> None:
         """Pass the connection to aiohttp unless the rest of the request arrives shortly."""
@@ -250,9 +277,9 @@ class HttpConnection(asyncio.Protocol):
         self._transport.set_protocol(self._multiplexed.connection)
         self._multiplexed.connection.connection_made(self._transport)
 
-    async def _run_request(self, request: Request) -> None:
+    async def _run_request(self, serve: Callable[[], Awaitable[None]]) -> None:
         try:
-            await self.server.dispatcher.dispatch(request, self)
+            await serve()
         except ConnectionError:
             self.abort()
         except BaseException:  # after a truncated response, the client cannot find the start of the next one
