@@ -63,7 +63,7 @@ def _parse_headers(lines: bytes) -> tuple[InternedHeaders, int | None, bool] | N
     if _HEADER_LINES.fullmatch(lines) is None:
         return None
     headers = InternedHeaders(CIMultiDict(_HEADER_FIELD.findall(lines.decode())))
-    if (special := _find_special_headers(tuple(headers))) is None:
+    if (special := _find_special_headers(tuple(headers), len(headers))) is None:
         return None
     text = headers.get(_LENGTH_HEADER)
     length = None if "transfer-encoding" in special else 0 if text is None else int(text) if is_digits(text) else None
@@ -72,11 +72,11 @@ def _parse_headers(lines: bytes) -> tuple[InternedHeaders, int | None, bool] | N
 
 
 @lru_cache(_HEADER_CACHE_SIZE)
-def _find_special_headers(names: tuple[str, ...]) -> frozenset[str] | None:
+def _find_special_headers(names: tuple[str, ...], line_count: int) -> frozenset[str] | None:
     """Return the headers that request special handling, or None if the names are unusual. The result is cached, because
     even a client that signs each request repeats the names."""
     found = frozenset(map(str.lower, names))
-    if len(found) != len(names) or len(found) > HEADERS_MAX or "host" not in found:
+    if len(found) != line_count or len(found) > HEADERS_MAX or "host" not in found:
         return None
     return found & _SPECIAL_HEADERS
 
