@@ -19,8 +19,8 @@ from bench.run import Run
 _REQUEST_SETS = ("s3", "library", "etcd")
 _OPTIONS = (  # flag, type, default, description, and the sets whose results depend on it
     ("--rounds", int, 3, "measurements of each workload", (*_REQUEST_SETS, "programs", "mount", "growth")),
-    ("--seconds", float, 3.0, "duration of one measurement", (*_REQUEST_SETS, "mount", "growth")),
-    ("--clients", int, 32, "concurrent requests", (*_REQUEST_SETS, "growth")),
+    ("--seconds", float, 3.0, "duration of one measurement", (*_REQUEST_SETS, "mount", "growth", "memory")),
+    ("--clients", int, 32, "concurrent requests", (*_REQUEST_SETS, "growth", "memory")),
     ("--objects", int, 2000, "distinct small objects that are read", _REQUEST_SETS),
     ("--large-mib", int, 64, "size of a large object in MiB", ("s3", "library", "programs", "mount")),
     ("--tree-files", int, 500, "files in the tree that programs copy", ("programs", "mount")),

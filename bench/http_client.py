@@ -54,7 +54,7 @@ class HttpClient:
             self._idle.pop().socket.close()
 
     def _allocate(self, size: int) -> bytearray:
-        if size < _LARGE_BYTES:
+        if size <= _LARGE_BYTES:
             return bytearray(size)
         if len(self._large_body) != size:
             self._large_body = bytearray(size)

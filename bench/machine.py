@@ -1,4 +1,4 @@
-"""Describes the machine on which a set runs, and reads the CPU time of processes."""
+"""Describes the machine on which a set runs, and reads the CPU time and memory of processes."""
 
 from __future__ import annotations
 
@@ -47,3 +47,8 @@ def cpu_time_s(pids: Iterable[int]) -> float:
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
         ticks += int(fields[11]) + int(fields[12])
     return ticks / os.sysconf("SC_CLK_TCK")
+
+
+def peak_rss_bytes(pid: int | None) -> int:
+    """Return the most resident memory that a process has had."""
+    return int(Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()[0]) * 1024

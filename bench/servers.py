@@ -56,9 +56,13 @@ def s3_systems(run: Run) -> Iterator[dict[str, Endpoint]]:
 @contextmanager
 def raftfs_s3(directory: Path) -> Iterator[Endpoint]:
     with LocalCluster(nodes=3, dir=directory, s3=True) as cluster:
-        variables = cluster.s3_environment
-        keys = variables["AWS_ACCESS_KEY_ID"], variables["AWS_SECRET_ACCESS_KEY"]
-        yield _with_bucket(Endpoint(variables["AWS_ENDPOINT_URL"], pids_of(cluster), *keys))
+        yield raftfs_endpoint(cluster)
+
+
+def raftfs_endpoint(cluster: LocalCluster) -> Endpoint:
+    variables = cluster.s3_environment
+    keys = variables["AWS_ACCESS_KEY_ID"], variables["AWS_SECRET_ACCESS_KEY"]
+    return _with_bucket(Endpoint(variables["AWS_ENDPOINT_URL"], pids_of(cluster), *keys))
 
 
 @contextmanager

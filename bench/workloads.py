@@ -110,6 +110,12 @@ class Session:
 
         return await self._measure(get_range, _shuffled_cycle(self._large))
 
+    async def put_and_get(self, size: int) -> None:
+        """Let all clients write an object at once, and then read it."""
+        new = [self._factory.new("medium", size) for _ in range(self._options.clients)]
+        for request in (self._put, self._get):
+            await self._measure(request, new, seconds=math.inf)
+
     async def _put(self, stored: StoredObject) -> None:
         await self._store.put(stored.key, self._factory.payload(stored))
 
