@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from typing import ClassVar, Protocol
+from typing import ClassVar, Final, Protocol
 
 from raftfs.errors import IncompleteBody, TooLarge
 from raftfs.limits import BODY_IDLE_S_MAX, BUFFERED_BODIES_BYTES_MAX, BUFFERED_BODY_BYTES_MAX, INLINE_BYTES_MAX
+
+_CANNOT_RESEND: Final = "cannot resend the request body: it was already forwarded once and was too large to buffer"
 
 
 class BodySource(Protocol):
@@ -48,7 +50,6 @@ class RequestBody:
         "_at_eof",
         "_buffered",
         "_buffered_bytes",
-        "_buffers_all",
         "_expects_continue",
         "_lock",
         "_source",
@@ -72,7 +73,6 @@ class RequestBody:
         self._source, self._expects_continue = source, expects_continue
         self._buffered: list[bytes] = []  # all pieces read so far, while ``replayable``
         self._buffered_bytes = 0
-        self._buffers_all = False  # set by ``read_all``, to bypass the buffer limits
         self._at_eof = size == 0
         self._lock: asyncio.Lock | None = None
         self.replayable = True  # all bytes read so far are still buffered
@@ -100,8 +100,8 @@ class RequestBody:
         if self.size is not None and self.size > BUFFERED_BODY_BYTES_MAX:
             return None
         while not self._at_eof and self._can_buffer_more():
-            await self.read_piece()
-        if not self._at_eof:
+            await self.read_piece(must_buffer=True)  # other requests may reach the limit during this read
+        if not (self._at_eof and self.replayable):
             return None
         if len(self._buffered) > 1:
             self._buffered = [b"".join(self._buffered)]
@@ -120,9 +120,8 @@ class RequestBody:
             raise TooLarge(
                 f"the request body is {self.size} bytes long; the limit for this request is {bytes_max} bytes"
             )
-        self._buffers_all = True
         while not self._at_eof and self.read_bytes <= bytes_max:
-            await self.read_piece()
+            await self.read_piece(must_buffer=True)
         if not self._at_eof or self.read_bytes > bytes_max:
             raise TooLarge(f"the request body exceeds the limit of {bytes_max} bytes")
         return b"".join(self._buffered)
@@ -144,8 +143,9 @@ class RequestBody:
         RequestBody.total_buffered.bytes -= self._buffered_bytes
         self._buffered_bytes, self._buffered, self.replayable = 0, [], False
 
-    async def read_piece(self) -> bytes:
-        """Return the next piece from the client, or empty bytes at the end. Cancellation loses no data."""
+    async def read_piece(self, *, must_buffer: bool = False) -> bytes:
+        """Return the next piece from the client, or empty bytes at the end. Cancellation loses no data. A caller that
+        discards the piece passes ``must_buffer``, which buffers it regardless of the limits."""
         if self._source is None:
             return b""
         if self._expects_continue:
@@ -169,10 +169,10 @@ class RequestBody:
             raise self.read_error from None
         finally:
             self.is_waiting = False
-        self._add_piece(piece)
+        self._add_piece(piece, must_buffer)
         return piece
 
-    def _add_piece(self, piece: bytes) -> None:
+    def _add_piece(self, piece: bytes, must_buffer: bool) -> None:
         if not piece:
             self._at_eof = True
             return
@@ -180,7 +180,7 @@ class RequestBody:
         if self.size is not None and self.read_bytes >= self.size:
             self._at_eof = True
         if self.replayable:
-            if self._buffers_all or self._can_buffer_more():
+            if must_buffer or self._can_buffer_more():
                 self._buffered.append(piece)
                 self._buffered_bytes += len(piece)
                 RequestBody.total_buffered.bytes += len(piece)
@@ -191,13 +191,11 @@ class RequestBody:
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         if not self.replayable:
-            raise IncompleteBody(
-                "cannot resend the request body: it was already forwarded once and was too large to buffer"
-            )
+            raise IncompleteBody(_CANNOT_RESEND)
         if self._lock is None:
             self._lock = asyncio.Lock()
         pieces = self._buffered
-        position = 0
+        position = yielded_bytes = 0
         while True:
             if position < len(pieces):
                 piece = pieces[position]
@@ -207,6 +205,8 @@ class RequestBody:
                 async with self._lock:
                     if position < len(pieces):
                         continue
+                    if yielded_bytes != self.read_bytes:  # another reader took a piece that was not buffered
+                        raise IncompleteBody(_CANNOT_RESEND)
                     if self._at_eof:
                         return
                     piece = await self.read_piece()
@@ -214,5 +214,6 @@ class RequestBody:
                         return
                     if self.replayable:
                         position += 1
+            yielded_bytes += len(piece)
             self.delivered_bytes += len(piece)
             yield piece

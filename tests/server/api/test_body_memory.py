@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
 from urllib.parse import urlsplit
 
 import aiohttp
+import pytest
 
+from raftfs.errors import IncompleteBody
 from raftfs.http import HttpMetrics, HttpServer, Request, RequestBody, Response
 from raftfs.limits import BUFFERED_BODIES_BYTES_MAX, INLINE_BYTES_MAX
 
@@ -54,3 +58,71 @@ async def test_many_slow_clients_cannot_exhaust_memory(http: aiohttp.ClientSessi
         for writer in writers:
             writer.transport.abort()
     assert RequestBody.total_buffered.bytes == 0
+
+
+class _Client(asyncio.Queue):
+    """A connection whose pieces arrive when the test puts them."""
+
+    def read_nowait(self) -> bytes:
+        return b""
+
+    async def read(self) -> bytes:
+        return await self.get()
+
+
+@contextmanager
+def _other_requests_use_up_the_limit() -> Iterator[None]:
+    others = RequestBody(BUFFERED_BODIES_BYTES_MAX, data=bytes(BUFFERED_BODIES_BYTES_MAX))
+    try:
+        yield
+    finally:
+        others.release()
+
+
+async def _until_it_waits(body: RequestBody, read_bytes: int) -> None:
+    while not (body.is_waiting and body.read_bytes == read_bytes):  # noqa: ASYNC110
+        await asyncio.sleep(0)
+
+
+@pytest.mark.parametrize("rest", [[b"last"], [b"middle", b"last"]])
+@pytest.mark.parametrize("is_chunked", [False, True])
+async def test_no_byte_is_lost_if_the_limit_is_reached_during_a_read(rest: list[bytes], is_chunked: bool) -> None:
+    first, client = b"x" * INLINE_BYTES_MAX, _Client()
+    sent = b"".join([first, *rest])
+    body = RequestBody(None if is_chunked else len(sent), client)
+    client.put_nowait(first)
+    buffering = asyncio.create_task(body.try_buffer_whole_body())
+    await _until_it_waits(body, len(first))
+    with _other_requests_use_up_the_limit():
+        for piece in (*rest, b""):
+            client.put_nowait(piece)
+        received = await buffering
+        if received is None:
+            received = b"".join([piece async for piece in body])
+    body.release()
+    assert received == sent
+
+
+async def test_streamed_body_is_not_mistaken_for_an_empty_one() -> None:
+    client = _Client()
+    body = RequestBody(2 * INLINE_BYTES_MAX, client)
+    for _ in range(2):
+        client.put_nowait(bytes(INLINE_BYTES_MAX))
+    with _other_requests_use_up_the_limit():
+        assert sum([len(piece) async for piece in body]) == body.size
+    assert await body.try_buffer_whole_body() is None
+    body.release()
+
+
+async def test_second_reader_fails_instead_of_skipping_what_the_first_one_streamed() -> None:
+    first, client = b"x" * INLINE_BYTES_MAX, _Client()
+    body = RequestBody(None, client)
+    for piece in (first, b"middle", b"last", b""):
+        client.put_nowait(piece)
+    abandoned, retry = aiter(body), aiter(body)
+    assert [await anext(abandoned), await anext(retry)] == [first, first]
+    with _other_requests_use_up_the_limit():
+        assert await anext(abandoned) == b"middle"
+    with pytest.raises(IncompleteBody, match="cannot resend"):
+        await anext(retry)
+    body.release()
