@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import threading
+import time
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
 from contextlib import AsyncExitStack, aclosing, suppress
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Literal
+from typing import Final, Literal, TypeAlias
 
 from blake3 import blake3
 
@@ -22,12 +23,26 @@ from raftfs.backup.manifest import BackupChunk, DirectoryLine, EntryLine, FileLi
 from raftfs.backup.pin import pinned_revision
 from raftfs.backup.store import Source
 from raftfs.client import AsyncClient
-from raftfs.client.api.transfer import for_each
+from raftfs.client.api.transactions import Transaction
+from raftfs.client.api.transfer import BatchLimit, for_each
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.http.body import Body, BytesBody
 from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.disk.file_attributes import undo_inherited
-from raftfs.errors import AlreadyExists, Conflict, CorruptData, Forbidden, InvalidRequest, NotFound, PreconditionFailed
+from raftfs.errors import (
+    AlreadyExists,
+    Conflict,
+    CorruptData,
+    DeadlineExceeded,
+    Forbidden,
+    InvalidRequest,
+    NotFound,
+    PreconditionFailed,
+    RaftfsError,
+    Unavailable,
+)
+
+_BATCH_ENTRIES_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 4  # an entry takes up to two operations
 
 Existing = Literal["refuse", "replace", "skip"]
 """The treatment of a file that exists and differs from the backup."""
@@ -76,7 +91,7 @@ async def restore(
 
     - ``name``: the backup to restore. The default is the newest.
     - ``report``: a progress callback, called with ``raftfs.client.Progress``.
-    - ``concurrency``: the number of files written in parallel.
+    - ``concurrency``: the number of large files, or batches of small ones, written in parallel.
 
     A cluster that contains only part of the backup counts as empty, so an interrupted restore can be resumed. Raises
     Conflict if the cluster has other files or another client writes to it during the restore, NotFound, CorruptData if
@@ -125,6 +140,7 @@ class _RestoreRun:
         self._client, self._source, self._info = client, source, info
         self._existing, self._is_full = existing, is_full
         self._chunk_reader = BackupChunkReader(source)
+        self._batch_limit = BatchLimit()
         self._files = self._size = 0  # count and total bytes of the files to restore
         self._written = self._same = self._skipped = 0
 
@@ -192,46 +208,87 @@ class _RestoreRun:
     # Writing
 
     async def _restore_subtree(self, top: str, target: str, revision: int, tally: Tally, concurrency: int) -> None:
-        async with aclosing(self._iter_pairs(top, target, ClusterTree(self._client, target, revision))) as pairs:
+        pairs = self._iter_pairs(top, target, ClusterTree(self._client, target, revision))
+        async with aclosing(pairs), aclosing(_iter_batches(pairs, self._batch_limit)) as batches:
             lock = asyncio.Lock()
 
             async def work(_: int) -> None:
                 while True:
                     async with lock:
-                        pair = await anext(pairs, None)
-                    if pair is None:
+                        batch = await anext(batches, None)
+                    if batch is None:
                         return
-                    if (item := pair.in_backup) is not None:
-                        await self._restore_entry(pair, item, revision)
+                    await self._restore_batch(batch, revision)
+                    for pair, item in batch:
                         size, files = (item.size, 1) if isinstance(item, FileLine) else (0, 0)
                         tally.add(pair.path, size, files)
 
             workers = min(concurrency, limits.CLIENT_TRANSFERS_AT_ONCE_MAX)
             await for_each(range(workers), work, workers)
 
-    async def _restore_entry(self, pair: BackupClusterPair, item: EntryLine, revision: int) -> None:
-        """Write one file or directory, unless it already matches the backup."""
-        if pair.in_cluster is not None and await matches_backup(self._client, pair, revision):
-            self._same += 1
-        elif isinstance(item, DirectoryLine):
-            await self._restore_directory(pair, item)
-        elif pair.in_cluster is not None and self._existing == "skip":
-            self._skipped += 1
-        else:
-            await self._restore_file(pair, item)
-            self._written += 1
+    async def _restore_batch(self, batch: _Batch, revision: int) -> None:
+        """Write the files and directories that do not match the backup yet."""
+        missing: _Batch = []
+        for pair, item in batch:
+            if pair.in_cluster is not None and await matches_backup(self._client, pair, revision):
+                self._same += 1
+            elif self._should_keep_existing(pair):
+                self._skipped += 1
+            else:
+                missing.append((pair, item))
+        if len(missing) < 2 or not await self._try_write_together(missing):
+            for pair, item in missing:
+                if isinstance(item, DirectoryLine):
+                    await self._restore_directory(pair, item)
+                else:
+                    await self._restore_file(pair, item)
+        self._written += len(missing)
+
+    def _should_keep_existing(self, pair: BackupClusterPair) -> bool:
+        if pair.in_cluster is None or self._existing == "replace":
+            return False
+        if isinstance(pair.in_backup, DirectoryLine):
+            return bool(pair.in_cluster.metadata)  # an existing directory keeps its metadata
+        return self._existing == "skip"
+
+    async def _try_write_together(self, batch: _Batch) -> bool:
+        """Write small files and directories in one transaction. Return False if the cluster rejects it; the caller
+        then writes them individually, so that the error is that of the offending entry."""
+        tx, started_s = await asyncio.to_thread(self._build_transaction, batch), time.monotonic()
+        try:
+            await self._client.commit(tx)
+        except RaftfsError as error:
+            if isinstance(error, (Unavailable, DeadlineExceeded)) or error.outcome == "unknown":
+                raise
+            return False
+        self._batch_limit.adapt(time.monotonic() - started_s)
+        return True
+
+    def _build_transaction(self, batch: _Batch) -> Transaction:
+        """Return the writes of ``_restore_directory`` and ``_restore_file`` as one transaction. Blocks."""
+        tx = Transaction()
+        for pair, item in batch:
+            existing = pair.in_cluster
+            if isinstance(item, DirectoryLine):
+                if existing is None:
+                    tx.mkdir(pair.path, parents=True, exist_ok=True)
+                changes = _directory_metadata_changes(item, existing)
+            else:
+                tx.write(
+                    pair.path, b"".join(map(self._chunk_reader.read, item.chunks)), if_absent=existing is None,
+                    if_match=None if existing is None else existing.revision, content_type=item.content_type,
+                    metadata=item.metadata, parents=True,
+                )  # fmt: skip
+                changes = {} if existing is None else undo_inherited(item.metadata, existing.metadata)
+            if changes:
+                tx.set_metadata(pair.path, changes)
+        return tx
 
     async def _restore_directory(self, pair: BackupClusterPair, item: DirectoryLine) -> None:
-        existing = pair.in_cluster
-        if existing is None:
+        if pair.in_cluster is None:
             await self._client.mkdir(pair.path, parents=True, exist_ok=True)
-        elif existing.metadata and self._existing != "replace":
-            self._skipped += 1  # an existing directory keeps its metadata
-            return
-        if item.metadata or (existing is not None and existing.metadata):
-            cleared = dict.fromkeys(existing.metadata) if existing is not None else {}
-            await self._client.set_metadata(pair.path, {**cleared, **item.metadata})
-        self._written += 1
+        if changes := _directory_metadata_changes(item, pair.in_cluster):
+            await self._client.set_metadata(pair.path, changes)
 
     async def _restore_file(self, pair: BackupClusterPair, item: FileLine) -> None:
         """Write a file from the backup. Raises Conflict if another client has changed it since ``pair`` was read."""
@@ -288,6 +345,31 @@ class _RestoreRun:
                     yield pair
 
 
+async def _iter_batches(pairs: AsyncIterator[BackupClusterPair], limit: BatchLimit) -> AsyncGenerator[_Batch, None]:
+    """Group the backup's directories and small files for transactions. Each large file is a batch of its own."""
+    batch: _Batch = []
+    batch_bytes = 0
+    async for pair in pairs:
+        if (item := pair.in_backup) is None:
+            continue
+        size = item.size if isinstance(item, FileLine) else 0
+        if size > limits.INLINE_BYTES_MAX:
+            yield [(pair, item)]
+            continue
+        size += len(pair.path) + sum(len(name) + len(value) for name, value in item.metadata.items())
+        if batch and (len(batch) == _BATCH_ENTRIES_MAX or batch_bytes + size > limit.bytes_max):
+            yield batch
+            batch, batch_bytes = [], 0
+        batch.append((pair, item))
+        batch_bytes += size
+    if batch:
+        yield batch
+
+
+def _directory_metadata_changes(item: DirectoryLine, existing: TreeEntry | None) -> dict[str, str | None]:
+    return {**dict.fromkeys(() if existing is None else existing.metadata), **item.metadata}
+
+
 # Comparing a backup with a cluster
 
 
@@ -298,6 +380,10 @@ class BackupClusterPair:
     path: str
     in_backup: EntryLine | None
     in_cluster: TreeEntry | None
+
+
+_Batch: TypeAlias = list[tuple[BackupClusterPair, EntryLine]]
+"""Paths to restore, each with its entry in the backup."""
 
 
 class ClusterTree:

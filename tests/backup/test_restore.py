@@ -6,12 +6,15 @@ import random
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from raftfs import backup, errors
 from raftfs.backup.store import OBJECTS_DIR
 from raftfs.client import AsyncClient, Slice
+from raftfs.client.api.transactions import Transaction
+from raftfs.models.transactions import TransactionResult
 from tests.backup.builders import CHUNK_BYTES, read_tree, write_sample_tree
 
 
@@ -72,13 +75,13 @@ async def test_restore_into_a_non_empty_cluster_is_rejected_without_changes(save
 
 async def test_interrupted_restore_can_be_resumed(saved: Path, client: AsyncClient, other: AsyncClient) -> None:
     class FailingClient(AsyncClient):
-        writes = 0
+        commits = 0
 
-        async def write(self, path: str, data: object, **options: object):  # type: ignore[no-untyped-def]
-            self.writes += 1
-            if self.writes > 3:
+        async def commit(self, asked: Transaction, **options: Any) -> TransactionResult:
+            self.commits += 1
+            if self.commits > 1:
                 raise errors.Unavailable("gone")
-            return await super().write(path, data, **options)  # type: ignore[arg-type]
+            return await super().commit(asked, **options)
 
     async with FailingClient(other.options.endpoints) as failing:
         with open_backup(saved) as source, pytest.raises(errors.Unavailable):
@@ -116,6 +119,53 @@ async def test_restore_does_not_overwrite_a_concurrent_write(saved: Path, other:
         with open_backup(saved) as source, pytest.raises(errors.Conflict, match="/large"):
             await backup.restore(raced, source)
     assert await other.read("/large") == b"theirs"
+
+
+@pytest.mark.parametrize("existed", [False, True])
+async def test_batch_does_not_overwrite_a_concurrent_write(saved: Path, other: AsyncClient, existed: bool) -> None:
+    class RacingClient(AsyncClient):
+        async def commit(self, asked: Transaction, **options: Any) -> TransactionResult:
+            await other.write("/docs/a.txt", b"theirs", parents=True)
+            return await super().commit(asked, **options)
+
+    if existed:
+        await other.write("/docs/a.txt", b"old", parents=True)
+    async with RacingClient(other.options.endpoints) as raced:
+        with open_backup(saved) as source, pytest.raises(errors.Conflict, match=r"/docs/a\.txt was changed"):
+            await backup.restore_paths(raced, source, ["/"], existing="replace", concurrency=1)
+    assert await other.read("/docs/a.txt") == b"theirs"
+
+
+async def test_small_files_and_directories_share_log_entries(
+    tmp_path: Path, client: AsyncClient, other: AsyncClient
+) -> None:
+    async with client.transaction() as tx:
+        for number in range(300):
+            tx.write(f"/{number}/file", b"%d" % number * 100, parents=True, metadata={"file": str(number)})
+            tx.set_metadata(f"/{number}", {"directory": str(number)})
+            tx.mkdir(f"/{number}/empty")
+    await backup.create(client, tmp_path / "b")
+    before = await _count_log_entries(other)
+    with open_backup(tmp_path / "b") as source:
+        assert (await backup.restore(other, source)).written == 900
+    assert 4 <= await _count_log_entries(other) - before <= 12
+    assert (await other.stat("/299")).metadata == {"directory": "299"}
+    assert await other.read("/299/file") == b"299" * 100
+
+
+async def _count_log_entries(client: AsyncClient) -> int:
+    (member,) = (await client.cluster_status()).members
+    assert member.applied_index is not None
+    return member.applied_index
+
+
+async def test_files_replaced_in_a_batch_do_not_inherit_an_owner_or_mode(saved: Path, client: AsyncClient) -> None:
+    before = await read_tree(client)
+    for name in ("a.txt", "nothing", "same"):
+        await client.write(f"/docs/{name}", b"changed", metadata={"mode": "33152", "uid": "7", "gid": "7"})
+    with open_backup(saved) as source:
+        await backup.restore_paths(client, source, ["/docs"], existing="replace")
+    assert await read_tree(client) == before
 
 
 async def test_selected_paths_are_restored_into_a_running_cluster(saved: Path, client: AsyncClient) -> None:

@@ -244,12 +244,26 @@ def _first_error(failed: BaseException) -> BaseException:
     return failed
 
 
+class BatchLimit:
+    """The number of bytes in a batch of small files, adjusted so that batches meet the deadline on slow connections."""
+
+    def __init__(self) -> None:
+        self.bytes_max = limits.CLIENT_BUNDLE_BYTES_MIN
+
+    def adapt(self, seconds: float) -> None:
+        """Adjust the limit to the duration of the last batch."""
+        if seconds < limits.CLIENT_BUNDLE_S_MIN:
+            self.bytes_max = min(2 * self.bytes_max, limits.CLIENT_BUNDLE_BYTES_MAX)
+        elif seconds > limits.CLIENT_BUNDLE_S_MAX:
+            self.bytes_max = max(self.bytes_max // 2, limits.CLIENT_BUNDLE_BYTES_MIN)
+
+
 class FileBatcher:
     """Groups consecutive small files into batches that share a request. Each large file is a batch of its own."""
 
     def __init__(self, files: Iterable[LocalFile]) -> None:
         self._files = files
-        self._batch_bytes_max = limits.CLIENT_BUNDLE_BYTES_MIN
+        self.limit = BatchLimit()
 
     def __iter__(self) -> Iterator[list[LocalFile]]:
         batch: list[LocalFile] = []
@@ -258,20 +272,13 @@ class FileBatcher:
             if file[2] > limits.INLINE_BYTES_MAX:
                 yield [file]
                 continue
-            if batch and (len(batch) == limits.CLIENT_BUNDLE_FILES_MAX or size + file[2] > self._batch_bytes_max):
+            if batch and (len(batch) == limits.CLIENT_BUNDLE_FILES_MAX or size + file[2] > self.limit.bytes_max):
                 yield batch
                 batch, size = [], 0
             batch.append(file)
             size += file[2]
         if batch:
             yield batch
-
-    def adapt_batch_size(self, seconds: float) -> None:
-        """Adjust the batch size to the last batch's duration, so that batches meet the deadline on slow connections."""
-        if seconds < limits.CLIENT_BUNDLE_S_MIN:
-            self._batch_bytes_max = min(2 * self._batch_bytes_max, limits.CLIENT_BUNDLE_BYTES_MAX)
-        elif seconds > limits.CLIENT_BUNDLE_S_MAX:
-            self._batch_bytes_max = max(self._batch_bytes_max // 2, limits.CLIENT_BUNDLE_BYTES_MIN)
 
 
 def export_page_size_for(sizes: list[int]) -> int:

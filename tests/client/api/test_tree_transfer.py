@@ -68,7 +68,7 @@ def test_batch_size_grows_while_fast_and_shrinks_when_slow() -> None:
         lengths.append(len(group))
         sent += group
         if len(group) > 1:
-            batcher.adapt_batch_size(0.1 if number < 8 else 10.0)
+            batcher.limit.adapt(0.1 if number < 8 else 10.0)
     assert lengths[:2] == [1, limits.CLIENT_BUNDLE_BYTES_MIN // size]
     assert max(lengths) == limits.CLIENT_BUNDLE_FILES_MAX
     assert lengths[-2] == limits.CLIENT_BUNDLE_BYTES_MIN // size
