@@ -46,8 +46,8 @@ class AsyncClient(FileTransferMixin):
     - ``token``: the access token, or ``"@file"`` to read it from a file on each request. The default comes from
       RAFTFS_TOKEN.
     - ``direct``: if False, all requests go to the endpoints. Otherwise the client discovers the cluster's nodes after
-      16 requests, or when it uploads a large file. It then sends writes directly to the leader and, if the endpoint is
-      a frontend, reads directly to a member, as long as those nodes are reachable.
+      16 requests, or when it uploads a large file. It then sends writes directly to the leader, and reads to the member
+      with the lowest latency, if those are reachable. A node that is the only endpoint serves reads itself.
 
     Calls may run concurrently. Up to 100 small calls, 100 large uploads and 100 large downloads run at the same time;
     further calls are queued.

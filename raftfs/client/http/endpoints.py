@@ -8,7 +8,7 @@ cluster identity before it is used, because on the client's network its address 
 from __future__ import annotations
 
 import asyncio
-import random
+import time
 from collections.abc import Awaitable, Callable
 from typing import Final, Literal, TypeAlias
 
@@ -17,6 +17,7 @@ from yarl import URL
 from raftfs import limits
 from raftfs.client.http import responses
 from raftfs.client.http.body import SeekableBody
+from raftfs.client.http.member_ranking import MemberRanking
 from raftfs.client.http.request import Request
 from raftfs.client.options import Options
 from raftfs.errors import BadAnswer, ConfigError
@@ -65,80 +66,117 @@ _DIRECT_WRITES: Final = ("/v1/files/", "/v1/dirs/", "/v1/transactions", "/v1/com
 
 
 class DirectRouter:
-    """Discovers and caches the members to which a client sends requests directly. Bound to one event loop. With
-    ``leader_reads``, reads also go to the leader, which any other member would have to contact anyway."""
+    """Discovers and caches the members to which a client sends requests directly. Bound to one event loop.
 
-    def __init__(self, options: Options, query: LeaderQuery, rng: random.Random, *, leader_reads: bool = False) -> None:
-        self._options, self._query_leader, self._rng, self._leader_reads = options, query, rng, leader_reads
-        self._write_url: str | None = None  # the leader
-        self._read_url: str | None = None  # None: reads go to the endpoints
-        self._has_routes = False
+    Writes go to the leader, and reads to the member with the lowest latency. With ``leader_reads``, linearizable reads
+    always go to the leader, which any other member would have to contact anyway, and stale reads to the endpoints.
+    """
+
+    def __init__(self, options: Options, query: LeaderQuery, *, leader_reads: bool = False) -> None:
+        self._options, self._query_leader, self._leader_reads = options, query, leader_reads
+        self._leader_url: str | None = None  # None: there are no routes
+        self._rankings: dict[bool, MemberRanking] = {}  # keyed by whether a read accepts stale data
         self._is_discovering = False
-        self._unrouted_requests = 0  # since the routes were last cleared
+        self._requests = 0  # since the routes were last discovered or cleared
         self._discovered_s = 0.0  # event loop time
         self._backoff = Backoff(limits.CLIENT_SHORTCUT_REST_S_MIN, limits.CLIENT_SHORTCUT_REST_S_MAX)
 
     def __repr__(self) -> str:
-        return f"<DirectRouter, writes to {self._write_url}, reads from {self._read_url}>"
+        return f"<DirectRouter, writes to {self._leader_url}, reads from {self._rankings.get(False)}>"
 
     async def choose_member_url(self, request: Request, endpoint: str) -> str | None:
         """Return the URL of the member to try first, or None to use ``endpoint``."""
         if not (self._options.direct and _can_route_directly(request)):
             return None
-        if not self._has_routes:
-            self._unrouted_requests += 1
-            if self._should_discover_members(request):
-                await self._discover_members(endpoint)
-        elif self._leader_reads and not self._is_discovering and self._routes_are_stale():
-            # A former leader still serves reads, but has to query the new leader.
+        self._requests += 1
+        if self._should_discover_members(request):
             await self._discover_members(endpoint)
-        return self._write_url if request.mutation else self._read_url
+        if request.mutation or (self._leader_reads and not _accepts_stale_data(request)):
+            return self._leader_url
+        ranking = self._rankings.get(_accepts_stale_data(request))
+        return None if ranking is None else ranking.choose()
 
     @property
     def cached_read_member_url(self) -> str | None:
-        """The URL of the member that serves reads, or None if ``choose_member_url`` may have to discover it first."""
-        if self._read_url is None or (self._routes_are_stale() and not self._is_discovering):
+        """The leader's URL, or None if ``choose_member_url`` may have to discover it first."""
+        if self._leader_url is None or (self._routes_are_stale() and not self._is_discovering):
             return None
-        return self._read_url
+        return self._leader_url
 
-    def clear_routes_and_back_off(self) -> None:
+    def record_latency(self, request: Request, member_url: str, latency_s: float) -> None:
+        """Record the duration of a direct attempt, whatever its result."""
+        if not request.mutation and (ranking := self._rankings.get(_accepts_stale_data(request))) is not None:
+            ranking.record(member_url, latency_s)
+
+    def record_failure(self, member_url: str) -> None:
+        """Avoid a failed follower until the next discovery. If the leader has failed, stop routing directly."""
+        if self._leader_url in (None, member_url):
+            self._clear_routes_and_back_off()
+        for ranking in self._rankings.values():
+            ranking.remove(member_url)
+
+    def _clear_routes_and_back_off(self) -> None:
         """Use only the configured endpoints for a backoff period that grows with consecutive failures."""
-        if self._has_routes and self._routes_are_stale():
+        if self._leader_url is not None and self._routes_are_stale():
             self._backoff.reset()
         if not self._backoff.is_active:  # of several concurrent failures, only the first counts
             self._backoff.start()
-        self._write_url = self._read_url = None
-        self._has_routes, self._unrouted_requests = False, 0
+        self._leader_url, self._rankings, self._requests = None, {}, 0
 
     def _routes_are_stale(self) -> bool:
         """Return True if the cached member URLs are older than the maximum backoff."""
         return asyncio.get_running_loop().time() - self._discovered_s > limits.CLIENT_SHORTCUT_REST_S_MAX
 
     def _should_discover_members(self, request: Request) -> bool:
-        """Return True if looking up the members' URLs pays off: for a large upload, or after several requests."""
-        if self._is_discovering or self._backoff.is_active:
+        """Return True if looking up the members' URLs pays off: for a large upload, or after several requests. Routes
+        are also refreshed, because reads do not reveal that the leader has changed or that a member has recovered."""
+        if self._is_discovering:
             return False
-        return request.upload is not None or self._unrouted_requests >= limits.CLIENT_SHORTCUT_REQUESTS
+        is_busy = self._requests >= limits.CLIENT_SHORTCUT_REQUESTS
+        if self._leader_url is not None:
+            return (is_busy or self._leader_reads) and self._routes_are_stale()
+        return (is_busy or request.upload is not None) and not self._backoff.is_active
 
     async def _discover_members(self, endpoint: str) -> None:
-        self._is_discovering = True
+        self._is_discovering, self._requests = True, 0
+        if self._leader_url is not None:  # the routes have worked for a long time
+            self._backoff.reset()
+        self._discovered_s = asyncio.get_running_loop().time()
         try:
             status = await self._query_leader(endpoint)
+            if status is None and self._leader_url is not None:
+                return None  # the members may work although the endpoint does not
             if status is None or status.leader is None or not status.members:
-                return self.clear_routes_and_back_off()
+                return self._clear_routes_and_back_off()
             leader = MemberAddress(id=status.leader.id, url=status.leader.url)
-            # A node that is a configured endpoint serves reads itself. Behind a frontend, each client picks a member.
-            is_member = any(member.url.rstrip("/") == endpoint for member in status.members)
-            reader = leader if self._leader_reads else None if is_member else self._rng.choice(status.members)
-            confirmed = [self._is_member_url_usable(status, leader, must_lead=True)]
-            if reader not in (None, leader):
-                confirmed.append(self._is_member_url_usable(status, reader, must_lead=False))
-            if not all(await asyncio.gather(*confirmed)):
-                return self.clear_routes_and_back_off()
-            self._write_url, self._read_url = leader.url.rstrip("/"), None if reader is None else reader.url.rstrip("/")
-            self._has_routes, self._discovered_s = True, asyncio.get_running_loop().time()
+            leader_url = leader.url.rstrip("/")
+            # An endpoint that is a node serves stale reads itself, and all reads if it is the only endpoint.
+            is_node = any(member.url.rstrip("/") == endpoint for member in status.members)
+            is_ranked = not self._leader_reads and not (is_node and len(self._options.endpoints) == 1)
+            followers = [member for member in status.members if is_ranked and member.id != leader.id]
+            round_trips_s = await self._measure_usable_members(status, leader, followers)
+            if leader_url not in round_trips_s:
+                return self._clear_routes_and_back_off()
+            self._leader_url = leader_url
+            self._rankings = {False: MemberRanking(round_trips_s, leader_url)} if is_ranked else {}
+            if is_ranked and not is_node:
+                self._rankings[True] = MemberRanking(round_trips_s)
         finally:
             self._is_discovering = False
+
+    async def _measure_usable_members(
+        self, status: LeaderStatus, leader: MemberAddress, followers: list[MemberAddress]
+    ) -> dict[str, float]:
+        """Return the round-trip time in seconds of each usable member, by URL."""
+        round_trips_s = {}
+
+        async def measure(member: MemberAddress) -> None:
+            sent_s = time.monotonic()  # uvloop's clock counts whole milliseconds
+            if await self._is_member_url_usable(status, member, must_lead=member is leader):
+                round_trips_s[member.url.rstrip("/")] = time.monotonic() - sent_s
+
+        await asyncio.gather(*map(measure, [leader, *followers]))
+        return round_trips_s
 
     async def _is_member_url_usable(self, status: LeaderStatus, member: MemberAddress, *, must_lead: bool) -> bool:
         """Return True if ``member`` responds at its URL, and that URL is at least as secure as the endpoints."""
@@ -166,4 +204,8 @@ def _can_route_directly(request: Request) -> bool:
             request.body is None or isinstance(request.body, SeekableBody)
         )
     is_entry = request.method == "HEAD" and request.target.startswith("/v1/dirs/")
-    return (is_entry or request.target.startswith(_DIRECT_READS)) and "consistency" not in request.query
+    return is_entry or request.target.startswith(_DIRECT_READS)
+
+
+def _accepts_stale_data(request: Request) -> bool:
+    return "consistency" in request.query

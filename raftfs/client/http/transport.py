@@ -13,6 +13,7 @@ import os
 import random
 import socket
 import ssl
+import time
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from pathlib import Path
@@ -90,7 +91,7 @@ class Transport:
         self._owner: tuple[int, asyncio.AbstractEventLoop] | None = None
         self._closed = False
         self._cached_tls: ssl.SSLContext | None = None  # None: the PEM files must be (re)loaded
-        self._router = DirectRouter(options, self._query_leader, self._rng, leader_reads=self._leader_reads)
+        self._router = DirectRouter(options, self._query_leader, leader_reads=self._leader_reads)
         self._checked_endpoints: set[str] = set()  # their paths passed check_endpoint_path
 
     def __repr__(self) -> str:
@@ -116,7 +117,7 @@ class Transport:
         member_url = await self._router.choose_member_url(request, options.endpoints[self._endpoint_index])
         while deadline.left_s(loop.time()) > 0:
             index = self._endpoint_index
-            endpoint = member_url or options.endpoints[index]
+            endpoint, sent_s = member_url or options.endpoints[index], time.monotonic()
             try:
                 if member_url is None and endpoint not in self._checked_endpoints:
                     await self._require_root_endpoint(request, endpoint, deadline)
@@ -131,11 +132,14 @@ class Transport:
                         f"the write may or may not have been applied, and the retry failed: {error}"
                     ) from error
                 raise
+            finally:
+                if member_url is not None:
+                    self._router.record_latency(request, member_url, time.monotonic() - sent_s)
             # The endpoints may succeed where the directly addressed member failed.
             fallback = last.attempt._replace(retryable=last.attempt.retryable or last.error.status >= 500)
             if member_url is not None and decide_retry(fallback) is RetryDecision.RETRY:
                 retries.record_failure(last, direct=True)
-                self._router.clear_routes_and_back_off()
+                self._router.record_failure(member_url)
                 member_url = None
                 continue
             retries.record_failure(last)
