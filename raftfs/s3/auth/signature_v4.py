@@ -8,12 +8,15 @@ from __future__ import annotations
 import hashlib
 import hmac
 import re
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from datetime import UTC, datetime, timedelta
 from email.utils import parsedate_to_datetime
 from functools import lru_cache, partial
+from itertools import product
 from typing import Final, NamedTuple
 from urllib.parse import quote
+
+import msgspec
 
 from raftfs.http.proxies import Headers
 from raftfs.s3.protocol.errors import S3Error
@@ -41,7 +44,7 @@ SecretLookup = Callable[[str], Awaitable[str | None]]
 """A function that returns the secret of an access key, or None for an unknown key."""
 
 
-class Signer(NamedTuple):
+class Signer(msgspec.Struct, frozen=True, gc=False):
     """The access key that signed a request, with the state needed to verify the signed chunks of its body. Chunk
     signatures form a chain that starts at ``seed_signature``, the signature of the request."""
 
@@ -54,7 +57,7 @@ class Signer(NamedTuple):
 
     def sign_chunk_or_trailer(self, kind: str, *lines: str) -> str:
         """Return the signature of a chunk (``kind`` "PAYLOAD") or "TRAILER". ``lines``: prior signature, digests."""
-        return _hmac_sha256(self.signing_key, "\n".join((f"{ALGORITHM}-{kind}", self.time, self.scope, *lines))).hex()
+        return _sign(self.signing_key, "\n".join((f"{ALGORITHM}-{kind}", self.time, self.scope, *lines)))
 
 
 ANONYMOUS_SIGNER: Final = Signer("", "", b"", "", "", "")
@@ -63,23 +66,38 @@ ANONYMOUS_SIGNER: Final = Signer("", "", b"", "", "", "")
 class _ParsedCredential(NamedTuple):
     access_key: str
     date: str
-    region: str
-    service: str
-
-    @property
-    def scope(self) -> str:
-        return f"{self.date}/{self.region}/{self.service}/aws4_request"
+    scope: str  # DATE/REGION/s3/aws4_request
 
 
-def _hmac_sha256(key: bytes, text: str) -> bytes:
-    return hmac.digest(key, text.encode("utf-8", "surrogateescape"), "sha256")
+class _SigningTime(NamedTuple):
+    """A time in UTC, also formatted as in a string to sign (``text``) and as in a scope (``date``)."""
+
+    time: datetime
+    text: str
+    date: str
+
+    @classmethod
+    def of(cls, time: datetime) -> _SigningTime:
+        return cls(time, f"{time:{_TIME_FORMAT}}", f"{time:{_DATE_FORMAT}}")
 
 
 @lru_cache(256)
-def _derive_signing_key(secret: str, date: str, region: str, service: str) -> bytes:
+def _keyed_hmac(key: bytes) -> hmac.HMAC:
+    """Return an HMAC to copy. Setting one up takes longer than hashing a short text."""
+    return hmac.new(key, digestmod="sha256")
+
+
+def _sign(key: bytes, text: str) -> str:
+    mac = _keyed_hmac(key).copy()
+    mac.update(text.encode("utf-8", "surrogateescape"))
+    return mac.hexdigest()
+
+
+@lru_cache(256)
+def _derive_signing_key(secret: str, scope: str) -> bytes:
     key = f"AWS4{secret}".encode()
-    for part in (date, region, service, "aws4_request"):
-        key = _hmac_sha256(key, part)
+    for part in scope.split("/"):
+        key = hmac.digest(key, part.encode("utf-8", "surrogateescape"), "sha256")
     return key
 
 
@@ -89,10 +107,10 @@ def _parse_credential(text: str, error_code: str) -> _ParsedCredential:
     parts = text.rsplit("/", 4)
     if len(parts) != 5 or parts[-1] != "aws4_request" or parts[-2] != "s3":
         raise S3Error(error_code, f"the credential {text!r} does not have the form KEY/YYYYMMDD/REGION/s3/aws4_request")
-    return _ParsedCredential(*parts[:4])
+    return _ParsedCredential(parts[0], parts[1], "/".join(parts[1:]))
 
 
-class UnverifiedSignature(NamedTuple):
+class UnverifiedSignature(msgspec.Struct, frozen=True, gc=False):
     """A request's parsed but unverified signature. ``signed_headers`` is a semicolon-separated list of names.
     ``payload`` is the declared payload hash, which the signature of a presigned URL need not cover."""
 
@@ -113,7 +131,7 @@ class UnverifiedSignature(NamedTuple):
 def _make_signer(credential: _ParsedCredential, time: str, seed: str, secret: str | None) -> Signer:
     if secret is None:
         raise S3Error("InvalidAccessKeyId", AWSAccessKeyId=credential.access_key)
-    key = _derive_signing_key(secret, credential.date, credential.region, credential.service)
+    key = _derive_signing_key(secret, credential.scope)
     return Signer(credential.access_key, secret, key, credential.scope, time, seed)
 
 
@@ -126,8 +144,8 @@ async def authenticate(request: S3Request, get_secret: SecretLookup, now: dateti
 
 def parse_signature(request: S3Request, now: datetime) -> UnverifiedSignature:
     """Parse a request's signature without verifying it. Raise S3Error if it is missing or not valid at ``now``."""
-    if request.header("Authorization"):
-        return _parse_header_signature(request, now)
+    if text := request.headers.get("Authorization"):
+        return _parse_header_signature(request, text, now)
     if request.query.get("X-Amz-Algorithm") is not None:
         return _parse_query_signature(request, now)
     raise S3Error("AccessDenied", "This request must be signed.")
@@ -143,46 +161,37 @@ def _unsupported_scheme_error() -> S3Error:
     )
 
 
-def _parse_header_signature(request: S3Request, now: datetime) -> UnverifiedSignature:
-    text = request.headers["Authorization"]
-    if not text.startswith(ALGORITHM):
-        raise _unsupported_scheme_error()
+def _parse_header_signature(request: S3Request, text: str, now: datetime) -> UnverifiedSignature:
     if (match := _AUTHORIZATION_PATTERN.fullmatch(text)) is None:
-        raise S3Error("AuthorizationHeaderMalformed")
+        raise S3Error("AuthorizationHeaderMalformed") if text.startswith(ALGORITHM) else _unsupported_scheme_error()
     credential = _parse_credential(match[1], "AuthorizationHeaderMalformed")
-    time = _signing_time(request.headers)
+    time, time_text, day = _signing_time(request.headers)
     if abs(now - time) > CLOCK_SKEW_MAX:
         raise S3Error(
-            "RequestTimeTooSkewed", RequestTime=f"{time:{_TIME_FORMAT}}", ServerTime=format_time(now),
+            "RequestTimeTooSkewed", RequestTime=time_text, ServerTime=format_time(now),
             MaxAllowedSkewMilliseconds=str(CLOCK_SKEW_MAX // timedelta(milliseconds=1)),
         )  # fmt: skip
-    if _format_time_cached(time, _DATE_FORMAT) != credential.date:
+    if day != credential.date:
         raise S3Error(
             "AuthorizationHeaderMalformed", "the date in the credential does not match the date of the request"
         )
     payload = request.headers.get(_PAYLOAD_HEADER)
     if payload is None:
         raise S3Error("InvalidRequest", f"Missing required header for this request: {_PAYLOAD_HEADER}")
-    return UnverifiedSignature(credential, _format_time_cached(time, _TIME_FORMAT), match[3], match[2], payload)
+    return UnverifiedSignature(credential, time_text, match[3], match[2], payload)
 
 
 @lru_cache(256)
-def _parse_time(text: str) -> datetime:
-    return datetime.strptime(text, _TIME_FORMAT).replace(tzinfo=UTC)
+def _parse_time(text: str) -> _SigningTime:
+    return _SigningTime.of(datetime.strptime(text, _TIME_FORMAT).replace(tzinfo=UTC))
 
 
-@lru_cache(256)
-def _format_time_cached(time: datetime, form: str) -> str:
-    """Format a time, which must be in UTC because equal times in different zones share a cache entry."""
-    return f"{time:{form}}"
-
-
-def _signing_time(headers: Mapping[str, str]) -> datetime:
+def _signing_time(headers: Mapping[str, str]) -> _SigningTime:
     try:
         if (text := headers.get("X-Amz-Date")) is not None:
             return _parse_time(text)
         date = parsedate_to_datetime(headers.get("Date", ""))
-        return date.replace(tzinfo=UTC) if date.tzinfo is None else date.astimezone(UTC)
+        return _SigningTime.of(date.replace(tzinfo=UTC) if date.tzinfo is None else date.astimezone(UTC))
     except (ValueError, TypeError, IndexError, OverflowError):
         raise S3Error("AccessDenied", "AWS authentication requires a valid Date or x-amz-date header") from None
 
@@ -197,13 +206,13 @@ def _parse_query_signature(request: S3Request, now: datetime) -> UnverifiedSigna
         raise S3Error(code, f'X-Amz-Algorithm only supports "{ALGORITHM}"')
     credential = _parse_credential(signing, code)
     try:
-        time = _parse_time(date)
+        time, _, day = _parse_time(date)
         lifetime_s = int(expires)
     except ValueError:
         raise S3Error(code, "X-Amz-Date must be in the ISO8601 format \"yyyyMMdd'T'HHmmss'Z'\"") from None
     if not 0 <= lifetime_s <= _EXPIRES_S_MAX:
         raise S3Error(code, f"X-Amz-Expires must be from 0 to {_EXPIRES_S_MAX} seconds")
-    if _format_time_cached(time, _DATE_FORMAT) != credential.date:
+    if day != credential.date:
         raise S3Error(code, "the date in the credential does not match the date of the request")
     if time - now > CLOCK_SKEW_MAX:
         raise S3Error("AccessDenied", "Request is not valid yet", ServerTime=format_time(now))
@@ -216,17 +225,19 @@ def _parse_query_signature(request: S3Request, now: datetime) -> UnverifiedSigna
 
 def _verify_signature(request: S3Request, signer: Signer, claim: UnverifiedSignature) -> None:
     """Raise S3Error unless the request's signature is correct and covers all required headers."""
-    if unsigned := _headers_lacking_signature(tuple(request.headers), claim.signed_headers, in_url=claim.is_presigned):
+    if unsigned := _headers_lacking_signature(tuple(request.headers), claim.signed_headers, claim.is_presigned):
         raise S3Error(
             "AccessDenied", "There were headers present in the request which were not signed", HeadersNotSigned=unsigned
         )
-    payloads = dict.fromkeys((claim.payload, UNSIGNED_PAYLOAD)) if claim.is_presigned else (claim.payload,)
-    for path in _candidate_paths(request):
-        for payload in payloads:
-            text = _string_to_sign(signer, _canonical_request(request, path, claim.signed_headers, payload))
-            if hmac.compare_digest(_hmac_sha256(signer.signing_key, text).hex(), signer.seed_signature):
-                return
     canonical = _canonical_request(request, request.raw_path, claim.signed_headers, claim.payload)
+    if _is_signed_by(signer, canonical):
+        return
+    # The client may have signed the path in the encoding that the API reference prescribes, and not as it sent it.
+    paths = {request.raw_path, quote(request.path, safe=f"/{_UNRESERVED_CHARS}")}
+    payloads = {claim.payload, UNSIGNED_PAYLOAD} if claim.is_presigned else {claim.payload}
+    for path, payload in set(product(paths, payloads)) - {(request.raw_path, claim.payload)}:
+        if _is_signed_by(signer, _canonical_request(request, path, claim.signed_headers, payload)):
+            return
     raise S3Error(
         "SignatureDoesNotMatch", AWSAccessKeyId=signer.access_key, SignatureProvided=signer.seed_signature,
         StringToSign=_string_to_sign(signer, canonical), CanonicalRequest=canonical,
@@ -234,7 +245,7 @@ def _verify_signature(request: S3Request, signer: Signer, claim: UnverifiedSigna
 
 
 @lru_cache(1024)
-def _headers_lacking_signature(headers: tuple[str, ...], signed: str, *, in_url: bool) -> str:
+def _headers_lacking_signature(headers: tuple[str, ...], signed: str, in_url: bool) -> str:
     """Return the comma-separated names of the headers that must be signed but are not listed in ``signed``."""
     included = set(signed.split(";"))
     if in_url:
@@ -246,22 +257,19 @@ def _headers_lacking_signature(headers: tuple[str, ...], signed: str, *, in_url:
 def _canonical_headers(headers: Headers, signed: str) -> str:
     lines = ""
     for name in signed.split(";"):
-        first, *others = headers.getall(name, ("",))
-        value = " ".join(first.split())
-        lines += f"{name}:{','.join([value, *(' '.join(one.split()) for one in others)]) if others else value}\n"
+        values = headers.getall(name, ())
+        value = " ".join(values[0].split()) if len(values) == 1 else ",".join(map(" ".join, map(str.split, values)))
+        lines += f"{name}:{value}\n"
     return lines
-
-
-def _candidate_paths(request: S3Request) -> Iterator[str]:
-    """Yield the paths that the client may have signed: as sent, or encoded as the API reference prescribes."""
-    yield request.raw_path
-    if (path := quote(request.path, safe=f"/{_UNRESERVED_CHARS}")) != request.raw_path:
-        yield path
 
 
 def _canonical_request(request: S3Request, path: str, signed: str, payload: str) -> str:
     query = _canonical_query(request.query.pairs) if request.query.pairs else ""
     return f"{request.method}\n{path}\n{query}\n{_canonical_headers(request.headers, signed)}\n{signed}\n{payload}"
+
+
+def _is_signed_by(signer: Signer, canonical: str) -> bool:
+    return hmac.compare_digest(_sign(signer.signing_key, _string_to_sign(signer, canonical)), signer.seed_signature)
 
 
 def _string_to_sign(signer: Signer, canonical: str) -> str:
@@ -284,7 +292,7 @@ async def authenticate_form(fields: Mapping[str, str], get_secret: SecretLookup)
     credential = _parse_credential(fields.get("x-amz-credential", ""), "InvalidArgument")
     secret = await get_secret(credential.access_key)
     signer = _make_signer(credential, fields.get("x-amz-date", ""), fields["x-amz-signature"], secret)
-    if not hmac.compare_digest(_hmac_sha256(signer.signing_key, fields["policy"]).hex(), signer.seed_signature):
+    if not hmac.compare_digest(_sign(signer.signing_key, fields["policy"]), signer.seed_signature):
         raise S3Error(
             "SignatureDoesNotMatch", AWSAccessKeyId=signer.access_key, SignatureProvided=signer.seed_signature
         )

@@ -187,16 +187,20 @@ def check_and_filter_request(request: S3Request, operation: str, subresource: st
             log_ignored("query parameter", name, operation)
         elif value != request.query.get(name):
             raise S3Error("InvalidArgument", f"The query has conflicting values for {name}", ArgumentName=name)
-    ignored = set[str]()
-    for name, value in request.headers.items():
-        verdict = classify_header(operation, name, is_read)
-        if verdict == "reject" and not _is_default_header_value(name.lower(), value.strip().lower()):
-            raise not_implemented_error(f"the header {name} with {operation}")
-        if verdict != "accept":
-            ignored.add(name)
+    if unaccepted := _unaccepted_headers(operation, tuple(request.headers), is_read):
+        headers = CIMultiDict(request.headers)
+        for name, verdict in unaccepted:
+            for value in headers.popall(name, ()):
+                if verdict == "reject" and not _is_default_header_value(name.lower(), value.strip().lower()):
+                    raise not_implemented_error(f"the header {name} with {operation}")
             log_ignored("header", name.lower(), operation)
-    if ignored:
-        request.headers = CIMultiDict((name, value) for name, value in request.headers.items() if name not in ignored)
+        request.headers = headers
+
+
+@lru_cache(256)
+def _unaccepted_headers(operation: str, names: tuple[str, ...], is_read: bool) -> tuple[tuple[str, Verdict], ...]:
+    verdicts = ((name, classify_header(operation, name, is_read)) for name in names)
+    return tuple((name, verdict) for name, verdict in verdicts if verdict != "accept")
 
 
 def _is_default_header_value(name: str, value: str) -> bool:

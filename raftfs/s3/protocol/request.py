@@ -89,7 +89,7 @@ class S3Request:
         self.query = _cached_query(query) if len(query) <= _CACHED_QUERY_BYTES_MAX else S3Query(query)
         self.path = _url_decode(self.raw_path)
         self.host = self.headers.get("Host", "")
-        self.bucket = _bucket_of_host(self.host, domains)
+        self.bucket = _bucket_of_host(self.host, tuple(domains))
         self.is_path_style = not self.bucket
         if self.bucket:
             self.key = self.path[1:]
@@ -147,7 +147,8 @@ def decode_text(value: str) -> str:
         return data.decode("latin-1")
 
 
-def _bucket_of_host(host: str, domains: Sequence[str]) -> str:
+@lru_cache(256)
+def _bucket_of_host(host: str, domains: tuple[str, ...]) -> str:
     name = host.lower() if host.endswith("]") else host.lower().rpartition(":")[0] or host.lower()
     for domain in domains:
         if name.endswith(f".{domain}"):
