@@ -2,21 +2,52 @@
 
 from __future__ import annotations
 
+import ctypes
 import mmap
 import sys
+import weakref
+from collections import deque
 from contextlib import suppress
 from typing import Final
 
+from raftfs.limits import CHUNK_BYTES, IDLE_CHUNK_BUFFERS_MAX
+
 _HUGE_PAGE_BYTES: Final = 2 * 1024 * 1024
+_HEADER_BYTES_MAX: Final = 4096  # of a frame that carries a chunk
+# Linux aligns a mapping to huge pages only if its size is a multiple of theirs. Untouched pages use no memory.
+_MAPPING_BYTES: Final = _HUGE_PAGE_BYTES + CHUNK_BYTES
+
+_idle_mappings: Final = deque[mmap.mmap](maxlen=IDLE_CHUNK_BUFFERS_MAX)
 
 
 def new_buffer(size: int) -> memoryview:
-    """Return a zero-filled buffer. From 2 MiB on, it uses huge pages if available, because faulting in 4 MiB as 4 KiB
-    pages takes longer than filling them."""
+    """Return a buffer with arbitrary contents. Thread-safe.
+
+    New memory takes longer to fault in than to fill. Large buffers therefore use huge pages if available, and the
+    memory for a full chunk is reused once no view of it is left. Such a buffer ends at a page boundary, so a chunk is
+    aligned for direct I/O even if a header precedes it.
+    """
     if size < _HUGE_PAGE_BYTES:
         return memoryview(bytearray(size))
+    if not CHUNK_BYTES <= size <= CHUNK_BYTES + _HEADER_BYTES_MAX:
+        return memoryview(_map_memory(size, huge_from=0))
+    try:
+        mapping = _idle_mappings.pop()
+    except IndexError:
+        mapping = _map_memory(_MAPPING_BYTES, huge_from=_HUGE_PAGE_BYTES)
+    owner = (ctypes.c_char * _MAPPING_BYTES).from_buffer(mapping)  # every view and slice references this object
+    weakref.finalize(owner, _idle_mappings.append, mapping)
+    return memoryview(owner).cast("B")[-size:]
+
+
+def free_idle_buffers() -> None:
+    """Return the memory that awaits reuse to the operating system."""
+    _idle_mappings.clear()
+
+
+def _map_memory(size: int, *, huge_from: int) -> mmap.mmap:
     memory = mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS)
     if sys.platform == "linux":
         with suppress(OSError):  # a kernel without huge pages
-            memory.madvise(mmap.MADV_HUGEPAGE)
-    return memoryview(memory)
+            memory.madvise(mmap.MADV_HUGEPAGE, huge_from)
+    return memory

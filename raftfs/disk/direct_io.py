@@ -1,0 +1,30 @@
+"""Writes that bypass the page cache. Allocating and filling its pages is most of the CPU time of a large write."""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import sys
+
+from raftfs.disk import fsync
+
+
+def try_write_direct(fd: int, data: bytes | bytearray | memoryview) -> bool:
+    """Write ``data`` to the start of a file with O_DIRECT, and wait for the disk. The file still needs an fsync.
+
+    Return False if the platform or file system has no direct I/O, or if the data is not aligned as it requires. The
+    caller must then write all of the data normally. May raise OSError.
+    """
+    if sys.platform != "linux":
+        return False
+    flags = fcntl.fcntl(fd, fcntl.F_GETFL)
+    try:
+        fcntl.fcntl(fd, fcntl.F_SETFL, flags | os.O_DIRECT)
+        fsync.write_all(fd, data)
+    except OSError as error:
+        if error.errno != errno.EINVAL:
+            raise
+        fcntl.fcntl(fd, fcntl.F_SETFL, flags)
+        return False
+    return True
