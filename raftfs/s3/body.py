@@ -15,6 +15,7 @@ from typing import Final
 from raftfs.errors import IncompleteBody
 from raftfs.http import RequestBody
 from raftfs.s3.auth.signature_v4 import EMPTY_SHA256, UNSIGNED_PAYLOAD, Signer
+from raftfs.s3.hashing import ParallelHasher
 from raftfs.s3.protocol import checksums
 from raftfs.s3.protocol.errors import S3Error
 from raftfs.s3.protocol.request import S3Request
@@ -71,16 +72,13 @@ class VerifiedBody:
 
     async def pieces(self) -> AsyncIterator[bytes]:
         """Yield the decoded data. Raise S3Error if it does not match the declared size, checksums or signatures."""
+        hashers = ParallelHasher((self._md5, self._sha256, self._hasher))
         try:
             async for piece in self._source or (self._decode_aws_chunked() if self._streaming_mode else self._body):
                 self.length += len(piece)
                 if self.size is not None and self.length > self.size:
                     break
-                self._md5.update(piece)
-                if self._sha256 is not None:
-                    self._sha256.update(piece)
-                if self._hasher is not None:
-                    self._hasher.update(piece)
+                await hashers.update(piece)
                 yield piece
         except IncompleteBody as error:
             raise S3Error("IncompleteBody", error.detail) from None
@@ -88,6 +86,7 @@ class VerifiedBody:
             raise S3Error(
                 "IncompleteBody", f"The size of the request body does not match the declared {self.size} bytes"
             )
+        await hashers.finish()
         self._finish_and_verify_digests()
 
     def _finish_and_verify_digests(self) -> None:

@@ -1,0 +1,46 @@
+"""Computes the digests of a request body in threads, in parallel with each other and with the transfer."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from typing import Final
+
+from raftfs.s3.protocol.checksums import Hasher
+
+_BATCH_BYTES: Final = 1024 * 1024  # less is not worth a thread switch
+
+
+class ParallelHasher:
+    """Feeds the same data to several hashers. It holds at most two batches: one being hashed, and the next."""
+
+    def __init__(self, hashers: Iterable[Hasher | None]) -> None:
+        self._hashers = [hasher for hasher in hashers if hasher is not None]
+        self._batch: list[bytes] = []
+        self._batch_bytes = 0
+        self._running: list[asyncio.Future[None]] = []
+
+    async def update(self, piece: bytes) -> None:
+        self._batch.append(piece)
+        self._batch_bytes += len(piece)
+        if self._batch_bytes >= _BATCH_BYTES:
+            batch, loop = await self._take_batch(), asyncio.get_running_loop()
+            self._running = [loop.run_in_executor(None, _feed, hasher, batch) for hasher in self._hashers]
+
+    async def finish(self) -> None:
+        """Return once the hashers have processed all data."""
+        batch = await self._take_batch()
+        for hasher in self._hashers:
+            _feed(hasher, batch)
+
+    async def _take_batch(self) -> list[bytes]:
+        """Wait until the previous batch is hashed, and return the next."""
+        for running in self._running:
+            await running
+        batch, self._batch, self._batch_bytes = self._batch, [], 0
+        return batch
+
+
+def _feed(hasher: Hasher, batch: list[bytes]) -> None:
+    for piece in batch:
+        hasher.update(piece)
