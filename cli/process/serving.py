@@ -20,6 +20,7 @@ from typing import Any, Final, Protocol, Self, TypeVar
 
 from raftfs import limits
 from raftfs.errors import RaftfsError
+from raftfs.net.buffers import free_idle_buffers
 from raftfs_cli.process.systemd import SystemdNotifier
 
 log = logging.getLogger("raftfs")
@@ -99,6 +100,7 @@ async def collect_garbage_periodically(period_s: float = _GC_PERIOD_S) -> None:
     while True:
         await asyncio.sleep(period_s)
         gc.collect()
+        free_idle_buffers()
 
 
 async def _run_until_signal(server: Server, end: Callable[[Server], Awaitable[object]], exit_with_stdin: bool) -> None:

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
+import base64
+import hashlib
 import io
+import os
+import urllib.error
+import urllib.request
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -13,7 +18,7 @@ from boto3.s3.transfer import TransferConfig
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from raftfs import LocalCluster
+from raftfs import LocalCluster, limits
 
 pytestmark = pytest.mark.cluster
 
@@ -34,6 +39,39 @@ def connect(cluster: LocalCluster, attempts: int) -> Any:
         aws_access_key_id=found["AWS_ACCESS_KEY_ID"], aws_secret_access_key=found["AWS_SECRET_ACCESS_KEY"],
         config=Config(retries={"total_max_attempts": attempts}),
     )  # fmt: skip
+
+
+def put_stream(s3: Any, bucket: str, pieces: Iterator[bytes], size: int, md5: bytes) -> None:
+    """Send one PutObject request, without retries."""
+    fields = {"Bucket": bucket, "Key": "large", "ContentType": "a/b", "ContentMD5": base64.b64encode(md5).decode()}
+    headers = {"Content-Length": str(size), "Content-Type": "a/b", "Content-MD5": fields["ContentMD5"]}
+    url = s3.generate_presigned_url("put_object", fields)
+    urllib.request.urlopen(urllib.request.Request(url, pieces, headers, method="PUT")).close()
+
+
+def test_large_put_survives_a_leader_failure_in_its_second_part(cluster: LocalCluster) -> None:
+    s3, data = connect(cluster, 1), os.urandom(limits.RELAYED_PART_BYTES_MAX + 30_000_000)
+    s3.create_bucket(Bucket="relayed")
+    leader = cluster.leader()
+
+    def pieces() -> Iterator[bytes]:
+        yield data[:-1000]
+        cluster.kill(leader)
+        yield data[-1000:]
+
+    put_stream(s3, "relayed", pieces(), len(data), hashlib.md5(data).digest())
+    cluster.start(leader)
+    assert s3.get_object(Bucket="relayed", Key="large")["Body"].read() == data
+
+
+def test_large_put_with_a_wrong_digest_creates_no_object(cluster: LocalCluster) -> None:
+    s3 = connect(cluster, 1)
+    s3.create_bucket(Bucket="digests")
+    with pytest.raises(urllib.error.HTTPError) as caught:
+        put_stream(s3, "digests", iter([LARGE]), len(LARGE), hashlib.md5(LARGE[:-1]).digest())
+    with caught.value as response:
+        assert b"BadDigest" in response.read()
+    assert s3.list_objects_v2(Bucket="digests")["KeyCount"] == 0
 
 
 def test_puts_and_multipart_uploads_survive_leader_failures(cluster: LocalCluster) -> None:

@@ -200,9 +200,8 @@ def _can_route_directly(request: Request) -> bool:
     """Return True if a request may bypass the endpoints. Server-specific and slow requests may not, nor may streamed
     bodies, because a frontend buffers more of a stream for retries than the client does."""
     if request.mutation:
-        return request.target.startswith(_DIRECT_WRITES) and (
-            request.body is None or isinstance(request.body, SeekableBody)
-        )
+        is_direct = request.upload is not None or request.target.startswith(_DIRECT_WRITES)
+        return is_direct and (request.body is None or isinstance(request.body, SeekableBody))
     is_entry = request.method == "HEAD" and request.target.startswith("/v1/dirs/")
     return is_entry or request.target.startswith(_DIRECT_READS)
 
