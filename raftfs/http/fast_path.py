@@ -1,4 +1,4 @@
-"""The fast path through a server, for GET and PUT of a small file, and for HEAD and DELETE of any file.
+"""The fast path through a server, for GET and PUT of a small file or range, and for HEAD and DELETE of any file.
 
 On the slow path (``dispatcher``), each request gets its own task and passes every check. The fast path starts a request
 as soon as it is received, and responds from a callback. It has no policy of its own: it calls the same functions, and
@@ -10,7 +10,10 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final, Protocol, TypeAlias
+from functools import partial
+from typing import Final, Protocol, TypeAlias, cast
+
+import msgspec
 
 from raftfs.errors import RaftfsError
 from raftfs.http.dispatcher import RequestDispatcher
@@ -27,6 +30,22 @@ Continuation: TypeAlias = Callable[[], Awaitable[Response]]
 """Completes a request on the slow path, from the point that the fast path has reached."""
 
 
+class FramedEntry(msgspec.Struct, array_like=True, frozen=True):
+    """The attributes of a file, which replace the response headers for a gateway: it would only parse them to produce
+    its own. ``start``: the offset of the response's body in the file. ``read_revision``: the store's revision."""
+
+    size: int
+    revision: int
+    contents_revision: int
+    created_ms: int
+    modified_ms: int
+    inode: int
+    content_type: str
+    metadata: dict[str, str]
+    start: int
+    read_revision: int
+
+
 class FastPathHandler(Protocol):
     """A server's implementation of the fast path."""
 
@@ -38,16 +57,21 @@ class FastPathHandler(Protocol):
 class FastPathWriter(Protocol):
     """The connection on which a fast-path request arrived."""
 
-    def write_response(self, status: int, data: bytes) -> None:
-        """Send a complete, serialized HTTP response."""
+    def write_response(self, status: int, data: bytes, on_sent: Callable[[], None] | None = None) -> None:
+        """Send a complete, serialized HTTP response. Call ``on_sent`` once it no longer occupies memory."""
 
     def run_on_slow_path(self, request: Request) -> None:
         """Pass the request to the dispatcher."""
 
 
+class EntryWriter(FastPathWriter, Protocol):
+    """The connection of a request that ``accepts_entry``."""
+
+    def write_entry(self, status: int, entry: FramedEntry, body: bytes, on_sent: Callable[[], None] | None) -> None: ...
+
+
 class FastPathCall:
-    """One request on the fast path. Only the first call of ``respond``, ``relay`` or ``fall_back_to_slow_path`` has an
-    effect."""
+    """One request on the fast path. Only the first response or fallback has an effect."""
 
     __slots__ = ("_dispatcher", "_resume", "_writer", "request")
 
@@ -71,6 +95,10 @@ class FastPathCall:
         self._dispatcher.record_request_start()
         return True
 
+    def try_reserve_memory(self, size: int) -> bool:
+        """Return True if the response may have a body of ``size`` bytes."""
+        return self._writer is not None and self._dispatcher.try_reserve_memory(self.request, size)
+
     def respond(self, response: Response, data: bytes) -> None:
         """Audit and send a response. ``data`` is its serialized form, as returned by ``encode_response``."""
         if self._writer is not None:
@@ -82,7 +110,18 @@ class FastPathCall:
         writer, self._writer = self._writer, None
         if writer is not None:
             self._dispatcher.finish_and_record_request(self.request, status, len(data) - data.index(b"\r\n\r\n") - 4)
-            writer.write_response(status, data)
+            writer.write_response(status, data, self._memory_release())
+
+    def respond_with_entry(self, status: int, entry: FramedEntry, body: bytes) -> None:
+        """Send a successful response to a read that ``accepts_entry``. Such reads are never audited."""
+        writer, self._writer = self._writer, None
+        if writer is not None:
+            self._dispatcher.finish_and_record_request(self.request, status, len(body))
+            cast(EntryWriter, writer).write_entry(status, entry, body, self._memory_release())
+
+    def _memory_release(self) -> Callable[[], None] | None:
+        size = self.request.reserved_bytes
+        return partial(self._dispatcher.response_memory.release, size) if size else None
 
     def fall_back_to_slow_path(self, resume: Continuation | None = None) -> None:
         """Move the request to the slow path, which calls ``resume``, or else what ``FastPathHandler.take`` returned."""

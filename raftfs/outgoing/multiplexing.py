@@ -82,6 +82,24 @@ class ResponseDeadline:
             resolve_future(future, TimeoutError())
 
 
+class _RecentBytes:
+    """Counts the bytes received in intervals of FRAMED_WINDOW_S."""
+
+    def __init__(self) -> None:
+        self._interval = self._current = self._previous = 0
+
+    def add(self, size: int, now_s: float) -> None:
+        if (interval := int(now_s / limits.FRAMED_WINDOW_S)) != self._interval:
+            self._previous = self._current if interval == self._interval + 1 else 0
+            self._interval, self._current = interval, 0
+        self._current += size
+
+    def total(self, now_s: float) -> int:
+        """Return the count of the current interval or the previous one, whichever is larger."""
+        self.add(0, now_s)
+        return max(self._current, self._previous)
+
+
 class MultiplexedPool:
     """A pool with one multiplexed connection per node. ``on_connected`` receives the socket of each new connection."""
 
@@ -204,6 +222,7 @@ class MultiplexedConnection:
         self._last_response_s = 0.0
         self._is_retired = False  # replaced by a newer connection
         self._last_number = 0
+        self._received = _RecentBytes()
         self._callbacks: dict[int, ResponseCallback] = {}  # of pending requests, by number
         self.connection = Connection(
             frame_bytes_max=limits.FRAMED_ANSWER_BYTES_MAX, on_frame=self._on_frame, on_lost=self._on_connection_lost
@@ -231,12 +250,17 @@ class MultiplexedConnection:
 
     def start_request(
         self, method: str, target: str, headers: msgspec.Raw, body: bytes, on_response: ResponseCallback,
-        on_reached: Callable[[], None] | None = None, key: str = "",
+        on_reached: Callable[[], None] | None = None, key: str = "", *, accepts_entry: bool = False,
     ) -> int | None:  # fmt: skip
         """Send a request and return its number, or None if it does not fit into a frame. ``on_response`` is called
-        once, later, unless ``response_future`` replaces it. ``headers`` and ``key`` are as in ``FramedRequest``."""
+        once, later, unless ``response_future`` replaces it. The other arguments are as in ``FramedRequest``."""
         self._last_number = number = self._last_number + 1
-        request = _encode(FramedRequest(number, method, target, headers, body, self.supports_raw, key))
+        # A frame delays all later ones and shows no progress until it is complete, so a slow link gets small frames.
+        window = max(limits.FRAMED_WINDOW_BYTES_MIN, self._received.total(self._clock()))
+        body_bytes_max = window // (len(self._callbacks) + 1)
+        request = _encode(
+            FramedRequest(number, method, target, headers, body, self.supports_raw, key, body_bytes_max, accepts_entry)
+        )
         if len(request) > limits.FRAMED_REQUEST_BYTES_MAX:
             return None
         if on_reached is not None:
@@ -280,6 +304,7 @@ class MultiplexedConnection:
 
     def _on_frame(self, _: Connection, raw: memoryview) -> None:
         self._last_response_s = self._clock()
+        self._received.add(len(raw), self._last_response_s)
         try:
             response = _decode_response(raw)
             if response.is_raw and b"\r\n\r\n" not in response.body:

@@ -218,17 +218,20 @@ class HttpConnection(asyncio.Protocol):
         self._is_cancellable = request.method in READ_METHODS
         self._probe_half_closed_client()
 
-    def write_response(self, status: int, data: bytes) -> None:
+    def write_response(self, status: int, data: bytes, on_sent: Callable[[], None] | None = None) -> None:
         self._call, self.idle_since_s = None, time.monotonic()
-        if self._transport is None:
-            return
         is_long = len(data) > _FIRST_WRITE_BYTES_MAX
-        if not self._transport.is_closing():
+        if self._transport is not None and not self._transport.is_closing():
             self._transport.write(memoryview(data)[:_FIRST_WRITE_BYTES_MAX] if is_long else data)
         if is_long or self._writable is not None:
             self._is_cancellable = False
             self._task = asyncio.create_task(self._run_request(partial(self._send_rest_of_response, data)))
-        else:
+            if on_sent is not None:
+                self._task.add_done_callback(lambda _: on_sent())
+            return
+        if on_sent is not None:
+            on_sent()
+        if self._transport is not None:
             self._start_next_request_or_close(self._transport)
 
     async def _send_rest_of_response(self, data: bytes) -> None:

@@ -1,8 +1,8 @@
 """The server side of multiplexed connections, on which another server or a client sends many small requests at once.
 
 The sender opens one with ``GET /v1/frames`` and ``Upgrade: raftfs-frames``. Both sides then exchange MessagePack frames
-in any order. Semantics, permissions and errors are the same as over HTTP. A streaming response does not fit into a
-frame, so such a request must be retried over HTTP.
+in any order. Semantics, permissions and errors are the same as over HTTP. If a response does not fit into a frame, the
+request must be retried over HTTP.
 
 ``PROTOCOLS`` lists the protocol versions, newest first. Version 2 added raw HTTP responses, for ``fast_path``.
 
@@ -16,6 +16,7 @@ import asyncio
 import logging
 import re
 import time
+from collections.abc import Callable
 from functools import lru_cache
 from typing import Annotated, Final
 
@@ -25,11 +26,17 @@ from multidict import CIMultiDict
 from raftfs.http.body import RequestBody
 from raftfs.http.connections.half_closed import READ_METHODS
 from raftfs.http.connections.interfaces import ConnectionOwner, RequestServer
-from raftfs.http.fast_path import FastPathCall
+from raftfs.http.fast_path import FastPathCall, FramedEntry
 from raftfs.http.interned_headers import InternedHeaders
 from raftfs.http.request import Request
 from raftfs.http.response import Response
-from raftfs.limits import FRAMED_REQUEST_BYTES_MAX, FRAMED_REQUESTS_MAX, IDEMPOTENCY_KEY_BYTES_MAX
+from raftfs.limits import (
+    FRAMED_BODY_BYTES_MAX,
+    FRAMED_BODY_BYTES_MIN,
+    FRAMED_REQUEST_BYTES_MAX,
+    FRAMED_REQUESTS_MAX,
+    IDEMPOTENCY_KEY_BYTES_MAX,
+)
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.net.frames import Connection
 
@@ -47,7 +54,9 @@ def encode_upgrade_response(protocol: str) -> bytes:
 class FramedRequest(msgspec.Struct, array_like=True, frozen=True):
     """One request on a multiplexed connection. Its response has the same ``number``. ``headers`` is the result of
     ``encode_headers``. With ``accepts_raw``, the response may be serialized HTTP. ``key`` is the idempotency key of a
-    write whose headers have none; only nodes with protocol version 2 understand it."""
+    write whose headers have none; only nodes with protocol version 2 understand it. ``body_bytes_max`` is the most file
+    content that the response may carry; with ``accepts_entry``, a ``FramedEntry`` may replace its headers.
+    Older nodes ignore both."""
 
     number: int
     method: str
@@ -56,6 +65,8 @@ class FramedRequest(msgspec.Struct, array_like=True, frozen=True):
     body: bytes = b""
     accepts_raw: bool = False
     key: Annotated[str, msgspec.Meta(max_length=IDEMPOTENCY_KEY_BYTES_MAX, pattern="^[!-~]*$")] = ""
+    body_bytes_max: int = FRAMED_BODY_BYTES_MIN
+    accepts_entry: bool = False
 
 
 class FramedResponse(msgspec.Struct, array_like=True, frozen=True):
@@ -67,6 +78,7 @@ class FramedResponse(msgspec.Struct, array_like=True, frozen=True):
     headers: list[tuple[str, str]] = []
     body: bytes = b""
     is_raw: bool = False
+    entry: FramedEntry | None = None
 
 
 _FORBIDDEN_IN_HEADER: Final = re.compile(r"[\r\n\0]")
@@ -96,8 +108,11 @@ class MultiplexedHandler:
     def __init__(self, server: RequestServer, owner: ConnectionOwner) -> None:
         self._server, self._owner = server, owner
         self._tasks: set[asyncio.Task[None]] = set()
-        self._reads: dict[int, asyncio.Task[None]] = {}  # cancellable tasks, by request number
+        self.reads: dict[int, asyncio.Task[None]] = {}  # cancellable tasks, by request number
         self.calls: dict[int, FastPathCall] = {}  # fast-path requests, by request number
+        # For each fast-path response that is waiting in a full write buffer: what to call once the buffer has drained.
+        self._unsent: list[Callable[[], None] | None] = []
+        self._drain_task: asyncio.Task[None] | None = None
         self.connection = Connection(
             frame_bytes_max=FRAMED_REQUEST_BYTES_MAX, on_frame=self._on_frame, on_lost=self._on_connection_lost
         )
@@ -118,12 +133,12 @@ class MultiplexedHandler:
         self.connection.close()
 
     def _on_connection_lost(self, _: Connection) -> None:
-        for number in list(self._reads):
+        for number in list(self.reads):
             self._cancel_read_request(number)
         self._owner.connection_lost(None)
 
     def _cancel_read_request(self, number: int) -> None:
-        if (task := self._reads.pop(number, None)) is not None:
+        if (task := self.reads.pop(number, None)) is not None:
             task.get_loop().call_soon(task.cancel)  # after its first step, so that its cleanup runs
 
     def _on_frame(self, _: Connection, raw: memoryview) -> None:
@@ -140,21 +155,33 @@ class MultiplexedHandler:
         self._owner.idle_since_s = time.monotonic()
         body = RequestBody(len(framed.body), data=framed.body)
         request = self._server.create_request(framed.method, framed.target, headers, body, self._owner.peer)
-        request.spare_key = framed.key or None
+        request.spare_key, request.accepts_entry = framed.key or None, framed.accepts_entry
+        request.frame_bytes_max = max(FRAMED_BODY_BYTES_MIN, min(framed.body_bytes_max, FRAMED_BODY_BYTES_MAX))
         writer = _FrameWriter(self, framed.number)
-        in_flight = len(self.calls) + len(self._tasks)
-        if framed.accepts_raw and self.connection.is_writable and in_flight < FRAMED_REQUESTS_MAX:
+        if framed.accepts_raw and len(self.calls) + len(self._tasks) + len(self._unsent) < FRAMED_REQUESTS_MAX:
             call = self._server.try_fast_path(request, writer)
             if call is not None:
                 self.calls[framed.number] = call
                 return
         self.start_slow_path(request, writer)
 
+    def track_until_drained(self, on_sent: Callable[[], None] | None) -> None:
+        """Count a fast-path response as in flight until the write buffer has drained, and then call ``on_sent``."""
+        if not self._unsent:
+            self._drain_task = asyncio.get_running_loop().create_task(self._wait_until_drained())
+        self._unsent.append(on_sent)
+
+    async def _wait_until_drained(self) -> None:
+        await self.connection.wait_writable()
+        unsent, self._unsent = self._unsent, []
+        for on_sent in filter(None, unsent):
+            on_sent()
+
     def start_slow_path(self, request: Request, writer: _FrameWriter) -> None:
         task = asyncio.get_running_loop().create_task(self._run_request(request, writer))
         self._tasks.add(task)
         if request.method in READ_METHODS:
-            self._reads[writer.number] = task
+            self.reads[writer.number] = task
         if len(self._tasks) >= FRAMED_REQUESTS_MAX:
             self.connection.pause_reading()
 
@@ -164,7 +191,7 @@ class MultiplexedHandler:
         except ConnectionError:
             self.connection.abort()
         finally:
-            self._reads.pop(writer.number, None)
+            self.reads.pop(writer.number, None)
             if len(self._tasks) >= FRAMED_REQUESTS_MAX:
                 self.connection.resume_reading()
             task = asyncio.current_task()
@@ -178,9 +205,19 @@ class _FrameWriter:
     def __init__(self, owner: MultiplexedHandler, number: int) -> None:
         self._owner, self._connection, self.number = owner, owner.connection, number
 
-    def write_response(self, status: int, data: bytes) -> None:
+    def write_response(self, status: int, data: bytes, on_sent: Callable[[], None] | None = None) -> None:
+        self._write(FramedResponse(self.number, status, [], data, True), on_sent)
+
+    def write_entry(self, status: int, entry: FramedEntry, body: bytes, on_sent: Callable[[], None] | None) -> None:
+        self._write(FramedResponse(self.number, status, [], body, False, entry), on_sent)
+
+    def _write(self, response: FramedResponse, on_sent: Callable[[], None] | None) -> None:
         self._owner.calls.pop(self.number, None)
-        self._connection.send(_encode(FramedResponse(self.number, status, [], data, True)))
+        self._connection.send(_encode(response))
+        if not self._connection.is_writable:
+            self._owner.track_until_drained(on_sent)
+        elif on_sent is not None:
+            on_sent()
 
     def run_on_slow_path(self, request: Request) -> None:
         self._owner.calls.pop(self.number, None)
@@ -192,6 +229,7 @@ class _FrameWriter:
         headers = [(str(name), value) for name, value in response.headers.items()]  # names may be str subclasses
         framed = FramedResponse(self.number, response.status, headers, first)
         self._connection.send(_encode(framed))
+        self._owner.reads.pop(self.number, None)  # cancelling it now would not free the frame's memory
         await self._connection.wait_writable()
         return len(first)
 

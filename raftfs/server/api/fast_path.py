@@ -1,32 +1,29 @@
 """The fast path of a node (see ``raftfs.http.fast_path``), which serves small requests without one task each.
 
-The leader proposes a PUT or DELETE immediately. GETs and HEADs that arrive in the same event loop iteration wait for
-one read barrier; those that arrive during that wait share the next.
+The leader proposes a PUT or DELETE immediately. GET and HEAD are served by ``fast_path_reads``.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from contextlib import nullcontext
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from msgspec.structs import replace
 
-from raftfs import limits
-from raftfs.errors import NotFound, Overloaded, RaftfsError, TooManyRequests
+from raftfs.errors import Overloaded, RaftfsError, TooManyRequests
 from raftfs.http.fast_path import Continuation, FastPathCall, return_or_raise
 from raftfs.http.http11 import encode_response
 from raftfs.http.interned_headers import InternedHeaders
 from raftfs.http.response import Response
 from raftfs.server.api.access.s3_keys import find_key_caller
-from raftfs.server.api.files.reading import file_response, head_response
+from raftfs.server.api.fast_path_reads import FastPathReads
 from raftfs.server.api.files.writing import file_deleted_response, put_file_command, put_response, revision_headers
 from raftfs.server.api.protocol.entry_fields import parse_idempotency_key
 from raftfs.server.api.write_response import encode_entry_response
 from raftfs.server.service.authorization import Caller
-from raftfs.server.service.options import ReadInfo, ReadOptions, WriteOptions
+from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import raise_if_rejected
 from raftfs.server.state import Remove
 
@@ -37,9 +34,6 @@ if TYPE_CHECKING:
     from raftfs.server.api.protocol.json_writes import PreparedWrite
     from raftfs.server.service.service import Service
     from raftfs.server.state import CommitFile, Result
-
-_READ_OPTIONS: Final = ReadOptions(timeout_s=limits.SLOW_S)
-_GETS_PER_BATCH_MAX: Final = 64  # served before yielding to the event loop
 
 
 @lru_cache(256)
@@ -76,11 +70,10 @@ class NodeFastPath:
     def __init__(self, app: SlowPathApp, service: Service) -> None:
         self._app, self._service = app, service
         self._allows_anonymous = lru_cache(256)(app.allows_anonymous)
-        self._queued_gets: list[tuple[FastPathCall, Caller | None]] = []  # waiting for the next read barrier
-        self._is_serving_gets = False
+        self._reads = FastPathReads(service)
 
     def __repr__(self) -> str:
-        return f"<NodeFastPath, {len(self._queued_gets)} gets waiting>"
+        return f"<NodeFastPath, {self._reads!r}>"
 
     def take(self, call: FastPathCall) -> Continuation | None:
         request, auth, caller = call.request, self._app.authenticator, None
@@ -109,10 +102,7 @@ class NodeFastPath:
             return resume
         if pending is not None:
             return partial(self._app.resume_on_slow_path, request, caller, pending)
-        self._queued_gets.append((call, caller))
-        if not self._is_serving_gets:
-            self._is_serving_gets = True
-            self._service.context.background.spawn(self._serve_queued_reads(), "fast-path reads")
+        self._reads.add(call, caller)
         return resume
 
     def _propose_put_or_delete(self, call: FastPathCall, caller: Caller | None) -> PreparedWrite:
@@ -155,55 +145,3 @@ class NodeFastPath:
             call.respond(Response(status=status, headers=revision_headers(result)), data)
         else:
             call.relay_raw_response(status, data)
-
-    async def _serve_queued_reads(self) -> None:
-        try:
-            while self._queued_gets:
-                gets, self._queued_gets = self._queued_gets, []
-                try:
-                    await self._service.read_gate.authorize_and_wait(None, _READ_OPTIONS)
-                    for start in range(0, len(gets), _GETS_PER_BATCH_MAX):
-                        self._respond_to_reads(gets[start : start + _GETS_PER_BATCH_MAX])
-                        await asyncio.sleep(0)
-                except Exception:  # the slow path will hit the same error
-                    for call, _ in gets:
-                        call.fall_back_to_slow_path()  # does nothing if the call already has its response
-        finally:
-            self._is_serving_gets = False
-
-    def _respond_to_reads(self, gets: list[tuple[FastPathCall, Caller | None]]) -> None:
-        """Serve GETs and HEADs from the current state. A read barrier must have completed."""
-        infos: dict[int, ReadInfo] = {}  # by the caller's token
-        with self._service.reader.transaction():
-            for call, caller in gets:
-                token = 0 if caller is None else caller.token
-                try:
-                    if (info := infos.get(token)) is None:
-                        info = infos[token] = self._read_info_for_caller(caller)
-                    if call.request.is_head:
-                        self._respond_to_head(call, info)
-                    else:
-                        self._respond_to_get(call, info)
-                except Exception as error:
-                    call.fall_back_to_slow_path(partial(return_or_raise, error))
-
-    def _respond_to_get(self, call: FastPathCall, info: ReadInfo) -> None:
-        response = file_response(self._service.files.open_unchecked(call.request.path, info), call.request)
-        if isinstance(response.body, bytes):
-            call.respond(response, encode_response(response))
-        else:
-            call.fall_back_to_slow_path(partial(return_or_raise, response))
-
-    def _respond_to_head(self, call: FastPathCall, info: ReadInfo) -> None:
-        if (stat := self._service.reader.stat(call.request.path)) is None:
-            raise NotFound(f"{call.request.path} does not exist")
-        response = head_response(stat, info, call.request)
-        if stat.is_directory:  # without a Content-Length, the framing depends on the kind of connection
-            call.fall_back_to_slow_path(partial(return_or_raise, response))
-        else:
-            call.respond(response, encode_response(response))
-
-    def _read_info_for_caller(self, caller: Caller | None) -> ReadInfo:
-        """Return the revision and freshness of a caller's read. Raises Unauthorized if its token is no longer valid."""
-        with nullcontext() if caller is None else self._service.access.acting_as(caller, counted=False):
-            return self._service.read_gate.build_read_info(self._service.reader, _READ_OPTIONS, None)

@@ -33,7 +33,15 @@ if TYPE_CHECKING:
     from raftfs.outgoing.multiplexing import MultiplexedConnection
 
 _FORWARDED_PREFIXES: Final = tuple(
-    map(str.lower, ("Authorization", "Content-Type", "If-", header_names.IDEMPOTENCY_KEY, header_names.META_PREFIX))
+    name.lower()
+    for name in (
+        "Authorization",
+        "Content-Type",
+        "If-",
+        "Range",
+        header_names.IDEMPOTENCY_KEY,
+        header_names.META_PREFIX,
+    )
 )
 _HEADER_CACHE_SIZE: Final = 1024
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable, MutableMapping, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from functools import partial
 from typing import Any, Final
 
 from raftfs import errors, models
 from raftfs.http import Request, Response, header_names, json_response, problem_response
 from raftfs.http.request import QueryParameters
-from raftfs.limits import PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX
+from raftfs.limits import FILE_BYTES_MAX, PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX
 from raftfs.net.file_parts import LocalPart
 from raftfs.paths import ROOT, normalize
 from raftfs.server import state
@@ -35,6 +35,7 @@ from raftfs.server.api.protocol.parameters import (
 )
 from raftfs.server.api.protocol.ranges import parse_range
 from raftfs.server.service.authorization import (
+    has_role,
     is_share_visitor,
     readable_subtrees,
     require_history_access,
@@ -83,7 +84,11 @@ class ReadRoutes(RouteGroup):
         ),
     )  # fmt: skip
     async def get_file(self, request: Request) -> Response:
-        return file_response(await self.service.files.open(request.path, parse_read_options(request)), request)
+        read, path = parse_read_options(request), normalize(request.path)
+        if has_role("reader", path) and exceeds_frame(request, path, self.service.reader):
+            require_role("reader", path)  # records that permissions were checked
+            return Response(status=0)
+        return file_response(await self.service.files.open(path, read), request)
 
     @operation(
         "HEAD /v1/files/{path}",
@@ -210,6 +215,20 @@ class ReadRoutes(RouteGroup):
                 reader.revision() if until is None else until),
         )  # fmt: skip
         return await asyncio.to_thread(_export_response, page, info)
+
+
+def exceeds_frame(request: Request, path: str, reader: Reader) -> bool:
+    """Return True if a GET on a multiplexed connection asks for more than its frame holds, so that the sender has to
+    retry over HTTP. Call it before the read barrier, or the read would wait for two. An outdated state does no harm."""
+    if request.frame_bytes_max is None or request.is_head:
+        return False
+    with suppress(errors.RaftfsError):  # the read itself reports it
+        text = request.headers.get("Range")
+        part = parse_range(text, FILE_BYTES_MAX)
+        if (part is None or part[1] - part[0] > request.frame_bytes_max) and (stat := reader.stat(path)) is not None:
+            start, stop = parse_range(text, stat.size) or (0, stat.size)
+            return stop - start > request.frame_bytes_max
+    return False
 
 
 def head_response(stat: Stat, info: ReadInfo, request: Request) -> Response:

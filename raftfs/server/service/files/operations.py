@@ -59,13 +59,13 @@ class Files:
         version, info = await self._authorize_and_look_up(path, read, self._reader.open)
         return self._open_version(version, info, read.revision)
 
-    def open_unchecked(self, path: str, info: ReadInfo) -> OpenFile:
-        """Open the file at a normalized path in the current state, which ``info`` describes, without a read barrier.
-        Permissions must already have been checked. Raises NotFound, IsADirectory."""
-        version = self._reader.open(path)
+    def open_unchecked(self, path: str, info: ReadInfo, revision: int | None) -> OpenFile:
+        """Open the file at a normalized path in the state that ``info`` describes, without a read barrier. Permissions
+        must already have been checked. Raises NotFound, IsADirectory, Pruned."""
+        version = self._reader.open(path, revision)
         if version is None:
             raise NotFound(f"{path} does not exist")
-        return self._open_version(version, info, None)
+        return self._open_version(version, info, revision)
 
     def _open_version(self, version: FileVersion, info: ReadInfo, revision: int | None) -> OpenFile:
         hold = partial(self.holds.hold_for_download, info.revision if revision is None else revision, "file")

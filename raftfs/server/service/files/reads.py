@@ -15,6 +15,7 @@ from raftfs import limits
 from raftfs.errors import InvalidRequest, Overloaded, Pruned, RangeNotSatisfiable, Unavailable
 from raftfs.net.file_parts import LocalPart, MemoryPart
 from raftfs.net.semaphore import WeightedSemaphore
+from raftfs.server.chunks import ChunkStore
 from raftfs.server.service.authorization import AccessControl, require_role
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
@@ -94,6 +95,19 @@ class _PieceRange(msgspec.Struct, frozen=True):
         return apply_patches(data, self.piece.offset + self.start, self.piece.patches)
 
 
+def _read_cached_pieces(store: ChunkStore, parts: list[_PieceRange]) -> bytes | None:
+    found = []
+    for part in parts:
+        piece = part.piece
+        data = piece.data or store.read_range(piece.chunk.digest, part.start, part.stop)
+        if data is None:
+            return None
+        patched = part.extract_patched_bytes(data)
+        assert isinstance(patched, bytes)
+        found.append(patched)
+    return b"".join(found)
+
+
 class _ChunkPrefetch(msgspec.Struct, frozen=True):
     """A chunk fetch in flight. Its length is reserved in ``budget`` until the consumer has received its bytes."""
 
@@ -155,6 +169,12 @@ class OpenFile:
     def read_inline(self, start: int, stop: int) -> bytes | None:
         """Return bytes [start, stop), which must be in range, if the file is stored inline; otherwise None."""
         return None if self._version.data is None else self._version.data[start:stop]
+
+    def prepare_cached_read(self, start: int, stop: int) -> Callable[[], bytes | None]:
+        """Look up the non-empty range [start, stop), and return a blocking function that reads and verifies it. That
+        function returns None unless all of it is intact in this node's page cache; ``read`` handles every other case,
+        including a chunk that was deleted meanwhile. Raises Pruned, CorruptContent."""
+        return partial(_read_cached_pieces, self._replicas.store, self._look_up_piece_ranges(start, stop))
 
     async def _stream_bytes(self, start: int, stop: int) -> AsyncGenerator[bytes, None]:
         if (data := self.read_inline(start, stop)) is not None:
@@ -281,6 +301,9 @@ class OpenFile:
         return data
 
     async def _find_piece_ranges(self, start: int, stop: int) -> list[_PieceRange]:
+        return self._look_up_piece_ranges(start, stop)
+
+    def _look_up_piece_ranges(self, start: int, stop: int) -> list[_PieceRange]:
         """Return the pieces that hold bytes [start, stop). Raises Pruned if the version was pruned since opening."""
         pieces = self._reader.read_pieces(self._version.content, start, stop)
         parts = [

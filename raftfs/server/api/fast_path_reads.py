@@ -1,0 +1,198 @@
+"""GET and HEAD on the fast path of a node.
+
+Requests that arrive in the same event loop iteration share one read barrier. Their chunks are then read together, in one
+worker thread. A chunk that is not in the page cache, or is missing or corrupt, is left to the slow path, which
+continues with the version that was opened here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import nullcontext, suppress
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from raftfs import limits
+from raftfs.errors import NotFound, RaftfsError
+from raftfs.http.fast_path import FastPathCall, FramedEntry, return_or_raise
+from raftfs.http.http11 import encode_response
+from raftfs.http.response import Response
+from raftfs.server.api.files.reading import exceeds_frame, file_response, head_response
+from raftfs.server.api.protocol.ranges import parse_range
+from raftfs.server.service.options import ReadInfo, ReadOptions
+
+if TYPE_CHECKING:
+    from raftfs.http import Request
+    from raftfs.server.service.authorization import Caller
+    from raftfs.server.service.files.reads import OpenFile
+    from raftfs.server.service.service import Service
+    from raftfs.server.state import Stat
+
+_LOOKUPS_AT_ONCE: Final = 64  # before yielding to the event loop
+_CHUNK_READS_AT_ONCE: Final = 16  # in one call of a worker thread
+
+_QueuedRead = tuple[FastPathCall, "Caller | None"]
+
+
+class _ChunkRead(NamedTuple):
+    """A GET whose content is in chunks. ``read`` blocks, and ``send`` responds with its result."""
+
+    call: FastPathCall
+    opened: OpenFile
+    read: Callable[[], bytes | None]
+    send: Callable[[bytes], None]
+
+
+class FastPathReads:
+    """Serves the reads that ``NodeFastPath`` has authorized."""
+
+    def __init__(self, service: Service) -> None:
+        self._service = service
+        self._queued: list[_QueuedRead] = []  # in this event loop iteration
+
+    def __repr__(self) -> str:
+        return f"<FastPathReads, {len(self._queued)} waiting>"
+
+    def add(self, call: FastPathCall, caller: Caller | None) -> None:
+        if not self._queued:
+            self._service.context.background.spawn(self._serve_queued(), "fast-path reads")
+        self._queued.append((call, caller))
+
+    async def _serve_queued(self) -> None:
+        queued, self._queued = self._queued, []
+        try:
+            reads = [read async for some in _in_slices(queued) for read in self._reject_oversized(some)]
+            if not reads:
+                return
+            # The slow path takes over in time to enforce each request's own deadline.
+            timeout_s = min(limits.READ_TRY_S, *(call.request.timeout_s / 2 for call, _ in reads))
+            await self._service.read_gate.authorize_and_wait(None, ReadOptions(timeout_s=timeout_s))
+            await self._read_chunks([read async for some in _in_slices(reads) for read in self._look_up(some)])
+        except Exception:  # the slow path will hit the same error
+            for call, _ in queued:
+                call.fall_back_to_slow_path()  # does nothing if the call already has its response
+
+    def _reject_oversized(self, reads: Sequence[_QueuedRead]) -> list[_QueuedRead]:
+        """Have the senders retry over HTTP if a response will not fit into its frame. Return the other reads."""
+        reader, remaining = self._service.reader, []
+        with reader.transaction():
+            for call, caller in reads:
+                if exceeds_frame(call.request, call.request.path, reader):
+                    call.fall_back_to_slow_path(partial(return_or_raise, Response(status=0)))
+                else:
+                    remaining.append((call, caller))
+        return remaining
+
+    def _look_up(self, reads: Sequence[_QueuedRead]) -> list[_ChunkRead]:
+        """Respond from the current state, and return the reads that need chunks. A read barrier must have completed."""
+        infos: dict[tuple[int, int | None], ReadInfo] = {}  # by the caller's token and the requested revision
+        files, chunk_reads = self._service.files, []
+        with self._service.reader.transaction():
+            for call, caller in reads:
+                query = call.request.target.partition("?")[2]
+                revision = int(query.removeprefix("revision=")) if query else None
+                key = 0 if caller is None else caller.token, revision
+                try:
+                    if (info := infos.get(key)) is None:
+                        info = infos[key] = self._read_info(caller, revision)
+                    if call.request.is_head:
+                        self._respond_to_head(call, info, revision)
+                    elif read := _start_get(call, files.open_unchecked(call.request.path, info, revision)):
+                        chunk_reads.append(read)
+                except Exception as error:
+                    call.fall_back_to_slow_path(partial(return_or_raise, error))
+        return chunk_reads
+
+    def _read_info(self, caller: Caller | None, revision: int | None) -> ReadInfo:
+        """Return the revision and freshness of a caller's read. Raises Unauthorized if its token is no longer valid."""
+        with nullcontext() if caller is None else self._service.access.acting_as(caller, counted=False):
+            return self._service.read_gate.build_read_info(self._service.reader, ReadOptions(revision=revision), None)
+
+    def _respond_to_head(self, call: FastPathCall, info: ReadInfo, revision: int | None) -> None:
+        if (stat := self._service.reader.stat(call.request.path, revision)) is None:
+            raise NotFound(f"{call.request.path} does not exist")
+        if stat.is_directory:  # without a Content-Length, the framing depends on the kind of connection
+            call.fall_back_to_slow_path(partial(return_or_raise, head_response(stat, info, call.request)))
+        elif _wants_entry(call.request):
+            call.respond_with_entry(200, _framed_entry(stat, info, 0), b"")
+        else:
+            _send(call, head_response(stat, info, call.request), b"")
+
+    async def _read_chunks(self, reads: list[_ChunkRead]) -> None:
+        if not reads:
+            return
+        try:
+            async with asyncio.timeout(limits.SLOW_S):  # the disk may have stalled
+                while reads:
+                    some = reads[:_CHUNK_READS_AT_ONCE]
+                    for read, data in zip(some, await self._service.context.workers.run(_read_all, some), strict=True):
+                        if data is None:
+                            _continue_on_slow_path(read.call, read.opened)
+                        else:
+                            read.send(data)
+                    del reads[:_CHUNK_READS_AT_ONCE]
+        finally:
+            for read in reads:
+                _continue_on_slow_path(read.call, read.opened)
+
+
+async def _in_slices(reads: Sequence[_QueuedRead]) -> AsyncIterator[Sequence[_QueuedRead]]:
+    for start in range(0, len(reads), _LOOKUPS_AT_ONCE):
+        if start:
+            await asyncio.sleep(0)
+        yield reads[start : start + _LOOKUPS_AT_ONCE]
+
+
+def _start_get(call: FastPathCall, opened: OpenFile) -> _ChunkRead | None:
+    """Respond to a GET or pass it to the slow path, unless it has to read chunks first."""
+    request, size = call.request, opened.stat.size
+    with suppress(RaftfsError):  # the slow path reports a bad range or a failed condition, and repairs corruption
+        send: Callable[[bytes], None]
+        if _wants_entry(request):
+            part = parse_range(request.headers.get("Range"), size)
+            entry = _framed_entry(opened.stat, opened.info, part[0] if part else 0)
+            send = partial(call.respond_with_entry, 206 if part else 200, entry)
+        else:
+            response = file_response(opened, request)
+            if isinstance(response.body, bytes):
+                _send(call, response, response.body)
+                return None
+            part = parse_range(request.headers["Range"], size) if response.status == 206 else None
+            send = partial(_send, call, response)
+        start, stop = part or (0, size)
+        if (data := opened.read_inline(start, stop) if size else b"") is not None:
+            send(data)
+            return None
+        if call.try_reserve_memory(stop - start):
+            return _ChunkRead(call, opened, opened.prepare_cached_read(start, stop), send)
+    _continue_on_slow_path(call, opened)
+    return None
+
+
+def _wants_entry(request: Request) -> bool:
+    """Return True if the response should be a ``FramedEntry``. Conditions are evaluated only for an HTTP response."""
+    return request.accepts_entry and not any(name[:3].lower() == "if-" for name in request.headers)
+
+
+def _framed_entry(stat: Stat, info: ReadInfo, start: int) -> FramedEntry:
+    return FramedEntry(
+        stat.size, stat.revision, stat.contents_revision, stat.created_ms, stat.modified_ms, stat.inode,
+        stat.content_type or "application/octet-stream", stat.metadata, start, info.revision,
+    )  # fmt: skip
+
+
+def _send(call: FastPathCall, response: Response, body: bytes) -> None:
+    response.body = body
+    call.respond(response, encode_response(response))
+
+
+def _read_all(reads: Sequence[_ChunkRead]) -> list[bytes | None]:
+    return [one.read() for one in reads]
+
+
+def _continue_on_slow_path(call: FastPathCall, opened: OpenFile) -> None:
+    async def respond() -> Response:
+        return file_response(opened, call.request)
+
+    call.fall_back_to_slow_path(respond)
