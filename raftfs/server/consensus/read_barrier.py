@@ -26,6 +26,11 @@ class ReadBarrier:
     def __repr__(self) -> str:
         return f"<ReadBarrier, {len(self._waiting)} waiting>"
 
+    @property
+    def awaits_entries(self) -> bool:
+        """Whether a read is waiting for entries to be applied."""
+        return bool(self._waiting)
+
     def on_applied(self, index: int) -> None:
         """Wake the reads whose read index is at most ``index``; reads with equal indexes wake in arrival order."""
         while self._waiting and self._waiting[0][0] <= index:
@@ -42,6 +47,7 @@ class ReadBarrier:
                 if self._applied_index() < index:
                     waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
                     heapq.heappush(self._waiting, (index, next(self._tiebreaker), waiter))
+                    self._request_tick()  # a follower may be holding the entries back
                     await waiter
                 return index
         except TimeoutError:

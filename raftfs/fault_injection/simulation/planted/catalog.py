@@ -177,7 +177,7 @@ class ReadsBeforeFirstCommit(ReadIndex):
     """Planted bug: a new leader serves reads with a stale commit index, before it commits an entry of its own term."""
 
     def tick(self) -> None:
-        if self._state.is_leader and self._round is None and self._waiting:
+        if self._state.is_leader and not self._rounds and self._waiting:
             self._start_round()
         super().tick()
 

@@ -45,6 +45,7 @@ class ProposalQueue:
         # regained it. Which of them is in the log is known only when the index is applied.
         self._in_log: dict[int, list[tuple[int, list[_Proposal]]]] = {}
         self._in_log_count = 0  # number of proposals in ``_in_log``
+        self._appended_s = float("-inf")  # when the newest batch was appended, on the event loop's clock
         self._load_shedder = LoadShedder()
         self._loop: asyncio.AbstractEventLoop | None = None  # set by the first proposal
         # One timer for the earliest deadline: most writes finish long before theirs, and a timer each would be costly.
@@ -102,10 +103,13 @@ class ProposalQueue:
         wake()
         await proposal.future
 
-    def append_queued_to_log(self, in_flight: int) -> None:
-        """Append waiting commands to the log, unless a larger batch is worth waiting for. ``in_flight`` is the number
-        of log entries that this node has not applied yet."""
-        while self._waiting and self._should_append_batch(in_flight):
+    def append_queued_to_log(self, in_flight: int, *, is_replicating: bool = False) -> float:
+        """Append waiting commands to the log, unless a larger batch is worth waiting for. Return the seconds after
+        which to call again, even if nothing happens. ``in_flight`` is the number of log entries that this node has not
+        applied yet. ``is_replicating``: none of them is committed, so the state machine is idle."""
+        while self._waiting:
+            if wait_s := self._batching_delay_s(in_flight, is_replicating):
+                return wait_s
             batch = self._dequeue_batch()
             if not batch:
                 continue
@@ -115,9 +119,15 @@ class ProposalQueue:
                     batch, NotLeader, "this node lost the leadership before the write was proposed", "not_applied"
                 )
                 self.reject_queued_proposals()
-                return
+                break
             self._mark_appended_to_log(batch, entry_id)
+            self._appended_s = self._now_s()
             in_flight += 1
+        return float("inf")
+
+    def _now_s(self) -> float:
+        assert self._loop is not None, "set by the first proposal"
+        return self._loop.time()
 
     def _mark_appended_to_log(self, batch: list[_Proposal], entry_id: tuple[int, int]) -> None:
         index, term = entry_id
@@ -126,13 +136,19 @@ class ProposalQueue:
         self._in_log.setdefault(index, []).append((term, batch))
         self._in_log_count += len(batch)
 
-    def _should_append_batch(self, in_flight: int) -> bool:
-        """Return True if the next entry should be created now. Every entry costs each member an fsync, messages and a
-        transaction, however few commands it holds. While entries are in flight, the next one is therefore delayed until
-        it is full or as many commands are waiting as are in flight."""
-        if not 0 < in_flight < limits.ENTRIES_IN_FLIGHT_MAX:
-            return in_flight == 0
-        return len(self._waiting) >= self._in_log_count or self._waiting_bytes >= limits.ENTRY_BYTES_MAX
+    def _batching_delay_s(self, in_flight: int, is_replicating: bool) -> float:
+        """Return how much longer the next entry should wait for more commands. Every entry costs each member an fsync,
+        messages and a transaction, however few commands it holds. While entries are in flight, the next one is
+        therefore delayed until it is full or as many commands are waiting as are in flight. If other members are far
+        away, waiting would add a round trip, so small entries are then pipelined at a fixed interval."""
+        is_large = len(self._waiting) >= self._in_log_count or self._waiting_bytes >= limits.ENTRY_BYTES_MAX
+        if in_flight == 0 or (is_large and in_flight < limits.ENTRIES_IN_FLIGHT_MAX):
+            return 0.0
+        # A slow link gains nothing from more data in the log, where a write can no longer be rejected.
+        is_small = self._waiting_bytes * in_flight < limits.ENTRY_BYTES_MAX
+        if is_replicating and is_small and in_flight < limits.PIPELINE_DEPTH_MAX:
+            return max(0.0, self._appended_s + limits.PIPELINE_INTERVAL_S - self._now_s())
+        return float("inf")
 
     def _dequeue_batch(self) -> list[_Proposal]:
         """Dequeue the proposals for one entry. The batch is empty if all waiting proposals have expired."""

@@ -115,3 +115,21 @@ def test_raftfs_ignores_a_read_index_requested_before_a_restart(guarded: Guarded
     cluster.run_only("a", 0.5, step_s=0.05)
     assert read.index is not None
     assert read.index >= cluster.log("a")[-1][0]
+
+
+def test_raftfs_confirms_no_round_with_the_response_to_an_earlier_one(guarded: GuardedFactory) -> None:
+    cluster = guarded()
+    network = cluster.network
+    cluster.elect("a")
+    cluster.run(0.5)
+    early = cluster.start_read("a", [])
+    cluster.tick("a")
+    network.deliver("a", "b", 10)  # b confirms the first round, but its response is delayed
+    cluster.clock.advance(0.02)
+    late = cluster.start_read("a", [])
+    cluster.tick("a")
+    network.deliver("b", "a", 10)
+    assert (early.completed, late.completed) == (True, False)
+    network.deliver("a", "c", 10)
+    network.deliver("c", "a", 10)
+    assert late.index is not None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
@@ -26,17 +26,24 @@ class InProcessTransport:
         self.name = name
         self.on = PeerCallbacks()
         self.is_isolated = False
+        self.delay_s = 0.0  # of the messages that this node sends
         self.sent = Counter[str]()
         self._wires = wires
+        self._in_transit = deque[tuple[str, bytes]]()
         wires[name] = self
 
     def send(self, peer: str, message: m.Message) -> None:
         raw = m.encode(message)
         self.sent[type(message).__name__] += 1
         if self.connected(peer):
-            asyncio.get_running_loop().call_soon(self._deliver, peer, raw)
+            self._in_transit.append((peer, raw))
+            if self.delay_s:
+                asyncio.get_running_loop().call_later(self.delay_s, self._deliver)
+            else:
+                asyncio.get_running_loop().call_soon(self._deliver)
 
-    def _deliver(self, peer: str, raw: bytes) -> None:
+    def _deliver(self) -> None:
+        peer, raw = self._in_transit.popleft()  # timers that are due at the same time fire in any order
         if self.connected(peer):
             self._wires[peer].on.message(self.name, m.decode(raw))
 
@@ -75,12 +82,13 @@ class EchoStateMachine:
 
     def __init__(self) -> None:
         self.commands: list[bytes] = []
-        self.checkpoints = 0
+        self.batches = self.checkpoints = 0
         self.raises = False
         self.raised = 0
         self.full = False
 
     def apply(self, entries: Sequence[CommittedEntry]) -> list[list[Any]]:
+        self.batches += 1
         for entry in entries:
             if self.raises and entry.commands:
                 self.raised += 1
