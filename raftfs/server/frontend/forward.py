@@ -14,6 +14,7 @@ from raftfs import errors, limits
 from raftfs.http import Request, Response, header_names, json_response
 from raftfs.http.routes import ROUTES
 from raftfs.net.file_parts import SocketPart
+from raftfs.outgoing.buffered_response import BufferedResponse
 from raftfs.outgoing.liveness import LivenessWatch, ProbeResult, extend_timeout
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS, NodeResponse, detach_socket, read_next_body_bytes
 from raftfs.server.frontend.error_details import more_specific_error
@@ -128,6 +129,9 @@ class Forwarder:
 
     async def _relay_response(self, request: Request, response: NodeResponse) -> Response:
         """Stream a node's response to the client; a small response is buffered instead."""
+        if request.route == "dirs" and isinstance(response, BufferedResponse):
+            # A stream would not fit into a frame, so a gateway would have to request the listing again over HTTP.
+            return Response(response.body, status=response.status, headers=end_to_end_headers(response))
         size = response.content_length
         if request.is_head or (size is not None and size <= limits.INLINE_BYTES_MAX):
             try:

@@ -10,10 +10,11 @@ import pytest
 from multidict import CIMultiDict
 
 from raftfs import errors
-from raftfs.http import HttpMetrics, HttpServer, Request, Response
+from raftfs.http import HttpMetrics, HttpServer, Request, Response, json_response
 from raftfs.http.connections.multiplexed_connection import PROTOCOLS, UPGRADE_TARGET, encode_upgrade_response
 from raftfs.outgoing.sessions import read_body
 from raftfs.server.frontend.upstream import Upstream
+from tests.server.frontend.conftest import OpenFrontend
 
 LONG_BODY_BYTES = 100_000
 
@@ -130,3 +131,31 @@ async def test_older_node_gets_the_frame_protocol_that_it_supports(upstream: Ups
         assert upstream.fast_path_connection(url) is None, "it knows no whole answers"
         assert await fetch(upstream, url, "a", b"x") == b"PUT x"
         older.close()
+
+
+class ListingNode:
+    """Claims to be the leader, and responds to every listing with a long body."""
+
+    has_audit_log, deadline_s = False, 60.0
+
+    def __init__(self) -> None:
+        self.metrics, self.listings, self.url = HttpMetrics(), 0, ""
+
+    async def respond(self, request: Request) -> Response:
+        if request.route == "cluster/leader":
+            return json_response({"leader": {"id": "n1", "url": self.url}, "term": 1, "node": "n1", "members": []})
+        self.listings += request.route == "dirs"
+        return Response(bytes(LONG_BODY_BYTES))
+
+
+async def test_frontend_relays_a_long_listing_in_one_frame(upstream: Upstream, open_frontend: OpenFrontend) -> None:
+    """Otherwise the gateway would repeat the request over HTTP, and the node would list the directory twice."""
+    node = ListingNode()
+    async with HttpServer(node, "127.0.0.1:0", grace_s=0.1) as server, open_frontend([server.url]) as frontend:
+        node.url = server.url
+        await wait_until_multiplexed(upstream, frontend.url)
+        async with asyncio.timeout(5):
+            while node.listings != 1:  # the frontend, too, opens its multiplexed connection in the background
+                node.listings = 0
+                response = await upstream.send_prefer_multiplexed(frontend.url, "GET", "/v1/dirs/a", CIMultiDict())
+                assert await read_body(response, LONG_BODY_BYTES, errors.Unavailable) == bytes(LONG_BODY_BYTES)
