@@ -5,6 +5,7 @@ from __future__ import annotations
 import binascii
 import re
 from base64 import urlsafe_b64decode, urlsafe_b64encode
+from functools import lru_cache
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
@@ -61,13 +62,13 @@ class _KeyPager:
             return [], None
         except RaftfsError as error:
             raise to_s3_error(error) from None
-        found = [(self._key_of(entry), entry) for entry in page.entries]
+        key_start = self._key_start
+        found = [(entry.path[key_start:] if entry.type == "file" else self._directory_key(entry), entry)
+                 for entry in page.entries]  # fmt: skip
         return found, None if page.next is None else self._dir_prefix + page.next
 
-    def _key_of(self, entry: KeyListingEntry) -> str:
-        if entry.path == self._path:
-            return self._dir_prefix
-        return entry.path[self._key_start :] + ("/" if entry.type == "directory" else "")
+    def _directory_key(self, entry: KeyListingEntry) -> str:
+        return self._dir_prefix if entry.path == self._path else entry.path[self._key_start :] + "/"
 
 
 async def list_page(call: S3Call, prefix: str, delimiter: str, after: str, limit: int) -> ObjectPage:
@@ -78,8 +79,10 @@ async def list_page(call: S3Call, prefix: str, delimiter: str, after: str, limit
     if delimiter not in ("", "/"):
         return await _list_page_custom_delimiter(call, prefix, delimiter, after, limit)
     found, last = await _KeyPager(call, prefix, recursive=not delimiter).read_page(after, limit)
-    prefixes = {key for key, entry in found if delimiter and entry.type == "directory" and key != prefix}
-    return ObjectPage([each for each in found if each[0] not in prefixes], sorted(prefixes, key=str.encode), last)
+    if not delimiter:
+        return ObjectPage(found, [], last)
+    prefixes = [key for key, entry in found if entry.type == "directory" and key != prefix]
+    return ObjectPage([each for each in found if each[1].type == "file" or each[0] == prefix], prefixes, last)
 
 
 async def _list_page_custom_delimiter(call: S3Call, prefix: str, delimiter: str, after: str, limit: int) -> ObjectPage:
@@ -130,14 +133,27 @@ class KeyEncoder:
 def object_listing_xml(key: str, entry: Entry | KeyListingEntry, with_owner: bool) -> str:
     """Return the XML elements that describe an object in a listing. ``key`` must come from ``KeyEncoder``. They are
     formatted directly, because a tree of values for each of 1,000 objects costs several times the CPU time."""
-    sums = attributes.stored_checksums(entry)
-    algorithm = sums.algorithm and f"<ChecksumAlgorithm>{escape(sums.algorithm.upper())}</ChecksumAlgorithm>"
-    checksum_type = sums.checksum_type and f"<ChecksumType>{escape(sums.checksum_type)}</ChecksumType>"
+    etag, algorithm, _, checksum_type = attributes.stored_checksums(entry)
     return (
         f"<Key>{escape(key)}</Key><LastModified>{format_time_ms(entry.modified_ms)}</LastModified>"
-        f'<ETag>"{escape(sums.etag)}"</ETag>{algorithm}{checksum_type}<Size>{entry.size}</Size>'
+        f'<ETag>"{escape(etag)}"</ETag>{_checksum_xml(algorithm, checksum_type)}<Size>{entry.size}</Size>'
         f"<StorageClass>STANDARD</StorageClass>{_OWNER_XML if with_owner else ''}"
     )
+
+
+@lru_cache(64)
+def _checksum_xml(algorithm: str, checksum_type: str) -> str:
+    return render_children({"ChecksumAlgorithm": algorithm.upper() or None, "ChecksumType": checksum_type or None})
+
+
+def _page_elements(page: ObjectPage, encoder: KeyEncoder, *, with_owner: bool) -> dict[str, RawXml | None]:
+    """Return the repeated elements of a listing. Those of one name are joined here, which is cheaper than a list."""
+    objects = [object_listing_xml(encoder.encode(key), entry, with_owner) for key, entry in page.objects]
+    prefixes = [f"<Prefix>{escape(encoder.encode(each))}</Prefix>" for each in page.prefixes]
+    return {
+        name: RawXml(f"</{name}><{name}>".join(elements)) if elements else None
+        for name, elements in (("Contents", objects), ("CommonPrefixes", prefixes))
+    }
 
 
 async def list_objects(call: S3Call) -> Response:
@@ -151,8 +167,7 @@ async def list_objects(call: S3Call) -> Response:
         "Delimiter": encoder.encode(delimiter) or None, "IsTruncated": found.last_key is not None,
         "EncodingType": encoder.encoding or None,
         "NextMarker": None if found.last_key is None or not delimiter else encoder.encode(found.last_key),
-        "Contents": [RawXml(object_listing_xml(encoder.encode(key), entry, True)) for key, entry in found.objects],
-        "CommonPrefixes": [{"Prefix": encoder.encode(each)} for each in found.prefixes],
+        **_page_elements(found, encoder, with_owner=True),
     })  # fmt: skip
 
 
@@ -171,8 +186,7 @@ async def list_objects_v2(call: S3Call) -> Response:
         "EncodingType": encoder.encoding or None, "ContinuationToken": token,
         "NextContinuationToken": None if found.last_key is None else encode_continuation_token(found.last_key),
         "StartAfter": None if start is None else encoder.encode(start),
-        "Contents": [RawXml(object_listing_xml(encoder.encode(key), entry, owner)) for key, entry in found.objects],
-        "CommonPrefixes": [{"Prefix": encoder.encode(each)} for each in found.prefixes],
+        **_page_elements(found, encoder, with_owner=owner),
     })  # fmt: skip
 
 

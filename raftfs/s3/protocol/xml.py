@@ -10,6 +10,7 @@ import re
 import time
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
+from functools import lru_cache
 from typing import Final, TypeAlias
 from xml.etree import ElementTree
 from xml.parsers.expat import ExpatError
@@ -22,6 +23,9 @@ _DECLARATION: Final = '<?xml version="1.0" encoding="UTF-8"?>\n'
 _ESCAPES: Final = {"&": "&amp;", "<": "&lt;", ">": "&gt;", "\r": "&#13;"}
 _NEEDS_ESCAPE: Final = re.compile("[&<>\x00-\x08\x0b-\x1f\ufffe\uffff]")
 """Markup, and the characters that XML 1.0 forbids, which clients can request with ``encoding-type=url``."""
+_TWO_DIGITS: Final = tuple(f"{number:02}" for number in range(60))
+_THREE_DIGITS: Final = tuple(f"{number:03}" for number in range(1000))
+_DAY_MS: Final = 86_400_000
 
 Schema: TypeAlias = "Mapping[str, Schema | None]"
 """The allowed children of a request element: name → schema. A ``*`` after the name allows repetition."""
@@ -101,8 +105,17 @@ def format_time(when: datetime) -> str:
 
 
 def format_time_ms(ms: int) -> str:
-    """Like ``format_time``, for milliseconds since the Unix epoch."""
-    return f"{time.strftime('%Y-%m-%dT%H:%M:%S', time.gmtime(ms // 1000))}.{ms % 1000:03}Z"
+    """Like ``format_time``, for milliseconds since the Unix epoch, and several times faster."""
+    second = ms % _DAY_MS // 1000
+    return (
+        f"{_format_day(ms // _DAY_MS)}T{_TWO_DIGITS[second // 3600]}:{_TWO_DIGITS[second // 60 % 60]}"
+        f":{_TWO_DIGITS[second % 60]}.{_THREE_DIGITS[ms % 1000]}Z"
+    )
+
+
+@lru_cache(4096)
+def _format_day(days: int) -> str:
+    return time.strftime("%Y-%m-%d", time.gmtime(days * _DAY_MS // 1000))
 
 
 def time_from_ms(ms: int) -> datetime:

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime, timedelta
 from itertools import product
 from typing import Any
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from raftfs.client.checksums import CHECKSUMS_KEY
 from raftfs.client.gateway_client import KeyListingEntry
 from raftfs.s3.operations.listing import object_listing_xml
-from raftfs.s3.protocol.xml import ListedKey
+from raftfs.s3.protocol.xml import ListedKey, format_time, format_time_ms
 from tests.s3.conftest import Endpoint
 from tests.s3.operations.test_objects import error_code
 
@@ -86,3 +89,8 @@ def test_object_xml_escapes_the_key_and_checksums_that_any_client_can_store() ->
         "<Size>3</Size><StorageClass>STANDARD</StorageClass>"
         "<Owner><ID>raftfs</ID><DisplayName>raftfs</DisplayName></Owner>"
     )
+
+
+@given(st.integers(0, 2**42))
+def test_listed_times_are_formatted_like_other_times(ms: int) -> None:
+    assert format_time_ms(ms) == format_time(datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=ms))

@@ -300,6 +300,11 @@ class KeyWalk:
         stack = self._rebuild_stack(directory, prefix, after)
         while stack:
             level = stack[-1]
+            ahead = level.ahead
+            # A shortcut for consecutive files, which are already in key order.
+            while ahead and not level.held and ahead[0][1].content is not None and ahead[0][0].startswith(level.only):
+                level.after, version = ahead.popleft()
+                yield level.key + level.after, version
             found = self._next_entry(level)
             if found is None:
                 stack.pop()
@@ -400,6 +405,5 @@ def read_s3_key_page(
 
 
 def _keys_to_stats(path: str, found: list[tuple[str, VersionRow]]) -> list[Stat]:
-    return [
-        namespace.to_stat(paths.join(path, key.removesuffix("/")) if key else path, version) for key, version in found
-    ]
+    base = paths.join(path, "")
+    return [namespace.to_stat(base + key.removesuffix("/") if key else path, version) for key, version in found]

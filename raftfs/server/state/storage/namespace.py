@@ -8,6 +8,8 @@ changes a command may make.
 from __future__ import annotations
 
 import sqlite3
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import NamedTuple
 
 import msgspec
@@ -44,6 +46,10 @@ class VersionRow(NamedTuple):
         return self.content is None
 
 
+_to_version_row: Callable[[Sequence[object]], VersionRow] = partial(tuple.__new__, VersionRow)
+"""Like ``VersionRow._make``, at half the cost."""
+
+
 def encode_metadata(metadata: dict[str, str], contents_rev: int = 0) -> bytes | None:
     """Encode the ``metadata`` column. ``contents_rev``: the revision at which a file's content was written, if only its
     metadata changed since. It is stored here so that all formats have the same columns."""
@@ -59,18 +65,10 @@ def decode_metadata(data: bytes | None) -> tuple[dict[str, str], int]:
 
 
 def to_stat(path: str, version: VersionRow) -> Stat:
-    metadata, contents_rev = decode_metadata(version.metadata)
+    inode, revision, size, created_ms, modified_ms, content, content_type, encoded = version
+    metadata, contents_rev = decode_metadata(encoded)
     return Stat(
-        path,
-        version.content is None,
-        version.inode,
-        version.size,
-        version.rev_from,
-        version.created_ms,
-        version.modified_ms,
-        version.content_type,
-        metadata,
-        contents_rev,
+        path, content is None, inode, size, revision, created_ms, modified_ms, content_type, metadata, contents_rev
     )
 
 
@@ -94,7 +92,7 @@ def lookup_inode_at(db: sqlite3.Connection, parent: int, name: str, revision: in
 
 
 def current_version(db: sqlite3.Connection, inode: int) -> VersionRow:
-    return VersionRow._make(db.execute(f"SELECT {VERSION_COLUMNS} FROM version WHERE inode = ?", (inode,)).fetchone())
+    return _to_version_row(db.execute(f"SELECT {VERSION_COLUMNS} FROM version WHERE inode = ?", (inode,)).fetchone())
 
 
 def version_at(db: sqlite3.Connection, inode: int, revision: int) -> VersionRow:
@@ -106,7 +104,7 @@ def version_at(db: sqlite3.Connection, inode: int, revision: int) -> VersionRow:
     ).fetchone()
     if row is None:
         raise Pruned(f"some of the entries at revision {revision} were pruned from the history")
-    return VersionRow._make(row)
+    return _to_version_row(row)
 
 
 def find(db: sqlite3.Connection, path: str, revision: int | None = None) -> VersionRow | None:
@@ -161,7 +159,7 @@ def children(db: sqlite3.Connection, parent: int, after: str, limit: int) -> lis
         " WHERE d.parent = ? AND d.name > ? ORDER BY d.name LIMIT ?",
         (parent, after, limit),
     ).fetchall()
-    return [(row[0], VersionRow._make(row[1:])) for row in rows]
+    return [(row[0], _to_version_row(row[1:])) for row in rows]
 
 
 def list_children_at(
@@ -176,4 +174,4 @@ def list_children_at(
         " LEFT JOIN version v ON v.inode = n.inode AND v.rev_from <= :at ORDER BY n.name",
         {"parent": parent, "after": after, "at": revision, "limit": limit},
     ).fetchall()
-    return [(row[0], version_at(db, row[1], revision) if row[2] is None else VersionRow._make(row[1:])) for row in rows]
+    return [(row[0], version_at(db, row[1], revision) if row[2] is None else _to_version_row(row[1:])) for row in rows]
