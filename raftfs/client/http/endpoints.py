@@ -61,7 +61,7 @@ async def check_endpoint_path(endpoint: str, probe: Callable[[str], Awaitable[Ur
             raise ConfigError(f"use {candidate} as the endpoint, not {endpoint}, which is a path within that server")
 
 
-_DIRECT_READS: Final = "/v1/files/"  # not listings, which may exceed the timeout of a direct request
+_DIRECT_READS: Final = "/v1/files/"
 _DIRECT_WRITES: Final = ("/v1/files/", "/v1/dirs/", "/v1/transactions", "/v1/compose")
 
 
@@ -203,7 +203,8 @@ def _can_route_directly(request: Request) -> bool:
         is_direct = request.upload is not None or request.target.startswith(_DIRECT_WRITES)
         return is_direct and (request.body is None or isinstance(request.body, SeekableBody))
     is_entry = request.method == "HEAD" and request.target.startswith("/v1/dirs/")
-    return is_entry or request.target.startswith(_DIRECT_READS)
+    is_key_listing = request.query.get("order") == "keys"  # other listings may scan far more entries than they return
+    return is_entry or is_key_listing or request.target.startswith(_DIRECT_READS)
 
 
 def _accepts_stale_data(request: Request) -> bool:

@@ -83,6 +83,14 @@ async def test_gateway_client_reads_from_the_leader(site: ScriptedCluster) -> No
     assert not site.follower.seen
 
 
+async def test_gateway_client_lists_keys_at_the_leader(site: ScriptedCluster) -> None:
+    site.play(content(b'{"entries": [], "next": null, "revision": 1}'))
+    async with GatewayClient(site.frontend.url) as fs:
+        for _ in range(REQUESTS_TO_ROUTE):
+            await fs.list_keys_page("/d")
+    assert (len(site.frontend.seen), len(site.leader.seen)) == (REQUESTS_TO_ROUTE - 2, 2)
+
+
 async def test_read_only_gateway_client_discovers_a_new_leader(
     site: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
