@@ -6,6 +6,7 @@ All code compares ``sys.platform`` with a literal, which mypy understands: ``mak
 
 from __future__ import annotations
 
+import errno
 import os
 import sys
 import threading
@@ -38,6 +39,21 @@ def read_at(file: int, size: int, start: int) -> bytes:
             os.lseek(file, start, os.SEEK_SET)
             return os.read(file, size)
     return os.pread(file, size, start)
+
+
+def read_from_page_cache(file: int, size: int, start: int) -> bytes:
+    """Like ``read_at``, but return fewer bytes or raise BlockingIOError instead of waiting for the disk, if the
+    platform and the file system support that."""
+    if sys.platform == "linux" and hasattr(os, "RWF_NOWAIT"):
+        buffer = bytearray(size)
+        try:
+            return bytes(memoryview(buffer)[: os.preadv(file, [buffer], start, os.RWF_NOWAIT)])
+        except NotImplementedError:  # the kernel or the C library has no preadv2
+            pass
+        except OSError as error:
+            if error.errno != errno.ENOTSUP:
+                raise
+    return read_at(file, size, start)
 
 
 def set_mode(file: int, mode: int) -> None:

@@ -1,7 +1,7 @@
 """GET and HEAD on the fast path of a node.
 
-Requests that arrive in the same event loop iteration share one read barrier. Their chunks are then read together, in one
-worker thread. A chunk that is not in the page cache, or is missing or corrupt, is left to the slow path, which
+Requests that arrive in the same event loop iteration share one read barrier. Their chunks are then read together, in
+one worker thread. A chunk that is not in the page cache, or is missing or corrupt, is left to the slow path, which
 continues with the version that was opened here.
 """
 

@@ -11,6 +11,7 @@ import errno
 import os
 import struct
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
@@ -24,14 +25,16 @@ ATTRIBUTE: Final = "user.raftfs.crc32c"
 _CHECKSUM: Final = struct.Struct("<I")
 
 
-def read_verified_range(path: str, digest: bytes, start: int, stop: int) -> bytes | None:
+def read_verified_range(
+    path: str, digest: bytes, start: int, stop: int, read_at: Callable[[int, int, int], bytes]
+) -> bytes | None:
     """Return the non-empty range [start, stop) of a chunk's file, or None unless its blocks match their checksums."""
     first, end = start // BLOCK_BYTES, -(-stop // BLOCK_BYTES)
     offset = first * BLOCK_BYTES
     try:
         file = Descriptor(os.open(path, os.O_RDONLY))
         stored = _read_checksum_xattr(file.fd)[first * _CHECKSUM.size : end * _CHECKSUM.size]
-        data = os.pread(file.fd, (end - first) * BLOCK_BYTES, offset)
+        data = read_at(file.fd, (end - first) * BLOCK_BYTES, offset)
     except OSError:
         return None
     if offset + len(data) < stop or _compute_block_checksums(digest, offset, data) != stored:
@@ -41,7 +44,7 @@ def read_verified_range(path: str, digest: bytes, start: int, stop: int) -> byte
 
 def store(path: str, digest: bytes, data: bytes) -> None:
     """Try to store the checksums of a whole chunk. The caller must have verified ``data`` against ``digest``."""
-    if sys.platform == "linux" and len(data) > BLOCK_BYTES and _supports_xattrs(path):
+    if sys.platform == "linux" and len(data) > BLOCK_BYTES:
         with suppress(OSError):
             os.setxattr(path, ATTRIBUTE, _compute_block_checksums(digest, 0, data))
 
@@ -62,7 +65,8 @@ def _read_checksum_xattr(file: str | int) -> bytes:
     raise OSError(errno.ENOTSUP, "Python supports extended attributes only on Linux")
 
 
-def _supports_xattrs(path: str) -> bool:
+def is_supported(path: str) -> bool:
+    """Return True if the file system of ``path`` has extended attributes."""
     try:
         _read_checksum_xattr(path)
     except OSError as error:

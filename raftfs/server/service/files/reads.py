@@ -99,7 +99,7 @@ def _read_cached_pieces(store: ChunkStore, parts: list[_PieceRange]) -> bytes | 
     found = []
     for part in parts:
         piece = part.piece
-        data = piece.data or store.read_range(piece.chunk.digest, part.start, part.stop)
+        data = piece.data or store.read_cached(piece.chunk.digest, piece.length, part.start, part.stop)
         if data is None:
             return None
         patched = part.extract_patched_bytes(data)
