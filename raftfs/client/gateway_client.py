@@ -18,7 +18,7 @@ from raftfs.client.http import encoding
 from raftfs.client.http.body import StreamBody
 from raftfs.client.http.download import Download, open_download_with_entry
 from raftfs.client.http.multiplexed_transport import MultiplexedTransport
-from raftfs.client.http.pending_read import PendingRead, ResponseCallback
+from raftfs.client.http.pending_read import PendingRead, PendingWrite, ResponseCallback
 from raftfs.client.http.relayed_body import RelayedBody
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import parse_entry, read_response, read_response_as_model
@@ -122,7 +122,23 @@ class GatewayClient(AsyncClient):
 
         return await self._transport.send(Request("HEAD", encoding.file_url_path(path), pending_read=pending), consume)
 
-    async def remove_file(self, path: StorePath, *, if_match: int | None = None) -> bool:
+    def start_write(
+        self, path: str, data: bytes, content_type: str, metadata: Mapping[str, str], on_response: ResponseCallback
+    ) -> PendingWrite | None:
+        """Like ``start_read``, for an unconditional write. ``await_pending_write`` takes it over."""
+        headers = encoding.content_headers(content_type, metadata)
+        return self._transport.start_write(encoding.file_url_path(path), headers, data, on_response)
+
+    async def await_pending_write(self, pending: PendingWrite) -> Entry:
+        return await self._fetch_json(pending.as_request(), Entry)
+
+    def start_remove(self, path: str, on_response: ResponseCallback) -> PendingWrite | None:
+        """Like ``start_read``, for the unconditional deletion of a file. ``remove_file`` takes it over."""
+        return self._transport.start_write(encoding.file_url_path(path), {}, None, on_response)
+
+    async def remove_file(
+        self, path: StorePath, *, if_match: int | None = None, pending: PendingWrite | None = None
+    ) -> bool:
         """Delete a file. Return True if its parent directory may now be empty, and False if it has other entries."""
 
         async def consume(response: NodeResponse) -> bool:
@@ -131,7 +147,7 @@ class GatewayClient(AsyncClient):
 
         headers = encoding.condition_headers(if_match)
         request = Request("DELETE", encoding.file_url_path(path), headers=headers, mutation=True)
-        return await self._transport.send(request, consume)
+        return await self._transport.send(request if pending is None else pending.as_request(), consume)
 
     async def read_s3_secret(self, name: str) -> tuple[str, bool]:
         """Return the secret of an S3 key, and whether all nodes reject an ``S3KeyClient`` whose key is revoked."""

@@ -7,12 +7,13 @@ import logging
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from raftfs import http
 from raftfs.client.http.pending_read import PendingRead
 from raftfs.errors import RaftfsError
 from raftfs.http import HttpMetrics, Response
+from raftfs.http.fast_path import Continuation, FastPathCall
 from raftfs.http.header_names import quote_detail
 from raftfs.s3 import cors
 from raftfs.s3.auth import signature_v2, signature_v4
@@ -21,6 +22,7 @@ from raftfs.s3.auth.signature_v4 import ANONYMOUS_SIGNER, UNSIGNED_PAYLOAD, Secr
 from raftfs.s3.bucket_settings import BucketSettingsCache
 from raftfs.s3.call import S3Call, S3GatewaySettings, bucket_path
 from raftfs.s3.fast_path import S3FastPath
+from raftfs.s3.fast_writes import S3FastWrites
 from raftfs.s3.notify.position import DeliveryPositionFile
 from raftfs.s3.operations import post_forms
 from raftfs.s3.operations.table import find_operation
@@ -40,6 +42,14 @@ _PUBLIC_READS: Final = ("GetObject", "HeadObject", "ListObjects", "ListObjectsV2
 """The operations that need no signature on publicly readable paths."""
 
 
+class _FastPathsByMethod(NamedTuple):
+    reads: S3FastPath
+    writes: S3FastWrites
+
+    def take(self, call: FastPathCall) -> Continuation | None:
+        return (self.writes if call.request.method in ("PUT", "DELETE") else self.reads).take(call)
+
+
 class S3Gateway:
     """The HTTP application that serves S3 requests from a cluster. ``deadline_s`` limits the duration of a request."""
 
@@ -55,7 +65,10 @@ class S3Gateway:
         self._receivers = receivers
         self.metrics, self.deadline_s = HttpMetrics(), deadline_s
         self._keys, self._settings, self._bucket_cache = keys, settings, BucketSettingsCache(keys.gateway_store)
-        self.fast_path = S3FastPath(keys, self._bucket_cache, settings.domains, self.respond)
+        self.fast_path = _FastPathsByMethod(
+            S3FastPath(keys, self._bucket_cache, settings.domains, self.respond),
+            S3FastWrites(keys, settings.domains, self._build_request_context, self._resume_write),
+        )
         self._deferred_tasks: set[asyncio.Task[None]] = set()
 
     async def respond(self, raw: http.Request, pending_read: PendingRead | None = None) -> Response:
@@ -65,18 +78,24 @@ class S3Gateway:
         try:
             request = S3Request(raw, self._settings.domains, pending_read)
             response = await self._dispatch(request)
-        except S3Error as error:
-            response = _error_response(raw, error, id)
-        except RaftfsError as error:
-            response = _error_response(raw, to_s3_error(error), id)
-        except ConnectionError:
-            raise
-        except Exception:
-            log.exception("internal error while handling %s", raw.method)
-            response = _error_response(raw, S3Error("InternalError"), id)
+        except Exception as error:
+            if isinstance(error, ConnectionError) and not isinstance(error, RaftfsError):
+                raise
+            response = _error_response(raw, _as_s3_error(raw, error), id)
         await _handle_unread_body(raw, response)
         if request is not None and "Origin" in request.headers:
             response.headers.update(await self._cors_headers(request))
+        response.headers["x-amz-request-id"] = id
+        return response
+
+    async def _resume_write(self, raw: http.Request, finish: Continuation) -> Response:
+        """Complete a write that the fast path has sent. It may have been applied, so it is not checked again."""
+        id = new_request_id()
+        try:
+            response = await finish()
+        except Exception as error:
+            response = _error_response(raw, _as_s3_error(raw, error), id)
+        await _handle_unread_body(raw, response)
         response.headers["x-amz-request-id"] = id
         return response
 
@@ -219,6 +238,15 @@ async def _handle_unread_body(request: http.Request, response: Response) -> None
             await request.body.read_piece()
         else:
             response.closes_connection = True
+
+
+def _as_s3_error(request: http.Request, error: Exception) -> S3Error:
+    if isinstance(error, S3Error):
+        return error
+    if isinstance(error, RaftfsError):
+        return to_s3_error(error)
+    log.error("internal error while handling %s", request.method, exc_info=error)
+    return S3Error("InternalError")
 
 
 def _error_response(request: http.Request, error: S3Error, id: str) -> Response:

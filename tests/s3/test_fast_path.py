@@ -105,6 +105,7 @@ def ways(endpoint: Endpoint) -> Iterator[GatewayPair]:
     for server in (fast, slow):
         thread.run(server.__aexit__(None, None, None))
     thread.stop()
+    endpoint.fs.token_revoke("gateways")
 
 
 def exchange(url: str, data: bytes) -> bytes:

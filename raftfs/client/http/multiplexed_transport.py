@@ -18,7 +18,7 @@ from yarl import URL
 
 from raftfs import limits
 from raftfs.client.http.body import BytesBody
-from raftfs.client.http.pending_read import PendingRead, ResponseCallback
+from raftfs.client.http.pending_read import PendingRead, PendingWrite, ResponseCallback
 from raftfs.client.http.request import Request
 from raftfs.client.http.retry import CallDeadline
 from raftfs.client.http.send_watchdog import BodySender
@@ -27,7 +27,7 @@ from raftfs.errors import RaftfsError
 from raftfs.http.connections.multiplexed_connection import encode_headers
 from raftfs.net.sockets import end_when_unacked
 from raftfs.outgoing.liveness import PROBE_TARGET
-from raftfs.outgoing.multiplexing import MultiplexedPool, ResponseDeadline
+from raftfs.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool, ResponseDeadline
 from raftfs.outgoing.sessions import NodeResponse
 
 T = TypeVar("T")
@@ -41,29 +41,45 @@ class MultiplexedTransport(Transport):
         super()._reset_loop_state()
         self._pool = MultiplexedPool(partial(end_when_unacked, after_s=limits.CLIENT_UNACKED_S))
         self._cached_headers: msgspec.Raw | None = None  # for a read with the full default deadline
+        self._cached_write_headers: list[tuple[str, str]] | None = None
 
     def start_read(self, method: str, target: str, on_response: ResponseCallback) -> PendingRead | None:
         """Send a GET or HEAD to the leader immediately, for use as ``Request.pending_read``. Return None if that
         would require waiting or no multiplexed connection is established. Call it only on the client's event loop."""
+        if (connection := self._leader_connection()) is None:
+            return None
+        if self._cached_headers is None or self._has_token_file:
+            self._cached_headers = encode_headers(self._default_headers(mutation=False))
+        return PendingRead(connection, method, target, self._cached_headers, on_response)
+
+    def start_write(
+        self, target: str, headers: Mapping[str, str], data: bytes | None, on_response: ResponseCallback
+    ) -> PendingWrite | None:
+        """Like ``start_read``, for a PUT of ``data`` or, if that is None, a DELETE."""
+        if (connection := self._leader_connection()) is None:
+            return None
+        if self._cached_write_headers is None or self._has_token_file:
+            self._cached_write_headers = self._default_headers(mutation=True)
+        write = PendingWrite(connection, target, headers, data, self._cached_write_headers, on_response)
+        return write if write.is_sent else None
+
+    def _leader_connection(self) -> MultiplexedConnection | None:
         leader = self._router.cached_read_member_url
         connection = None if leader is None else self._pool.get(leader, self._tls_context(leader))
-        if connection is None or not connection.supports_raw:
-            return None
-        return PendingRead(connection, method, target, self._default_read_headers(), on_response)
+        return connection if connection is not None and connection.supports_raw else None
 
-    def _default_read_headers(self) -> msgspec.Raw:
-        token = self.options.token
-        if self._cached_headers is None or (
-            token is not None and token.startswith("@")
-        ):  # the token file may have changed
-            deadline_s, now_s = self.options.deadline_s, asyncio.get_running_loop().time()
-            deadline = CallDeadline(total_s=deadline_s, idle_s=deadline_s, now_s=now_s)
-            headers = {
-                **self._build_headers(Request("GET", "")),
-                "Raftfs-Timeout": self._timeout_header_value(deadline, mutation=False),
-            }
-            self._cached_headers = encode_headers(list(headers.items()))
-        return self._cached_headers
+    @property
+    def _has_token_file(self) -> bool:
+        """True if the token is read from a file, which may change between requests."""
+        return self.options.token is not None and self.options.token.startswith("@")
+
+    def _default_headers(self, *, mutation: bool) -> list[tuple[str, str]]:
+        """Return the headers that all requests with the full default deadline share."""
+        deadline_s, now_s = self.options.deadline_s, asyncio.get_running_loop().time()
+        deadline = CallDeadline(total_s=deadline_s, idle_s=deadline_s, now_s=now_s)
+        headers = self._build_headers(Request("", "", mutation=mutation))
+        headers.pop("Idempotency-Key", None)
+        return [*headers.items(), ("Raftfs-Timeout", self._timeout_header_value(deadline, mutation=mutation))]
 
     async def _attempt(
         self, request: Request, headers: Mapping[str, str], endpoint: str, deadline: CallDeadline,
@@ -77,7 +93,8 @@ class MultiplexedTransport(Transport):
         if data is None or (connection is None and pending is None):
             return await super()._attempt(request, headers, endpoint, deadline, consume, direct=direct)
         limiter, response = self._limiters[False], None
-        await limiter.acquire(deadline)
+        if pending is None:  # a request that was already sent must not fail as if it had not been
+            await limiter.acquire(deadline)
         sent = headers
         if not request.is_transfer or request.timeout_s is not None:
             sent = {**headers, "Raftfs-Timeout": self._timeout_header_value(deadline, mutation=request.mutation)}
@@ -94,7 +111,8 @@ class MultiplexedTransport(Transport):
         except (aiohttp.ClientError, OSError) as error:
             raise classify_connection_error(error, None, endpoint, request.mutation) from error
         finally:
-            limiter.release()
+            if pending is None:
+                limiter.release()
         if response is None:
             return await super()._attempt(request, headers, endpoint, deadline, consume, direct=direct)
         try:

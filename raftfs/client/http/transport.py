@@ -114,7 +114,10 @@ class Transport:
         retries = RetryState(mutation=request.mutation, endpoints=len(options.endpoints), rng=self._rng)
         headers = self._build_headers(request)
         last: AttemptFailure | None = None
-        member_url = await self._router.choose_member_url(request, options.endpoints[self._endpoint_index])
+        if request.pending_read is not None and not request.pending_read.is_claimed:
+            member_url: str | None = request.pending_read.node
+        else:
+            member_url = await self._router.choose_member_url(request, options.endpoints[self._endpoint_index])
         while deadline.left_s(loop.time()) > 0:
             index = self._endpoint_index
             endpoint, sent_s = member_url or options.endpoints[index], time.monotonic()

@@ -5,12 +5,13 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
 from typing import Final, NamedTuple
 
 from raftfs import errors, limits, paths
 from raftfs.client.api.transactions import Transaction
+from raftfs.client.http.pending_read import PendingWrite
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.limits import REVISIONS_MAX, TRANSACTION_OPERATIONS_MAX
@@ -37,7 +38,19 @@ async def delete_object(call: S3Call) -> Response:
     version = call.request.query.get("versionId")
     if version is not None and (version != NULL_ID or (await call.bucket_settings_for(call.bucket_path)).versioning):
         return await _delete_version(call, version)
-    marker, may_be_empty = await _delete_conditionally(call, call.key, _condition_from_headers(call))
+    return await _clean_up_and_respond(call, await _delete_conditionally(call, call.key, _condition_from_headers(call)))
+
+
+async def finish_pending_delete(call: S3Call, pending: PendingWrite) -> Response:
+    """Complete a DeleteObject in an unversioned bucket that the fast path has sent to the leader."""
+    result = _DeletionResult()
+    async with _ignoring_missing_object(call, call.key):
+        result = _DeletionResult(may_be_empty=await call.store.remove_file(call.path, pending=pending))
+    return await _clean_up_and_respond(call, result)
+
+
+async def _clean_up_and_respond(call: S3Call, result: _DeletionResult) -> Response:
+    marker, may_be_empty = result
     if may_be_empty:
         await writing.remove_empty_directories(call.store, call.bucket_path, [_parent_directory(call, call.key)])
     return Response(status=204, headers={} if marker is None else delete_marker_headers(marker))
@@ -131,19 +144,26 @@ async def _delete_key(call: S3Call, key: str, if_match: int | None = None) -> _D
         await call.require_bucket()
         return _DeletionResult()  # no object can have such a key
     settings = await call.bucket_settings_for(call.bucket_path)
+    async with _ignoring_missing_object(call, key):
+        if key.endswith("/"):
+            await _delete_directory_key(call, path, if_match)
+        elif not settings.versioning:
+            return _DeletionResult(may_be_empty=await call.store.remove_file(path, if_match=if_match))
+        elif (revision := await _create_delete_marker(call, path, if_match)) is not None:
+            return _DeletionResult(settings.version_id_at(revision))
+    return _DeletionResult()
+
+
+@asynccontextmanager
+async def _ignoring_missing_object(call: S3Call, key: str) -> AsyncIterator[None]:
+    """Translate the errors of a deletion. A missing object is not an error, but a missing bucket is."""
     with translate_write_errors(key):
         try:
-            if key.endswith("/"):
-                await _delete_directory_key(call, path, if_match)
-            elif not settings.versioning:
-                return _DeletionResult(may_be_empty=await call.store.remove_file(path, if_match=if_match))
-            elif (revision := await _create_delete_marker(call, path, if_match)) is not None:
-                return _DeletionResult(settings.version_id_at(revision))
+            yield
         except (errors.NotFound, errors.NotADirectory):
             await call.require_bucket()
         except errors.IsADirectory:
             pass
-    return _DeletionResult()
 
 
 async def _create_delete_marker(call: S3Call, path: str, if_match: int | None) -> int | None:

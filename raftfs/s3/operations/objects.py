@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from multidict import CIMultiDict
 
 from raftfs import errors, limits
+from raftfs.client.http.pending_read import PendingWrite
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.http.request import is_digits
@@ -16,7 +17,7 @@ from raftfs.models import Entry, Version
 from raftfs.s3.body import VerifiedBody
 from raftfs.s3.bucket_settings import NULL_ID
 from raftfs.s3.call import S3Call, object_path, xml_response
-from raftfs.s3.conditions import etag_matches, evaluate_read_conditions, write_condition
+from raftfs.s3.conditions import WriteCondition, etag_matches, evaluate_read_conditions, write_condition
 from raftfs.s3.operations import public_access, writing
 from raftfs.s3.operations.object_versions import start_version_download, stat_version
 from raftfs.s3.protocol import attributes, checksums
@@ -34,9 +35,13 @@ _RESPONSE_OVERRIDES: Final = {
 
 
 async def put_object(call: S3Call) -> Response:
+    return await put_object_from_body(call, open_object_body(call))
+
+
+def open_object_body(call: S3Call) -> VerifiedBody:
     if call.request.header("x-amz-checksum-type").upper() not in ("", "FULL_OBJECT"):
         raise S3Error("InvalidRequest", "An object uploaded in a single part must use the checksum type FULL_OBJECT")
-    return await put_object_from_body(call, call.open_body())
+    return call.open_body()
 
 
 async def put_object_from_body(call: S3Call, content: VerifiedBody) -> Response:
@@ -47,13 +52,24 @@ async def put_object_from_body(call: S3Call, content: VerifiedBody) -> Response:
         written = await writing.put_body(call, content, content_type, metadata, await write_condition(call))
         if is_public:
             await public_access.make_public(call, call.path, written.revision)
-        headers = {"ETag": f'"{written.sums.etag}"', **written.sums.headers}
-        return Response(headers=headers | await call.version_header_after_write(written.revision))
+        return await _put_response(call, written)
     if content.size or await content.read():
         raise writing.directory_with_content_error(call)
     await writing.create_directory_key(call, content_type, metadata, await write_condition(call))
-    sums = attributes.build_checksums(content.md5, content.checksum)
-    return Response(headers={"ETag": f'"{sums.etag}"', **sums.headers})
+    return Response(headers=checksum_headers(attributes.build_checksums(content.md5, content.checksum)))
+
+
+async def finish_pending_put(call: S3Call, new: writing.BufferedObject, pending: PendingWrite) -> Response:
+    """Complete a PutObject that the fast path has sent to the leader."""
+    return await _put_response(call, await writing.put_buffered(call, new, WriteCondition(), pending))
+
+
+async def _put_response(call: S3Call, written: writing.WriteResult) -> Response:
+    return Response(headers=checksum_headers(written.sums) | await call.version_header_after_write(written.revision))
+
+
+def checksum_headers(sums: Checksums) -> dict[str, str]:
+    return {"ETag": f'"{sums.etag}"', **sums.headers}
 
 
 def is_checksum_requested(request: S3Request) -> bool:

@@ -8,6 +8,7 @@ from typing import NamedTuple
 from raftfs import errors, paths
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.gateway_client import GatewayClient
+from raftfs.client.http.pending_read import PendingWrite
 from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.errors import RaftfsError
 from raftfs.limits import BUFFERED_BODY_BYTES_MAX
@@ -31,6 +32,13 @@ from raftfs.s3.protocol.attributes import Checksums
 from raftfs.s3.protocol.errors import S3Error
 
 
+class BufferedObject(NamedTuple):
+    data: bytes
+    content_type: str
+    metadata: Mapping[str, str]
+    sums: Checksums
+
+
 class WriteResult(NamedTuple):
     revision: int
     sums: Checksums
@@ -46,13 +54,27 @@ async def put_body(
             lambda: (attributes.build_checksums(content.md5, content.checksum), content.length), content_type, metadata,
             condition,
         )  # fmt: skip
+    return await put_buffered(call, await read_object(content, content_type, metadata), condition)
+
+
+async def read_object(content: VerifiedBody, content_type: str, metadata: Mapping[str, str]) -> BufferedObject:
+    """Read and verify a request body, and add its checksums to the metadata."""
     data = await content.read()
     sums = attributes.build_checksums(content.md5, content.checksum)
-    metadata = {**metadata, **attributes.checksums_to_metadata(sums, len(data))}
+    return BufferedObject(data, content_type, {**metadata, **attributes.checksums_to_metadata(sums, len(data))}, sums)
+
+
+async def put_buffered(
+    call: S3Call, new: BufferedObject, condition: WriteCondition, pending: PendingWrite | None = None
+) -> WriteResult:
+    """Store an object. ``pending`` is its unconditional write, if the fast path has already sent it."""
+    data, content_type, metadata, sums = new
 
     async def write(condition: WriteCondition) -> int:
         with translate_write_errors(call.key):
             try:
+                if pending is not None:
+                    return (await call.store.await_pending_write(pending)).revision
                 # The parent directory usually exists. Creating it here could also create a missing bucket.
                 entry = await call.store.write(
                     call.path, data, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,

@@ -1,0 +1,147 @@
+"""The S3 gateway's fast path for PutObject of a small object and for DeleteObject: one frame to the leader each.
+
+See ``raftfs.http.fast_path``. Requests are checked by the slow path's own functions, and declined if a check fails.
+Once a write has been sent, the slow path adopts it as its first attempt, so retries and unknown outcomes are the same.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from datetime import UTC, datetime
+from functools import partial
+from typing import Final, TypeAlias, TypeVar
+
+from raftfs import http, limits
+from raftfs.client.http.pending_read import PendingWrite
+from raftfs.errors import RaftfsError
+from raftfs.http import Response, header_names
+from raftfs.http.connections.multiplexed_connection import FramedResponse
+from raftfs.http.fast_path import Continuation, FastPathCall
+from raftfs.http.http11 import encode_response
+from raftfs.http.slow_call_timer import SlowCallTimer
+from raftfs.net.overload import AdaptiveTimeout
+from raftfs.s3.auth import signature_v4
+from raftfs.s3.auth.access_keys import AccessKeyCache
+from raftfs.s3.auth.signature_v4 import Signer
+from raftfs.s3.call import S3Call
+from raftfs.s3.operations import deleting, objects, writing
+from raftfs.s3.operations.table import find_operation
+from raftfs.s3.protocol import attributes
+from raftfs.s3.protocol.errors import S3Error
+from raftfs.s3.protocol.request import S3Request, new_request_id
+
+_T = TypeVar("_T")
+CallFactory: TypeAlias = Callable[[S3Request, Signer, str], S3Call]
+Resume: TypeAlias = Callable[[http.Request, Continuation], Awaitable[Response]]
+"""Completes a request with a continuation, and turns its errors into S3 responses."""
+_SLOW_PATH_HEADERS: Final = (
+    "Origin", "If-Match", "If-None-Match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time", "x-amz-acl",
+)  # fmt: skip
+"""Headers that may need further requests to the cluster."""
+_PARENT_NOT_EMPTY: Final = (header_names.PARENT_EMPTY, "false")
+_PARENT_NOT_EMPTY_LINE: Final = "\r\n{}: {}\r\n".format(*_PARENT_NOT_EMPTY).encode()
+
+
+class S3FastWrites:
+    """The fast path for unconditional writes, if the access key's secret is cached and the nodes check the key."""
+
+    def __init__(self, keys: AccessKeyCache, domains: Sequence[str], new_call: CallFactory, resume: Resume) -> None:
+        self._keys, self._domains, self._new_call, self._resume = keys, domains, new_call, resume
+        self._adaptive_timeout = AdaptiveTimeout(time.monotonic)
+        self._slow_call_timer = SlowCallTimer(self._adaptive_timeout)
+
+    def __repr__(self) -> str:
+        return f"<S3FastWrites, {self._slow_call_timer!r}>"
+
+    def take(self, call: FastPathCall) -> Continuation | None:
+        raw = call.request
+        if (
+            not self._keys.nodes_check_tokens
+            or raw.body.read_bytes > limits.PLAIN_BODY_BYTES_MAX
+            or len(self._slow_call_timer) >= limits.UPSTREAM_REQUESTS_MAX
+        ):
+            return None
+        try:
+            if (s3_call := self._verify_if_eligible(raw)) is None:
+                return None
+            finish = self._start_put(call, s3_call) if raw.method == "PUT" else self._start_delete(call, s3_call)
+        except (S3Error, RaftfsError):  # nothing was sent, and the slow path reports the error
+            return None
+        if finish is None:
+            return None
+        self._slow_call_timer.add(call, raw.clock())
+        return partial(self._resume, raw, finish)
+
+    def _verify_if_eligible(self, raw: http.Request) -> S3Call | None:
+        request = S3Request(raw, self._domains)
+        if not request.key or request.key.endswith("/") or "AWSAccessKeyId" in request.query:
+            return None
+        if "versionId" in request.query or "uploadId" in request.query:
+            return None
+        claim = signature_v4.parse_signature(request, datetime.now(UTC))
+        signer = claim.verify(request, self._keys.cached_secret(claim.credential.access_key))
+        request.copy_headers_from_query()
+        if find_operation(request).name not in ("PutObject", "DeleteObject"):
+            return None
+        if any(map(request.headers.__contains__, _SLOW_PATH_HEADERS)):
+            return None
+        call = self._new_call(request, signer, claim.payload)
+        call.reject_unsupported_headers()
+        return call
+
+    def _start_put(self, call: FastPathCall, s3_call: S3Call) -> Continuation | None:
+        request = s3_call.request
+        content = objects.open_object_body(s3_call)
+        new = _result_without_waiting(
+            writing.read_object(content, attributes.requested_type(request), attributes.requested_metadata(request))
+        )
+        if new is None:
+            return None
+
+        def on_response(result: FramedResponse | Exception) -> None:
+            is_stored = not isinstance(result, Exception) and result.status in (200, 201)
+            settings = s3_call.bucket_cache.get_cached(s3_call.bucket_path) if is_stored else None
+            is_done = settings is not None and not settings.is_versioning_enabled
+            self._finish(call, pending, Response(headers=objects.checksum_headers(new.sums)) if is_done else None)
+
+        pending = s3_call.store.start_write(s3_call.path, new.data, new.content_type, new.metadata, on_response)
+        return None if pending is None else partial(objects.finish_pending_put, s3_call, new, pending)
+
+    def _start_delete(self, call: FastPathCall, s3_call: S3Call) -> Continuation | None:
+        settings = s3_call.bucket_cache.get_cached(s3_call.bucket_path)
+        if settings is None or settings.versioning:
+            return None
+
+        def on_response(result: FramedResponse | Exception) -> None:
+            is_done = not isinstance(result, Exception) and result.status == 204 and _has_other_entries(result)
+            self._finish(call, pending, Response(status=204) if is_done else None)
+
+        pending = s3_call.store.start_remove(s3_call.path, on_response)
+        return None if pending is None else partial(deleting.finish_pending_delete, s3_call, pending)
+
+    def _finish(self, call: FastPathCall, pending: PendingWrite | None, response: Response | None) -> None:
+        """Send the response, or move the request to the slow path if there is none."""
+        self._slow_call_timer.discard(call)
+        if response is None or pending is None:
+            call.fall_back_to_slow_path()
+            return
+        self._adaptive_timeout.record_delay(call.request.clock() - pending.sent_s)
+        response.headers["x-amz-request-id"] = new_request_id()
+        call.relay_raw_response(response.status, encode_response(response))
+
+
+def _has_other_entries(deletion: FramedResponse) -> bool:
+    """Return True if the deleted file's directory is not empty, so that it need not be removed too."""
+    return _PARENT_NOT_EMPTY_LINE in deletion.body if deletion.is_raw else _PARENT_NOT_EMPTY in deletion.headers
+
+
+def _result_without_waiting(coroutine: Coroutine[object, None, _T]) -> _T | None:
+    """Run a coroutine without a task. Return its result, or None if it would have to wait."""
+    try:
+        coroutine.send(None)
+    except StopIteration as done:
+        result: _T = done.value
+        return result
+    coroutine.close()
+    return None
