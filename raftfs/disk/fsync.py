@@ -117,7 +117,7 @@ def simulated(kernel: Kernel) -> Iterator[None]:
 def sync_data(fd: int, name: str | Path) -> None:
     """Make the content of an open file durable (fdatasync). Terminate the process if that fails."""
     try:
-        _kernel.sync_data(fd, Path(name))
+        _kernel.sync_data(fd, name if isinstance(name, Path) else Path(name))
     except OSError as error:
         exit_on_failure(name, error)
 

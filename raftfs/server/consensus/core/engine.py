@@ -10,7 +10,7 @@ import logging
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from functools import cache
+from functools import cache, lru_cache
 from typing import Any, Final
 
 from pysyncobj import SyncObj, SyncObjConf, syncobj, version
@@ -30,6 +30,8 @@ PRIVATE_NAMES: Final = {
     "_SyncObj__doChangeCluster": "adds and removes one voting member, at once",
     "_SyncObj__lastResponseTime": "when each other member last answered this leader",
     "_poller": "waits for sockets at each tick: replaced, as there are none",
+    "_checkCommandsToApply": "polls the command queue at each tick: replaced, as it is unused",
+    "_SyncObj__tryLogCompaction": "checks at each tick whether to take a snapshot: replaced, as none are taken",
     "_SyncObj__raftLastApplied": "set to the commit index, or each tick would visit all entries again to apply them",
 }
 """The private names of PySyncObj that this module uses, each with its purpose."""
@@ -42,6 +44,13 @@ _journal_factory_lock = threading.Lock()
 
 # PySyncObj has no snapshots here, and logs an error whenever a member needs one. ``raft`` handles that case.
 logging.getLogger("pysyncobj.serializer").setLevel(logging.CRITICAL)
+
+
+class _Node(str, Node):  # type: ignore[misc]
+    """A member's id as a PySyncObj node. It is hashed and compared as a string, which is much faster."""
+
+
+_node = lru_cache(64)(_Node)
 
 
 class RaftEngine(Transport):  # type: ignore[misc]  # PySyncObj has no types
@@ -58,11 +67,12 @@ class RaftEngine(Transport):  # type: ignore[misc]  # PySyncObj has no types
         super().__init__(None, None, [])
         self._context, self._state, self._journal, self._send = context, context.state, journal, send
         with _patch_journal_factory(journal):
-            others, conf = [Node(peer) for peer in self._state.peers], _pysyncobj_config(context.times)
-            self._raft = SyncObj(Node(self._state.me), others, conf=conf, transport=self)
+            others, conf = [_node(peer) for peer in self._state.peers], _pysyncobj_config(context.times)
+            self._raft = SyncObj(_node(self._state.me), others, conf=conf, transport=self)
         self._conf = conf  # PySyncObj keeps reading this object
         conf.appendEntriesPeriod = _FOREVER_S  # ``raft`` sends entries and heartbeats
         self._raft._poller = _NoOpPoller()
+        self._raft._checkCommandsToApply = self._raft._SyncObj__tryLogCompaction = lambda: None
         for peer in others:  # PySyncObj starts no election without a connection, so report all as connected
             self._onNodeConnected(peer)
         self._copy_state_from_pysyncobj()
@@ -82,8 +92,13 @@ class RaftEngine(Transport):  # type: ignore[misc]  # PySyncObj has no types
 
     def deliver_message(self, peer: str, **message: Any) -> None:
         """Pass a message from ``peer`` to PySyncObj. The keyword arguments are the fields of its message format."""
-        self._onMessageReceived(Node(peer), message)
+        self._onMessageReceived(_node(peer), message)
         self._copy_state_from_pysyncobj()
+
+    def record_match_index(self, peer: str, index: int) -> None:
+        """As leader, count the log of ``peer`` up to ``index``. This changes ``state`` only at the next tick."""
+        message = {"type": "next_node_idx", "next_node_idx": index + 1, "reset": False, "success": True}
+        self._onMessageReceived(_node(peer), message)
 
     def tick(self) -> None:
         """Let PySyncObj advance the commit index, start a due election, or step down if it has no quorum."""
@@ -101,14 +116,15 @@ class RaftEngine(Transport):  # type: ignore[misc]  # PySyncObj has no types
     def mark_responsive(self, peer: str) -> None:
         """As leader, count ``peer`` as responsive although it has acknowledged nothing new."""
         responded_s = self._raft._SyncObj__lastResponseTime
-        if Node(peer) in responded_s:
-            responded_s[Node(peer)] = self._context.clock()
+        if _node(peer) in responded_s:
+            responded_s[_node(peer)] = self._context.clock()
 
     def append(self, data: bytes) -> int:
         """As leader, append an entry directly to the log, bypassing PySyncObj's command queue. Return its index."""
-        self._journal.add(data, self._journal.last_index + 1, self._state.term)
-        self._copy_state_from_pysyncobj()
-        return self._state.last_index
+        state = self._state
+        self._journal.add(data, self._journal.last_index + 1, state.term)
+        state.last_term, state.last_index = state.term, self._journal.last_index
+        return state.last_index
 
     def start_election(self) -> None:
         """Start an election at the next tick, by sending PySyncObj a TimeoutNow on behalf of its last known leader."""
@@ -116,11 +132,11 @@ class RaftEngine(Transport):  # type: ignore[misc]  # PySyncObj has no types
 
     def change_peers(self, peers: frozenset[str]) -> None:
         for removed in self._state.peers - peers:
-            self._raft._SyncObj__doChangeCluster(("rem", removed, Node(removed)))
-            self._onNodeDisconnected(Node(removed))
+            self._raft._SyncObj__doChangeCluster(("rem", removed, _node(removed)))
+            self._onNodeDisconnected(_node(removed))
         for new in peers - self._state.peers:
-            self._raft._SyncObj__doChangeCluster(("add", new, Node(new)))
-            self._onNodeConnected(Node(new))
+            self._raft._SyncObj__doChangeCluster(("add", new, _node(new)))
+            self._onNodeConnected(_node(new))
         self._state.peers = peers
 
     def close(self) -> None:
@@ -156,9 +172,6 @@ def _pysyncobj_config(times: RaftTimes) -> SyncObjConf:
         # A leader steps down after this long without responses from a majority.
         leaderFallbackTimeout=times.election_timeout_ms_max / 1000,
         connectionTimeout=_FOREVER_S,
-        # PySyncObj's snapshots are never used: the state is already a database.
-        logCompactionMinEntries=2**62,
-        logCompactionMinTime=_FOREVER_S,
     )
 
 

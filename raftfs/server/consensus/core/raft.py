@@ -599,7 +599,7 @@ class Raft:
         if message.counts:
             # A rejoining member's acknowledgements are hidden from PySyncObj: they count for neither commit nor quorum.
             self._report_ack_to_engine(peer, progress)
-        if self.state.is_leader:
+        if self.state.is_leader and (message.reset or progress.sent_index < self.state.last_index):
             self._replicate(peer, progress)
 
     def _on_append_rejected(self, peer: str, progress: FollowerProgress, message: m.AppendAck) -> None:
@@ -629,9 +629,7 @@ class Raft:
         if peer in self.state.peers:
             durable = self._cap_at_durable_index(progress.match_index)
             progress.waits_for_leader = durable < progress.match_index
-            self._engine.deliver_message(
-                peer, type="next_node_idx", next_node_idx=durable + 1, reset=False, success=True
-            )
+            self._engine.record_match_index(peer, durable)
             if durable > self.state.commit_index:
                 self._engine.tick()  # the commit index may advance
 

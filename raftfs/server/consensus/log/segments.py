@@ -17,6 +17,7 @@ import os
 import re
 import struct
 from collections.abc import Callable, Iterator
+from functools import lru_cache
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -54,6 +55,7 @@ class SegmentRecord(msgspec.Struct, frozen=True):
         return self.offset + RECORD_HEADER_BYTES + len(self.data)
 
 
+@lru_cache(16)  # every write needs the path, and joining paths is slow
 def segment_path(directory: Path, number: int) -> Path:
     return directory / f"{number:012d}.segment"
 
