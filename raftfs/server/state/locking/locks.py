@@ -15,6 +15,7 @@ from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 
 LOCKS_SINCE: Final = COMMANDS_SINCE[LockSet]
+_LIMIT_IGNORES_ENDED_LOCKS_SINCE: Final = 5
 
 _KINDS: Final = ("none", "read", "write")
 _COLUMNS: Final = "start, stop, is_write, lock.token, owner, lease.name, lease.holder"
@@ -135,9 +136,16 @@ class LockCommandHandler:
         _check_owner_and_range(command.owner, command.start, command.stop)
         if command.kind not in _KINDS:
             raise Rejected(Code.INVALID, f"kind {command.kind!r} is not read, write or none")
-        (count,) = self._db.execute("SELECT count(*) FROM lock").fetchone()
-        if count >= self._meta.rules.leases_max and command.kind != "none":
+        if command.kind != "none" and (count := self._count_locks()) >= self._meta.rules.leases_max:
             raise Rejected(Code.INVALID, f"the limit on locks has been reached ({count} are held): release some")
+
+    def _count_locks(self) -> int:
+        """Return the number of locks that count towards the limit. In older formats, the locks of ended leases count
+        until a successful ``LockSet`` deletes their rows."""
+        if self._meta.format < _LIMIT_IGNORES_ENDED_LOCKS_SINCE:
+            return int(self._db.execute("SELECT count(*) FROM lock").fetchone()[0])
+        query = "SELECT count(*) FROM lock JOIN lease USING (token) WHERE expires_at_ms > ?"
+        return int(self._db.execute(query, (self._meta.clock_ms,)).fetchone()[0])
 
 
 def _check_owner_and_range(owner: int, start: int, stop: int) -> None:

@@ -24,10 +24,11 @@ from raftfs.server.state import (
     Remove,
     Rename,
     ReturnDelegation,
+    StateMachine,
     copy_database,
     verify_database_copy,
 )
-from tests.server.state.driver import Driver, open_test_machine
+from tests.server.state.driver import Driver, formats_with_rules, open_test_machine
 
 TTL_MS = 1_000
 LAST = 2**63 - 1
@@ -212,9 +213,20 @@ def test_locks_by_path_and_by_inode_exclude_each_other(driver: Driver, first_by_
     assert driver.do(LockSet("/f", other, 1, "write", 0, 10, second)).code is Code.OK
 
 
-def test_expired_locks_count_towards_the_limit_until_the_next_unlock(tmp_path: Path) -> None:
-    """This is a flaw, but members must apply the logs of existing data formats identically."""
+def test_expired_locks_do_not_count_towards_the_limit(tmp_path: Path) -> None:
     with Driver(tmp_path / "state.db", partial(open_test_machine, leases_max=3)) as driver:
+        crashed = lease(driver)
+        for path in ("/a", "/b", "/c"):
+            assert driver.do(LockSet(path, crashed, 1, "write", 0, 1)).code is Code.OK
+        driver.assert_rejected(LockSet("/f", crashed, 1, "write", 0, 1), Code.INVALID)
+        driver.now_ms += TTL_MS + 1
+        assert driver.do(LockSet("/f", lease(driver, "/other"), 1, "write", 0, 1)).code is Code.OK
+
+
+def test_expired_locks_count_towards_the_limit_in_format_4_until_the_next_unlock(tmp_path: Path) -> None:
+    """This is a flaw, but members must apply the logs of released data formats identically."""
+    open_machine = partial(StateMachine, version=4, formats=formats_with_rules(leases_max=3))
+    with Driver(tmp_path / "state.db", open_machine) as driver:
         crashed = lease(driver)
         for path in ("/a", "/b", "/c"):
             assert driver.do(LockSet(path, crashed, 1, "write", 0, 1)).code is Code.OK
