@@ -263,9 +263,9 @@ def file_deleted_response(reader: Reader, path: str, result: Result, caller: Cal
     headers, parent = revision_headers(result), split(path)[0]
     if caller is None or caller.has_role("reader", parent):
         # The file is already deleted, so a failure to read the hint must not be reported as a failure of the write.
-        with suppress(errors.RaftfsError), reader.transaction():
-            if reader.revision() >= result.revision:
-                headers[header_names.PARENT_EMPTY] = "false" if reader.is_nonempty_directory(parent) else "true"
+        with suppress(errors.RaftfsError):
+            if (is_empty := reader.is_empty_since(parent, result.revision)) is not None:
+                headers[header_names.PARENT_EMPTY] = "true" if is_empty else "false"
     return Response(status=204, headers=headers)
 
 
