@@ -96,6 +96,26 @@ def new_files(seed: int, count: int) -> list[list[bytes]]:
     return [[envelope(number) for _ in range(rng.choice([1, 3, 60]))] for number in range(count)]
 
 
+def churn(seed: int, count: int) -> list[list[bytes]]:
+    """Return entries that create, overwrite and delete few files, so that commands often depend on buffered ones."""
+    rng = random.Random(seed)
+
+    def operation() -> Operation:
+        path = rng.choice(["", "/a", "/a/b"]) + f"/{rng.randint(1, 25)}"
+        if rng.random() < 0.02:
+            return rng.choice([Remove("/a/b"), Remove("/a/b", recursive=True), MakeDirectory(path)])
+        if rng.random() < 0.5:
+            return CommitFile(path, 1, data=b"x", parents=True, metadata={"k": str(rng.random())})
+        return Remove(path, **rng.choice([{}] * 9 + [{"kind": "file"}, {"kind": "directory"}, {"if_match": 7}]))
+
+    def envelope(number: int) -> bytes:
+        several = Transaction([], [operation() for _ in range(3)])
+        key = f"key-{rng.randint(1, 20_000)}"
+        return encode(Envelope(several if rng.random() < 0.03 else operation(), number, key, b"f"))
+
+    return [[envelope(number) for _ in range(rng.choice([1, 3, 60]))] for number in range(count)]
+
+
 def apply_all(path: Path, entries: Sequence[Sequence[bytes]]) -> bytes:
     machine = StateMachine(path, version=FORMAT_VERSION)
     try:
@@ -245,17 +265,19 @@ def test_separate_processes_compute_the_same_state(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("seed", quick_first(1, range(5)))
-@pytest.mark.parametrize("draw", [random_entries, new_files])
-def test_batching_of_new_files_does_not_change_the_state(
+@pytest.mark.parametrize("draw", [random_entries, new_files, churn])
+def test_batching_of_commands_does_not_change_the_state(
     tmp_path: Path, draw: Callable[[int, int], list[list[bytes]]], seed: int
 ) -> None:
-    """Compare with a machine that has no insert buffer, no name prefetching and no fast path for new files."""
+    """Compare with a machine that has no insert buffer, no prefetching and no fast paths."""
     entries = draw(seed, 60)
     many = [[command for entry in entries[at : at + 20] for command in entry] for at in range(0, len(entries), 20)]
     with closing(StateMachine(tmp_path / "each", version=FORMAT_VERSION)) as machine:
         rows = machine._rows
         rows.prefetcher.expect_paths = lambda files: None  # type: ignore[method-assign]
         machine._tree._can_use_fast_create = lambda command: False  # type: ignore[method-assign]
+        machine._tree._try_remove_file_fast = lambda command: None  # type: ignore[method-assign]
+        machine._idempotency.expect_keys = lambda keys: None  # type: ignore[method-assign]
 
         def add(table: str, row: Sequence[Any]) -> None:
             InsertBuffer.add(rows, table, row)
@@ -267,6 +289,21 @@ def test_batching_of_new_files_does_not_change_the_state(
         expected = machine.state_hash
     assert apply_all(tmp_path / "waiting", many) == expected
     assert all_rows(tmp_path / "waiting") == all_rows(tmp_path / "each")
+
+
+def count_statements(driver: Driver, commands: Sequence[Command]) -> int:
+    """Apply the commands as one entry, each with an idempotency key, and return the number of SQL statements."""
+    statements = list[str]()
+    driver.machine._db.set_trace_callback(statements.append)
+    results = driver.apply_entry(*(encode(Envelope(each, 1, repr(each), b"f")) for each in commands))
+    assert all(result.code < Code.NOT_FOUND for result in results)
+    return len(statements)
+
+
+def test_files_of_one_entry_are_created_and_deleted_with_shared_statements(driver: Driver) -> None:
+    driver.put("/first")
+    assert count_statements(driver, [CommitFile(f"/{number}", 0, data=b"") for number in range(30)]) < 20
+    assert count_statements(driver, [Remove(f"/{number}") for number in range(30)]) < 20
 
 
 def test_state_hash_detects_a_difference_in_file_contents(tmp_path: Path) -> None:

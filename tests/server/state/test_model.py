@@ -76,6 +76,7 @@ class SqlBug:
     @staticmethod
     def _run_sql(machine: StateMachine, statements: str) -> None:
         for statement in filter(None, statements.split(";")):
+            machine._rows.flush()
             machine._db.execute(statement)
 
 

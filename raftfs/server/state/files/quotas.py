@@ -57,7 +57,7 @@ class Quotas:
 
     def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db, self._meta = db, meta
-        self._changes: dict[int, Usage] = {}  # directory → unflushed change by the current entry
+        self._changes: dict[int, tuple[int, int]] = {}  # directory → unflushed (files, bytes) of the current entry
         self._limits: dict[int, tuple[int | None, int | None]] | None = None
         """directory → (file limit, byte limit) for all quotas; None if they must be reloaded"""
         self.are_waived = False
@@ -83,13 +83,13 @@ class Quotas:
         return self._directory_usage(version.inode)
 
     def _directory_usage(self, inode: int) -> Usage:
-        return load_directory_usage(self._db, inode).plus(self._changes.get(inode, NO_USAGE))
+        return load_directory_usage(self._db, inode).plus(Usage(*self._changes.get(inode, NO_USAGE)))
 
     def add_usage_to_directories(self, chain: Sequence[int], amount: Usage) -> None:
         files, size = amount
         for inode in chain:
             before = self._changes.get(inode, NO_USAGE)
-            self._changes[inode] = Usage(before[0] + files, before[1] + size)
+            self._changes[inode] = before[0] + files, before[1] + size
 
     def delete_usage_and_quota(self, inode: int) -> None:
         """Delete the stored usage and quota of a directory that was pruned from the history."""

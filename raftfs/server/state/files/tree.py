@@ -220,6 +220,9 @@ class FileTree:
             raise Rejected(Code.INVALID, f"kind {command.kind!r} is not file, directory or any")
         if command.path == paths.ROOT:
             raise Rejected(Code.INVALID, "the root directory cannot be deleted")
+        if (removed := self._try_remove_file_fast(command)) is not None:
+            return removed
+        self._rows.flush()
         resolved = self.resolve(command.path, parents=False)
         present = require_existing(command.path, resolved.present)
         if present.is_directory and command.kind == "file":
@@ -234,6 +237,24 @@ class FileTree:
         self.unlink_entry(resolved, revision)
         if self.meta.format >= REMOVALS_SINCE:
             record_removal(self.db, revision, command.path)
+        return Result(Code.OK, revision, namespace.to_stat(command.path, present))
+
+    def _try_remove_file_fast(self, command: Remove) -> Result | None:
+        """Delete a file with buffered statements: the fast path of ``remove``. Return None in all other cases."""
+        meta, (parent, name) = self.meta, paths.split(command.path)
+        chain = self._chain_cache.get(parent)
+        if chain is None or command.kind == "directory" or (chain[-1], name) in self._rows.names:
+            return None
+        if (found := self._rows.prefetcher.lookup(parent, chain[-1], name)) is None:
+            return None
+        named_at, present = found
+        if present.is_directory or command.if_match not in (None, present.rev_from):
+            return None
+        revision = meta.allocate_revision()
+        self.quotas.add_usage_to_directories(chain, Usage(-1, -present.size))
+        self._rows.retire_name(chain[-1], name, present.inode, named_at, revision, meta.clock_ms)
+        if meta.format >= REMOVALS_SINCE:
+            self._rows.add("removal", (revision, command.path))
         return Result(Code.OK, revision, namespace.to_stat(command.path, present))
 
     def set_metadata(self, command: SetMetadata) -> Result:

@@ -9,12 +9,14 @@ Results are numbered consecutively. The oldest are pruned by count and by age, a
 from __future__ import annotations
 
 import sqlite3
+from collections.abc import Sequence
 
 import msgspec
 
 from raftfs.server.state.commands import Code, Result, decode_result
 from raftfs.server.state.rejections import Rejected
 from raftfs.server.state.storage.batch_insert import InsertBuffer
+from raftfs.server.state.storage.name_prefetch import BATCH_MAX, execute_with_list
 from raftfs.server.state.storage.schema import StateMeta
 
 _RETRYABLE_CODES = frozenset({Code.UPLOAD_NOT_FOUND, Code.OFFSET_MISMATCH, Code.SOURCE_CHANGED, Code.DELEGATED})
@@ -29,6 +31,7 @@ def load_stored_result(db: sqlite3.Connection, key: str) -> tuple[bytes, Result]
 class IdempotencyStore:
     def __init__(self, db: sqlite3.Connection, meta: StateMeta, rows: InsertBuffer) -> None:
         self._db, self._meta, self._rows = db, meta, rows
+        self._new_keys = set[str]()  # of the current entry's commands, if known to have no stored result
         self.reset_cache()
 
     def reset_cache(self) -> None:
@@ -45,8 +48,18 @@ class IdempotencyStore:
         if len(fingerprint) > rules.fingerprint_bytes_max:
             raise Rejected(Code.INVALID, f"a request fingerprint can have at most {rules.fingerprint_bytes_max} bytes")
 
+    def expect_keys(self, keys: Sequence[str]) -> None:
+        """Look up the keys of an entry's commands in batches. Call this at the start of each entry."""
+        self._new_keys = set(keys)
+        for at in range(0, len(keys), BATCH_MAX):
+            rows = execute_with_list(self._db, "SELECT key FROM outcome WHERE key IN", (), keys[at : at + BATCH_MAX])
+            self._new_keys.difference_update(key for (key,) in rows)
+
     def find_result_to_replay(self, key: str, fingerprint: bytes) -> Result | None:
         """Return the result stored under this key, if any. Rejects a key that was used for a different request."""
+        if key in self._new_keys:
+            self._new_keys.remove(key)  # a duplicate may follow in this entry
+            return None
         if key in self._rows.keys:
             self._rows.flush()
         found = load_stored_result(self._db, key)

@@ -1,30 +1,44 @@
-"""Batches the name lookups for the files that one log entry creates."""
+"""Batches the name lookups for the files that one log entry creates or deletes."""
 
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterable
-from typing import Final
+from collections.abc import Iterable, Sequence
+from functools import cache
+from typing import Any, Final
 
 from raftfs import paths
-from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.namespace import VersionRow
 
-_LARGE_BATCH: Final = 32
-_SMALL_BATCH: Final = 8
-_QUERY_BY_BATCH_SIZE: Final = {
-    number: f"SELECT name, inode FROM dirent WHERE parent = ? AND name IN ({', '.join('?' * number)})"
-    for number in (_SMALL_BATCH, _LARGE_BATCH)
-}
-_BATCH_MIN: Final = 4  # a smaller batch is slower than individual lookups
+BATCH_MAX: Final = 32
+_BATCH_SIZES: Final = (1, 4, 8, 16, BATCH_MAX)  # few sizes, so that their prepared statements stay cached
+_LOOKUP: Final = (
+    "SELECT name, d.rev_from, v.inode, v.rev_from, size, created_ms, modified_ms, content, content_type, metadata"
+    " FROM dirent d CROSS JOIN version v ON v.inode = d.inode WHERE parent = ? AND name IN"
+)
+
+
+def execute_with_list(
+    db: sqlite3.Connection, sql: str, parameters: Sequence[Any], values: Sequence[str]
+) -> sqlite3.Cursor:
+    """Execute a statement that ends with ``IN``, for 1 to BATCH_MAX ``values``."""
+    size = next(size for size in _BATCH_SIZES if size >= len(values))
+    return db.execute(_append_list(sql, size), (*parameters, *values, *[None] * (size - len(values))))
+
+
+@cache
+def _append_list(sql: str, size: int) -> str:
+    return f"{sql} ({', '.join('?' * size)})"
 
 
 class NamePrefetcher:
-    """Prefetches the names that upcoming commands will look up. Call ``invalidate`` before any name changes."""
+    """Prefetches the names that upcoming commands will look up. Call ``invalidate`` before changing any entry
+    other than the one that was just looked up."""
 
     def __init__(self, db: sqlite3.Connection) -> None:
         self._db = db
         self._expected: dict[str, list[str]] = {}  # directory → names that will be looked up
-        self._cache: dict[tuple[int, str], int | None] = {}  # (parent, name) → inode
+        self._cache: dict[tuple[int, str], tuple[int, VersionRow] | None] = {}  # (parent, name) → result of ``lookup``
 
     def expect_paths(self, files: Iterable[str]) -> None:
         """Register the paths that upcoming commands will look up, in approximately this order."""
@@ -39,21 +53,14 @@ class NamePrefetcher:
     def invalidate(self) -> None:
         self._cache.clear()
 
-    def lookup(self, directory: str, parent: int, name: str) -> int | None:
-        """Like ``namespace.lookup_inode``, but batched. ``directory``: the path of ``parent``."""
-        key = parent, name
-        if key not in self._cache:
-            names = self._expected.get(directory, ())
-            if len(names) < _BATCH_MIN:
-                return namespace.lookup_inode(self._db, parent, name)
-            self._fetch_batch(parent, names[-_LARGE_BATCH:])
-            del names[-_LARGE_BATCH:]
-            if key not in self._cache:
-                return namespace.lookup_inode(self._db, parent, name)
-        return self._cache[key]
-
-    def _fetch_batch(self, parent: int, names: list[str]) -> None:
-        self._cache.update(dict.fromkeys([(parent, name) for name in names]))
-        number = _SMALL_BATCH if len(names) <= _SMALL_BATCH else _LARGE_BATCH
-        rows = self._db.execute(_QUERY_BY_BATCH_SIZE[number], (parent, *names, *names[:1] * (number - len(names))))
-        self._cache.update({(parent, name): inode for name, inode in rows})
+    def lookup(self, directory: str, parent: int, name: str) -> tuple[int, VersionRow] | None:
+        """Return the revision at which an entry got its name, and its current version; None if there is no such entry.
+        ``directory``: the path of ``parent``."""
+        if (parent, name) not in self._cache:
+            expected = self._expected.get(directory, [])
+            names = [*{name, *expected[1 - BATCH_MAX :]}]
+            del expected[1 - BATCH_MAX :]
+            self._cache.update(dict.fromkeys([(parent, each) for each in names]))
+            for row in execute_with_list(self._db, _LOOKUP, (parent,), names):
+                self._cache[parent, row[0]] = row[1], VersionRow._make(row[2:])
+        return self._cache.pop((parent, name))  # the command may change the entry

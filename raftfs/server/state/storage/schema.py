@@ -44,7 +44,7 @@ SQLITE_ERRORS: Final = (sqlite3.DatabaseError, UnicodeDecodeError)
 
 _APPLICATION_ID: Final = 0x52465331  # "RFS1"
 _BUSY_TIMEOUT_S: Final = 1.0  # only a checkpoint waits for readers; on timeout, the WAL is fsynced instead
-_STATEMENT_CACHE_SIZE: Final = 256
+_STATEMENT_CACHE_SIZE: Final = 384
 
 # The schema of FORMAT_VERSION_MIN, which SCHEMA_MIGRATIONS upgrade to later formats. The format number is stored as
 # SQLite's user_version, which every release can read.
