@@ -154,7 +154,7 @@ EXEMPT_CONSTANTS = {
         "RECLAIM_FREE_PARTS", "RECLAIM_STEP_BYTES", "RECLAIM_STEP_ROWS",
     },
     "storage/time_index": {"_MINUTE_MS"},  # never changes
-    "storage/name_prefetch": {"_LARGE_BATCH", "_SMALL_BATCH", "_BATCH_MIN"},
+    "storage/name_prefetch": {"BATCH_MAX"},
     "storage/batch_insert": {"_ROWS_PER_INSERT"},
     "storage/namespace": {"PRUNED_INODE"},  # a reserved value in the tables, like ROOT_INODE
     # Results do not depend on packs.

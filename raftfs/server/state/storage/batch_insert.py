@@ -22,8 +22,8 @@ _DELETE_NAMES: Final = "DELETE FROM dirent WHERE parent = ? AND name IN"
 
 class InsertBuffer:
     """Rows waiting to be inserted. Call ``flush`` before reading a buffered table (see ``_COLUMN_COUNTS``). A lookup
-    needs no flush if it is not in ``names`` (created or deleted files, as (parent, name)) or ``keys`` (buffered idempotency
-    keys); ``prefetcher`` serves such name lookups."""
+    needs no flush if it is not in ``names`` (created or deleted files, as (parent, name)) or ``keys`` (buffered
+    idempotency keys); ``prefetcher`` serves such name lookups."""
 
     def __init__(self, db: sqlite3.Connection) -> None:
         self._db = db
