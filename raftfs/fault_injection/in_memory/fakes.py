@@ -185,7 +185,8 @@ class FakeLog:
     member that the leader can reach.
 
     Members in ``slow`` are connected but receive no entries. The next ``responses_to_drop`` proposals are applied but
-    reported as having an unknown outcome.
+    reported as having an unknown outcome. While ``uncommitted`` is a list, proposals go there and time out.
+    ``barriers`` counts the read barriers.
     """
 
     def __init__(
@@ -196,7 +197,8 @@ class FakeLog:
         self.leader: str | None = leader
         self.term = 1
         self.entries: list[tuple[int, bytes]] = []
-        self.responses_to_drop = 0
+        self.responses_to_drop = self.barriers = 0
+        self.uncommitted: list[bytes] | None = None
         self.slow: set[str] = set()
         self.configuration = configuration or Configuration.from_ids(network.members)
         self.last_change_timeout_s = 0.0
@@ -207,6 +209,9 @@ class FakeLog:
 
     def append(self, leader: str, command: bytes) -> Result:
         """Commit a command, apply it, and return the leader's result."""
+        if self.uncommitted is not None:
+            self.uncommitted.append(command)
+            raise UnknownOutcome("the entry was not committed in time")
         self.entries.append((self.term, command))
         reached = [name for name in self.machines if name not in self.slow and self.network.can_reach(leader, name)]
         results = {member: self.catch_up(member) for member in reached}
@@ -258,6 +263,7 @@ class FakeConsensus:
 
     async def barrier(self, *, timeout_s: float) -> int:
         leader = self._log.leader
+        self._log.barriers += 1
         await asyncio.sleep(0)
         network = self._log.network
         if leader is None or not network.can_reach(self._me, leader) or not network.has_majority(leader):

@@ -245,6 +245,8 @@ _DESCRIPTIONS: Final[dict[type, str]] = {
 
 def _describe_command(command: commands.Command, result: Result) -> tuple[list[str], str]:
     """Return the paths of a command and a human-readable description."""
+    if isinstance(command, commands.CommitChunk):
+        command = command.file
     if isinstance(command, commands.UploadChunk) and result.upload is not None and result.code is Code.OK:
         path = result.upload.path
         return [path], f"{command.chunk.length} bytes at offset {command.offset} of the upload to {path}"

@@ -328,6 +328,8 @@ class AccessControl:
                 yield "writer", command.path
                 if command.upload is not None:
                     yield from self._permissions_to_upload(command.upload)
+            case commands.CommitChunk():
+                yield "writer", command.file.path
             case commands.PatchFile():
                 yield from self._required_permissions(command.file)
                 for source in command.file.sources:

@@ -15,6 +15,7 @@ import msgspec
 from raftfs.compatibility.version_numbers import UNDECIDED
 from raftfs.server.state.commands import (
     Command,
+    CommitChunk,
     CommitFile,
     CompactAppends,
     CompactPatches,
@@ -57,6 +58,7 @@ COMMANDS_SINCE: Final[Mapping[type[Command], int]] = {
     TruncateContent: 5,
     ReplaceChunk: 5,
     Erase: 5,
+    CommitChunk: 5,
 }
 """Maps each command to the format that added it. Unlisted commands date from format 1."""
 

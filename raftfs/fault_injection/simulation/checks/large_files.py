@@ -18,7 +18,7 @@ from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.simulation.checks.replica_counts import ReplicaCountChecker
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.options import ReadOptions
-from raftfs.server.state.commands import Append, Command, CommitFile, Copy, PatchFile, Placement, Remove
+from raftfs.server.state.commands import Append, Command, CommitChunk, CommitFile, Copy, PatchFile, Placement, Remove
 
 if TYPE_CHECKING:
     from raftfs.fault_injection.simulation.environment.node import SimNode
@@ -61,7 +61,7 @@ class LargeFileModel:
     def apply_command(self, command: Command, key: str) -> tuple[str, bytes | None] | None:
         """Update the model with an applied command. Return the changed path and the fingerprint of its new content
         (None: no file), or return None if the command changes no large file."""
-        match command.file if isinstance(command, PatchFile) else command:
+        match command.file if isinstance(command, PatchFile | CommitChunk) else command:
             case CommitFile(path=path, sources=sources) if path.startswith(_PATH_PREFIX):
                 blocks = [
                     *(name for source in sources for name in self._blocks[source.path]),

@@ -1,4 +1,4 @@
-"""Scripted scenarios that would evict a replica wrongly if a part of ``placement.eviction_rule`` were missing.
+"""Scripted scenarios that would delete a replica wrongly if a rule of eviction or garbage collection were missing.
 
 Each needs several rare events in a specific order, which random seeds almost never produce. All of them start with an
 idle five-node cluster and use a replication factor of two.
@@ -141,6 +141,20 @@ class EvictionScenarios:
         self._resume_eviction()
         await asyncio.sleep(_SETTLE_S)
         self._network.heal_links(links)
+
+    async def commit_late(self, a: SimNode, b: SimNode, c: SimNode, d: SimNode) -> None:
+        """Delay the commit of a file of one chunk for several grace periods, during which all members collect."""
+        await self._assign_all_slots([a, b], applied_on=self._nodes.values())
+        service = self._leader().service
+        consensus = service.context.consensus
+
+        async def propose_late(command: bytes, *, timeout_s: float) -> Any:
+            await asyncio.sleep(5 * service.context.config.chunk_grace_s)
+            return await consensus.propose(command, timeout_s=timeout_s)
+
+        override(service.proposer, _consensus=OverridingProxy(consensus, propose=propose_late))
+        await self._write_file()
+        override(service.proposer, _consensus=consensus)
 
     async def _set_up_pending_eviction(self, a: SimNode, b: SimNode, c: SimNode, d: SimNode) -> None:
         """Move a file's chunk from c and d to a and b, and pause c and d just before they evict their replicas."""

@@ -471,6 +471,9 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
         100,
     ),
     "chunks: old copies count": PlantedBugCase(_gc_bug(service=chunk_faults.skip_resending_old_chunks), 150),
+    "chunks: a late commit is not expected": PlantedBugCase(
+        _scripted_bug("commit_late", service=chunk_faults.collect_undecided_chunks, grace_s=1.0), 3
+    ),
     "trimming: one yes is enough": PlantedBugCase(
         _placement_bug(service=eviction_faults.evict_after_one_confirmation, harm=("slow_down", "fill_disk")), 20
     ),

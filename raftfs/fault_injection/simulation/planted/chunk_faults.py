@@ -59,6 +59,11 @@ def skip_resending_old_chunks(service: Service) -> None:
     override(service.chunk_sender, resend_if_old=never_resend)
 
 
+def collect_undecided_chunks(service: Service) -> None:
+    """Planted bug: the leader does not report the chunks of proposals that may yet be committed."""
+    override(service.cluster, undecided_chunks=tuple)
+
+
 def assume_members_have_all_chunks(service: Service) -> None:
     """Planted bug: during a membership change, the leader assumes that every member has every chunk."""
     members, cluster = service.members, service.members._cluster

@@ -68,9 +68,10 @@ class UploadingClient(SimClient):
 
     async def _put(self, command: CommitFile | Append, name: str) -> None:
         data = block_content(name)
+        length = len(data) if self._rng.random() < 0.7 else None  # without a length, even one chunk takes an upload
         await self._send_and_record_change(
             f"{type(command).__name__} {command.path} {name}", name,
-            lambda service, write: service.uploads.put(command, UploadBody(data, len(data)), write),
+            lambda service, write: service.uploads.put(command, UploadBody(data, length), write),
         )  # fmt: skip
 
     async def _compose_large_file(self, path: str, source: str, name: str) -> None:
@@ -110,7 +111,7 @@ class UploadingClient(SimClient):
         await self._send_and_record_change(
             f"break off {path}", name,
             lambda service, write: service.uploads.put(
-                CommitFile(path, 0), UploadBody(data, len(data)), write, sha256=bytes(32)),
+                CommitFile(path, 0), UploadBody(data, None), write, sha256=bytes(32)),
         )  # fmt: skip
 
     async def _send_and_record_change(self, what: str, name: str, change: Any) -> None:

@@ -33,7 +33,7 @@ ALLOWED_WHEN_FULL = (
     commands.SwitchFormat, commands.TokenCreate, commands.TokenRevoke, commands.LeaseAcquire, commands.LeaseRenew,
     commands.LeaseRelease, commands.LockSet, commands.SetClock, commands.ShareCreate, commands.ShareRevoke,
     commands.SetPlacement, commands.Delegate, commands.ReturnDelegation, commands.ReportReplicationLag, commands.Erase,
-    commands.TruncateContent, commands.ReplaceChunk,
+    commands.TruncateContent, commands.ReplaceChunk, commands.CommitChunk,
 )  # fmt: skip
 """These commands free space, are needed by clients to free space safely, or reference data that is already stored."""
 

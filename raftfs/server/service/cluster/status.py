@@ -55,6 +55,7 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     erasure: ErasureReport | None = None  # None if the data format does not support erasure
     reserve_critical: bool = False  # see Space.is_reserve_critical
     cannot_connect: dict[str, str] | None = None  # member → reason why the connection to it fails
+    undecided_chunks: tuple[bytes, ...] = ()  # digests that its proposals may yet reference; see SingleChunkWriter
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -78,6 +79,7 @@ class ClusterView:
         self._identity: str | None = None
         self.traffic, self._revision_holds, self.erasure = TrafficCounters(), context.holds, ErasureStatus()
         self.count_corrupt_contents: Callable[[], int] = lambda: 0
+        self.undecided_chunks: Callable[[], tuple[bytes, ...]] = tuple
         context.transport.set_handler("status", self._on_status_request)
 
     @property
@@ -215,7 +217,7 @@ class ClusterView:
             table_number=self._backfill.placement_table_number, has_all_chunks=self._backfill.is_complete,
             cannot_connect={name: peer.outage for name, peer in self._consensus.status().peers.items() if peer.outage},
             damaged_contents=self.count_corrupt_contents(),
-            held_revisions=self._revision_holds.revisions(),
+            held_revisions=self._revision_holds.revisions(), undecided_chunks=self.undecided_chunks(),
             erasure=self.erasure.local_report(applied, self._reader.erasure_log_indexes()),
             reserve_low=self._space.is_reserve_low, reserve_critical=self._space.is_reserve_critical,
         )  # fmt: skip

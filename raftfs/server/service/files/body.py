@@ -8,6 +8,7 @@ from typing import TypeAlias
 
 from raftfs import limits
 from raftfs.errors import IncompleteBody, InvalidRequest, TooLarge
+from raftfs.net.buffers import new_buffer
 
 BodySource: TypeAlias = bytes | AsyncIterator[bytes]
 """A complete body in memory, or a stream of its pieces."""
@@ -25,7 +26,7 @@ class UploadBody:
         self.size_max = size_max
         self.start = self.position = start
         self.size = None if length is None else start + length
-        self._unread = memoryview(b"")
+        self._unread = self._received = memoryview(b"")
         self._read_timeout: asyncio.Timeout | None = None
         self._stopped = False
         self.filled = 0  # bytes read by the last call of fill(), even if it failed
@@ -51,6 +52,26 @@ class UploadBody:
             return self._in_memory
         buffer = memoryview(bytearray(self.next_read_size(max_bytes) + 1))
         return bytes(buffer[: await self.fill(buffer)])
+
+    async def read_all(self) -> bytes | memoryview:
+        """Read a whole body of known length, without a copy if it is in memory. Raises like ``fill``. After
+        IncompleteBody, ``rewound`` still has the bytes that were received."""
+        assert self.size is not None
+        if self._in_memory is not None:
+            return await self.read_head(len(self._in_memory))
+        self._received = new_buffer(self.size - self.position)
+        await self.fill(self._received)
+        await self.require_end_of_body()
+        return self._received
+
+    def rewound(self, error: IncompleteBody) -> UploadBody:
+        """Return a body that repeats a failed ``read_all``: it yields the bytes received, and then raises ``error``."""
+
+        async def pieces() -> AsyncIterator[bytes]:
+            yield bytes(self._received[: self.filled])
+            raise error
+
+        return UploadBody(pieces(), self.size, size_max=self.size_max)
 
     def next_read_size(self, max_bytes: int) -> int:
         """Return ``max_bytes``, or fewer if the body is known to end sooner."""

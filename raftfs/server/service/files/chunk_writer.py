@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
@@ -56,6 +56,8 @@ class ChunkSender:
         self._in_flight = defaultdict[int, dict[asyncio.Task[None], str]](dict)
 
     async def hash_chunks(self, *contents: Buffer) -> list[bytes]:
+        if sum(map(len, contents)) <= limits.HASHED_ON_LOOP_BYTES_MAX:
+            return [hash_chunk(data) for data in contents]
         return await self._workers.run(lambda: [hash_chunk(data) for data in contents])
 
     async def update_checksum(self, checksum: hashlib._Hash, data: Buffer) -> None:
@@ -134,11 +136,14 @@ class ChunkSender:
                 del self._in_flight[upload]
 
     async def wait_for_replicas(self, uploads: Iterable[int | None]) -> None:
-        """Wait briefly until the chunks of these uploads are fully replicated, before they are committed to a file. A
-        member that takes longer gets no new chunks for a while, so that it does not also delay the next file."""
-        in_flight = {
-            task: member for upload in uploads for task, member in self._in_flight.get(upload or 0, {}).items()
-        }
+        """Wait briefly until the chunks of these uploads are fully replicated, before they are committed to a file."""
+        await self.wait_for_transfers(
+            {task: member for upload in uploads for task, member in self._in_flight.get(upload or 0, {}).items()}
+        )
+
+    async def wait_for_transfers(self, in_flight: Mapping[asyncio.Task[None], str]) -> None:
+        """Wait briefly for transfers to members. A member that takes longer gets no new chunks for a while, so that it
+        does not also delay the next file."""
         if in_flight:
             health = self._replicas.pusher.health
             _, late = await asyncio.wait(in_flight, timeout=health.silence_timeout_s)
@@ -154,14 +159,24 @@ class ChunkSender:
             error: BaseException = group
             while isinstance(error, BaseExceptionGroup):
                 error = error.exceptions[0]  # the first error caused the others
-            if isinstance(error, errors.UploadNotFound | errors.Conflict | errors.UnknownOutcome):
-                raise interrupted_upload_error(error) from error
-            if isinstance(error, errors.StorageFull):
-                raise self._get_rejection() or error from error  # a member with free space may be about to lead
-            is_rejected = isinstance(error, errors.Unavailable) and error.outcome == "not_applied"
-            if is_rejected and isinstance(rejection := self._get_rejection(), errors.StorageFull):
-                raise rejection from error  # the members with free space are unreachable, so a retry cannot help
-            raise error from None
+            reported = self.error_for_client(error)
+            raise reported from None if reported is error else error
+
+    def error_for_client(self, error: BaseException) -> BaseException:
+        """Return the error to report for a write that failed with ``error`` before its file was proposed."""
+        if isinstance(error, errors.UploadNotFound | errors.Conflict | errors.UnknownOutcome):
+            return interrupted_upload_error(error)
+        if isinstance(error, errors.StorageFull):
+            return self._get_rejection() or error  # a member with free space may be about to lead
+        is_rejected = isinstance(error, errors.Unavailable) and error.outcome == "not_applied"
+        if is_rejected and isinstance(rejection := self._get_rejection(), errors.StorageFull):
+            return rejection  # the members with free space are unreachable, so a retry cannot help
+        return error
+
+    def require_free_space(self) -> None:
+        """Raise StorageFull or Unavailable (not applied) if full disks rule out new chunks."""
+        if (rejection := self._get_rejection()) is not None:
+            raise rejection
 
 
 class _ChunkProposalState:

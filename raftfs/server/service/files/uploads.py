@@ -2,7 +2,7 @@
 
 An upload is started, receives request bodies in order, and is finished by the command that makes its bytes visible. An
 ordinary write does all of this in one request. A named upload outlives its requests: the replicated state has
-everything needed to resume it, even on another leader.
+everything needed to resume it, even on another leader. A file of one chunk needs no upload (``single_chunk``).
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ from raftfs.server.service.files.chunk_writer import (
     write_small_uploads,
 )
 from raftfs.server.service.files.resumed_uploads import ResumedUploadVerifier
+from raftfs.server.service.files.single_chunk import SingleChunkWriter
 from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer, raise_if_rejected, request_fingerprint, under_lease
@@ -74,11 +75,13 @@ class UploadService:
         context: ServiceContext,
         proposer: Proposer,
         sender: ChunkSender,
+        single_chunks: SingleChunkWriter,
         compactor: AppendCompactor,
         verifier: ResumedUploadVerifier,
     ) -> None:
         self.verifier = verifier
         self._proposer, self._sender, self._compactor = proposer, sender, compactor
+        self._single_chunks = single_chunks
         self._background, self._reader = context.background, context.reader
         self._expiry_ms = round(context.config.upload_expiry_s * 1000)  # how long an upload waits for its next body
         self.slots = WeightedSemaphore(limits.UPLOADS_AT_ONCE_MAX)
@@ -150,11 +153,14 @@ class UploadService:
         body.limit_size(body.size_max)
         async with nullcontext() if name is None else self.take_exclusive_access(name, body):
             is_part = more or body.start > 0
-            head = b"" if is_part else await body.read_head(limits.INLINE_BYTES_MAX)
-            if body.ended and not is_part:
-                result = await self._put_inline(command, head, sha256, write)
+            if isinstance(command, CommitFile) and not is_part and self._is_new_single_chunk(body, write, name):
+                result = await self._put_single_chunk(command, body, sha256, write, name)
             else:
-                result = await self._put_chunks(command, body, sha256, write, name, head, more=more, size=size)
+                head = b"" if is_part else await body.read_head(limits.INLINE_BYTES_MAX)
+                if body.ended and not is_part:
+                    result = await self._put_inline(command, head, sha256, write)
+                else:
+                    result = await self._put_chunks(command, body, sha256, write, name, head, more=more, size=size)
         if isinstance(command, Append) and result.stat is not None and not result.replayed:
             self._compactor.on_append(result.stat.inode, result.stat.size, body.position)
         if result.stat is not None:
@@ -169,6 +175,43 @@ class UploadService:
             check_digest("sha-256", hashlib.sha256(data).digest(), sha256)
         command = msgspec.structs.replace(command, size=len(data), data=data)
         return await self._proposer.submit(command, write, sha256=sha256)
+
+    def _is_new_single_chunk(self, body: UploadBody, write: WriteOptions, name: str | None) -> bool:
+        """Return True if the body is one chunk, and the local state knows no earlier attempt of the write. That state
+        may be stale, which is harmless: the state machine checks the idempotency key again."""
+        if body.size is None or not limits.INLINE_BYTES_MAX < body.size <= limits.CHUNK_BYTES:
+            return False
+        return (
+            self._single_chunks.is_supported
+            and (write.key is None or self._reader.find_idempotent_result(write.key) is None)
+            and (name is None or self._reader.find_upload(name) is None)
+        )
+
+    async def _put_single_chunk(
+        self, command: CommitFile, body: UploadBody, sha256: bytes | None, write: WriteOptions, name: str | None
+    ) -> Result:
+        size = body.size
+        assert size is not None
+        await self._reject_early_if_commit_fails(command, size, sha256, write)
+        self._sender.require_free_space()
+        async with self.acquire_upload_slot(write):
+            if size > limits.BUFFERED_BODY_BYTES_MAX:  # smaller chunks bypass the queue
+                await self._sender.links.wait_for_bandwidth(ack_all=write.ack == "all")
+            async with self._sender.memory.hold(size):
+                try:
+                    data = await body.read_all()
+                except errors.IncompleteBody as error:
+                    if name is None:
+                        raise
+                    partial_body = body.rewound(error)
+                else:
+                    if sha256 is not None:
+                        await self._sender.update_checksum(checksum := hashlib.sha256(), data)
+                        check_digest("sha-256", checksum.digest(), sha256)
+                    command = msgspec.structs.replace(command, size=size)
+                    return await self._single_chunks.write(command, data, write, sha256)
+        # Store the received bytes in the named upload, so that the client can resume. This raises the error again.
+        return await self._put_chunks(command, partial_body, sha256, write, name, b"", more=False, size=size)
 
     async def _put_chunks(
         self, command: CommitCommand, body: UploadBody, sha256: bytes | None, write: WriteOptions, name: str | None,
@@ -264,14 +307,15 @@ class UploadService:
         cannot exist. The state machine either rejects the command, and records that under the idempotency key, or
         reports the missing upload, which means that nothing else is wrong.
         """
-        if size is None or not self._commit_may_be_rejected(command):
-            return
+        with self._reader.transaction():
+            if size is None or not self._commit_may_be_rejected(command, size):
+                return
         command = msgspec.structs.replace(command, size=size, upload=NO_UPLOAD)
         with suppress(errors.UploadNotFound):
             await self._proposer.submit(command, write, sha256=sha256)
 
-    def _commit_may_be_rejected(self, command: CommitCommand) -> bool:
-        """Return True if the local state suggests a rejection. Always True with quotas, which depend on the size."""
+    def _commit_may_be_rejected(self, command: CommitCommand, size: int) -> bool:
+        """Return True if the local state suggests that a write of ``size`` bytes will be rejected."""
         existing, parent = self._reader.stat(command.path), self._reader.stat(paths.split(command.path)[0])
         if isinstance(command, Append):
             rejected = command.offset not in (None, 0 if existing is None else existing.size)
@@ -283,7 +327,20 @@ class UploadService:
         else:
             rejected |= not command.parents if parent is None else not parent.is_directory
         rejected |= command.if_match not in (None, existing and existing.revision)
-        return rejected or self._reader.has_quotas() or self._reader.are_standby_paths_read_only()
+        return rejected or self._may_exceed_quota(command.path, size) or self._reader.are_standby_paths_read_only()
+
+    def _may_exceed_quota(self, path: str, size: int) -> bool:
+        """Return True if a new file of ``size`` bytes at the path would exceed the quota of a directory above it."""
+        if not self._reader.has_quotas():
+            return False
+        while path != paths.ROOT:
+            path = paths.split(path)[0]
+            if (quota := self._reader.quota(path)) is None:
+                continue
+            for needed, limit in ((quota.files + 1, quota.files_max), (quota.bytes + size, quota.bytes_max)):
+                if limit is not None and needed > limit:
+                    return True
+        return False
 
     # Staged uploads: data for a later transaction, which may commit them to other paths.
 

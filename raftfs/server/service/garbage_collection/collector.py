@@ -6,7 +6,7 @@ import asyncio
 import logging
 import math
 from collections import deque
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Set
 from contextlib import suppress
 from typing import Final
 
@@ -40,6 +40,11 @@ async def run_periodically(period_s: float, work: Callable[[], Awaitable[object]
         await asyncio.sleep(due_s - loop.time())
 
 
+def undecided_chunks(statuses: Mapping[str, NodeStatus | None]) -> set[bytes]:
+    """Return the chunks that must not be deleted because a proposal that references them may yet be committed."""
+    return {digest for status in statuses.values() if status is not None for digest in status.undecided_chunks}
+
+
 class GarbageCollector:
     """Deletes chunks that have been unreferenced for a grace period, during which lagging members may still fetch them.
     Each round starts with a read barrier, because a command not yet applied here may reference a chunk that this node
@@ -63,16 +68,23 @@ class GarbageCollector:
             raise Unavailable(
                 "cannot delete unreferenced chunks: the leader did not report its grace period (chunk_grace_s)"
             )
+        undecided = undecided_chunks(statuses)
+        # A proposal that was decided since the first barrier is no longer reported, and may not be applied here yet.
+        await self._consensus.barrier(timeout_s=self._timeout_s)
         due_s = started_s - max(status.chunk_grace_s for status in statuses.values() if status is not None)
         if self._consensus.rejoin_reason is not None:
             raise Unavailable(
                 f"this member cannot determine which chunks are still referenced: {self._consensus.rejoin_reason}"
             )
-        return await self._reader.call(lambda reader: self._collect(reader, due_s))
+        return await self._reader.call(lambda reader: self._collect(reader, due_s, undecided))
 
-    def _collect(self, reader: Reader, due_s: float) -> GarbageCollectionReport:
+    def _collect(self, reader: Reader, due_s: float, undecided: Set[bytes]) -> GarbageCollectionReport:
         store, seals, sealed = self._store, self._pending_seals, reader.erasure_log_indexes().sealed
-        report = store.collect(lambda first: reader.chunks_in_slot(first).keys(), reader.is_chunk_referenced, due_s)
+        report = store.collect(
+            lambda first: reader.chunks_in_slot(first).keys(),
+            lambda digest: digest in undecided or reader.is_chunk_referenced(digest),
+            due_s,
+        )
         if sealed > (seals[-1][0] if seals else self.collected_index) and store.tracks_all_garbage:
             seals.append((sealed, store.clock()))
         oldest_s = store.oldest_garbage_timestamp_s() if seals else math.inf

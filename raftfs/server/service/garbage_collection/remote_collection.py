@@ -12,6 +12,7 @@ from raftfs.server.chunks import FOLDERS, ChunkStore
 from raftfs.server.chunks.store import DIGEST_BYTES
 from raftfs.server.service.cluster.status import ClusterView
 from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.garbage_collection.collector import undecided_chunks
 
 
 class FullDiskGarbageCollector:
@@ -33,7 +34,7 @@ class FullDiskGarbageCollector:
         previous_index, self._leader_index = self._leader_index, status.applied_index
         if self._consensus.applied_index >= previous_index:
             return
-        unneeded = await self._find_unreferenced_chunks(leader)
+        unneeded = await self._find_unreferenced_chunks(leader) - undecided_chunks(statuses)
         due_s = started_s - max(one.chunk_grace_s for one in statuses.values() if one is not None)
         await self._thread.call(  # in the thread of the regular collections, which must not overlap with this one
             lambda _: self._store.collect(

@@ -221,7 +221,7 @@ def _paths_changed_by_command(command: Command) -> Iterator[tuple[str, bool]]:
             yield command.path, False
         case commands.CommitFile() | commands.Append() | commands.Remove():
             yield command.path, True
-        case commands.PatchFile():
+        case commands.PatchFile() | commands.CommitChunk():
             yield command.file.path, True
         case commands.Rename():
             yield from ((command.source, True), (command.target, True))

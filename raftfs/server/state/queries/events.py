@@ -19,6 +19,7 @@ from raftfs.server.state.commands import (
     Append,
     Code,
     Command,
+    CommitChunk,
     CommitFile,
     Copy,
     Forget,
@@ -81,7 +82,7 @@ def describe_changes(command: Command, result: Result) -> list[Change]:
     """Return the changes of a command that advanced the revision, omitting implicitly created parent directories."""
     source, code = None, result.code
     match command:
-        case CommitFile() | PatchFile() | Append():
+        case CommitFile() | CommitChunk() | PatchFile() | Append():
             kind, code = ("created" if code is Code.CREATED else "modified"), Code.OK
         case MakeDirectory():
             kind = "created"

@@ -19,7 +19,9 @@ from raftfs.server.state.storage.batch_insert import InsertBuffer
 from raftfs.server.state.storage.name_prefetch import BATCH_MAX, execute_with_list
 from raftfs.server.state.storage.schema import StateMeta
 
-_RETRYABLE_CODES = frozenset({Code.UPLOAD_NOT_FOUND, Code.OFFSET_MISMATCH, Code.SOURCE_CHANGED, Code.DELEGATED})
+_RETRYABLE_CODES = frozenset(
+    {Code.UPLOAD_NOT_FOUND, Code.OFFSET_MISMATCH, Code.SOURCE_CHANGED, Code.DELEGATED, Code.TOO_FEW_REPLICAS}
+)
 
 
 def load_stored_result(db: sqlite3.Connection, key: str) -> tuple[bytes, Result] | None:

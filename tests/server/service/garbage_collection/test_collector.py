@@ -14,7 +14,7 @@ from raftfs import errors, limits
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.chunks.store import Data
 from raftfs.server.service import WriteOptions
-from tests.support.three_services import GRACE_S, LINEAR, FakeCluster, fake_cluster, until
+from tests.support.three_services import GRACE_S, LINEAR, FakeCluster, fake_cluster, pieces, until
 
 EPOCHS = 10
 
@@ -32,7 +32,7 @@ class StoreThatIgnoresRepeatedPuts(ChunkStore):
 
 async def _leave_orphan_chunks(three: FakeCluster, data: bytes) -> None:
     with suppress(errors.DigestMismatch):
-        await three.put("/never", data, sha256=bytes(32))
+        await three.put("/never", pieces(data), sha256=bytes(32))
 
 
 async def _pass_time(three: FakeCluster, seconds: float, rng: random.Random) -> None:

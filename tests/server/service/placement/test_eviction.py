@@ -11,7 +11,7 @@ from raftfs import limits
 from raftfs.errors import DigestMismatch
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.state import SetPlacement
-from tests.support.three_services import FakeCluster, fake_cluster, until
+from tests.support.three_services import FakeCluster, fake_cluster, pieces, until
 
 DATA = os.urandom(limits.INLINE_BYTES_MAX + 1)
 DIGEST = hash_chunk(DATA)
@@ -128,7 +128,7 @@ async def test_table_change_during_confirmation_aborts_the_eviction(tmp_path: Pa
 async def test_unreferenced_chunks_are_left_to_garbage_collection(tmp_path: Path) -> None:
     async with fake_cluster(tmp_path, 5) as five:
         with pytest.raises(DigestMismatch):
-            await five.put("/never", DATA, sha256=bytes(32))
+            await five.put("/never", pieces(DATA), sha256=bytes(32))
         await until(lambda: all(store.has(DIGEST) for store in five.stores.values()))
         await assign_slots(five, OWNERS)
         for name in five.names:

@@ -17,6 +17,7 @@ from raftfs.server.state import (
     ChunkRef,
     Code,
     Command,
+    CommitChunk,
     CommitFile,
     CompactAppends,
     Copy,
@@ -124,6 +125,7 @@ class Model:
         handlers: dict[type, Callable[[Any], Expected]] = {
             MakeDirectory: self.make_directory,
             CommitFile: self.commit_file,
+            CommitChunk: lambda command: self.commit_file(command.file, command.chunk),
             Append: self.append,
             CompactAppends: self.compact_appends,
             Remove: self.remove,
@@ -237,7 +239,7 @@ class Model:
         self.tree[names] = self.new_directory(self.revision + 1)
         return Expected(Code.CREATED, self.commit(), command.path, self.tree[names])
 
-    def commit_file(self, command: CommitFile) -> Expected:
+    def commit_file(self, command: CommitFile, chunk: ChunkRef | None = None) -> Expected:
         names = split(command.path)
         if not names:
             raise ModelRejection(Code.IS_A_DIRECTORY)
@@ -253,7 +255,7 @@ class Model:
             there = self.tree.get(split(source.path))
             if there is None or there.revision != source.revision:
                 raise ModelRejection(Code.SOURCE_CHANGED)
-        content = self.take_content(command)
+        content = self.take_content(command) if chunk is None else (chunk,)
         self.add_parents(names, self.revision + 1)
         self.tree[names] = ModelEntry(
             old.identity if old else self.new_identity(),
