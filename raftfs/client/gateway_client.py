@@ -68,7 +68,9 @@ class _AnonymousTransport(MultiplexedTransport):
     async def send(self, request: Request, consume: Callable[[NodeResponse], Awaitable[T]]) -> T:
         return await super().send(replace(request, query={**request.query, "public": "true"}), consume)
 
-    def start_read(self, method: str, target: str, on_response: ResponseCallback) -> PendingRead | None:
+    def start_read(
+        self, method: str, target: str, byte_range: str | None, on_response: ResponseCallback
+    ) -> PendingRead | None:
         return None  # the request would lack the "public" parameter
 
 
@@ -102,17 +104,19 @@ class GatewayClient(AsyncClient):
     ) -> tuple[Entry, Download]:
         """Return a file's entry and a download of its contents, using one request. Read the download fully or close it.
 
-        ``byte_range``: a Range header with a single range. ``pending``: the result of ``start_read`` for this path; it
-        cannot be combined with ``byte_range`` or ``revision``.
+        ``byte_range``: a Range header with a single range. ``pending``: the result of ``start_read`` for this path and
+        range; it cannot be combined with ``revision``.
         """
         query = encoding.read_query_params("linearizable", None, revision)
         return await open_download_with_entry(self._transport, paths.normalize(path), query, byte_range, pending)
 
-    def start_read(self, method: str, target: str, on_response: ResponseCallback) -> PendingRead | None:
+    def start_read(
+        self, method: str, target: str, byte_range: str | None, on_response: ResponseCallback
+    ) -> PendingRead | None:
         """Send a GET or HEAD for the URL path ``target`` to the leader, or return None if it cannot be sent at once.
         ``on_response`` receives the response, unless the caller first passes the returned read to
         ``open_file_download`` (GET) or ``await_pending_stat`` (HEAD)."""
-        return self._transport.start_read(method, target, on_response)
+        return self._transport.start_read(method, target, byte_range, on_response)
 
     async def await_pending_stat(self, path: str, pending: PendingRead) -> Entry:
         """Like ``stat``, for a normalized path whose HEAD was sent by ``start_read``."""

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from typing import Final, Protocol, TypeAlias, cast
+from typing import ClassVar, Final, Protocol, TypeAlias, cast
 
 import msgspec
 
@@ -34,6 +34,7 @@ class FramedEntry(msgspec.Struct, array_like=True, frozen=True):
     """The attributes of a file, which replace the response headers for a gateway: it would only parse them to produce
     its own. ``start``: the offset of the response's body in the file. ``read_revision``: the store's revision."""
 
+    type: ClassVar[str] = "file"
     size: int
     revision: int
     contents_revision: int

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.errors import RaftfsError
-from raftfs.models import Entry
+from raftfs.s3.protocol.attributes import StoredObject
 
 VERSIONING_KEY: Final = "s3:versioning"
 VERSIONING_TOGGLES_KEY: Final = "s3:versioned"
@@ -45,10 +45,10 @@ class BucketSettings(NamedTuple):
         """Return True if versioning had not yet been configured at this revision."""
         return bisect_left(self.versioning_toggles, revision) == 0
 
-    def version_id_of(self, entry: Entry) -> str:
+    def version_id_of(self, entry: StoredObject) -> str:
         return NULL_ID if entry.type == "directory" else self.version_id_at(entry.contents_revision)
 
-    def version_header(self, entry: Entry) -> dict[str, str]:
+    def version_header(self, entry: StoredObject) -> dict[str, str]:
         """Return the object's ``x-amz-version-id`` header, or no header if versioning was never configured."""
         if not self.versioning:
             return {}

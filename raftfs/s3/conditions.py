@@ -17,6 +17,7 @@ from raftfs.http.proxies import Headers
 from raftfs.models import Entry
 from raftfs.s3.call import S3Call
 from raftfs.s3.protocol import attributes
+from raftfs.s3.protocol.attributes import StoredObject
 from raftfs.s3.protocol.errors import S3Error, not_implemented_error
 
 _S = TypeVar("_S")
@@ -75,15 +76,15 @@ def parse_date(text: str | None) -> datetime | None:
     return None
 
 
-def last_modified(entry: Entry) -> datetime:
+def last_modified(entry: StoredObject) -> datetime:
     """Return an object's modification time, truncated to whole seconds as in HTTP headers."""
     return datetime.fromtimestamp(entry.modified_ms // 1000, UTC)
 
 
-def evaluate_read_conditions(headers: Headers, entry: Entry, *, prefix: str = "") -> str:
+def evaluate_read_conditions(headers: Headers, entry: StoredObject, *, prefix: str = "") -> str:
     """Evaluate the conditional headers that start with ``prefix``. Return the name of the one that calls for 304 Not
     Modified, or "" to send the object. Raise PreconditionFailed if If-Match or If-Unmodified-Since fails."""
-    if not any(prefix + name in headers for name in _READ_CONDITION_HEADERS):
+    if not prefix and not any(map(headers.__contains__, _READ_CONDITION_HEADERS)):
         return ""
     etag, modified = attributes.stored_checksums(entry).etag, last_modified(entry)
 

@@ -1,7 +1,7 @@
-"""The S3 gateway's fast path: forwards a HEAD, or the GET of a small object, in one frame, and adds S3 headers.
+"""The S3 gateway's fast path for HeadObject, and for GetObject of an object or range that fits into a frame.
 
-See ``raftfs.http.fast_path``. Only correctly signed requests are accepted. Signatures and headers are handled by the
-slow path's own functions, and the slow path takes over any leader response other than a file's complete response.
+See ``raftfs.http.fast_path``. Only correctly signed requests are accepted. Signatures, conditions and headers are
+handled by the slow path's own functions, and the slow path takes over unless the response is a success.
 """
 
 from __future__ import annotations
@@ -11,46 +11,32 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import UTC, datetime
 from functools import lru_cache, partial
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
 
 from raftfs import http, limits
 from raftfs.client.http.encoding import file_url_path
 from raftfs.client.http.pending_read import PendingRead
-from raftfs.client.http.responses import parse_entry, parse_int_header
-from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.http.connections.multiplexed_connection import FramedResponse
-from raftfs.http.fast_path import Continuation, FastPathCall
+from raftfs.http.fast_path import Continuation, FastPathCall, FramedEntry
 from raftfs.http.http11 import encode_response_head
 from raftfs.http.slow_call_timer import SlowCallTimer
 from raftfs.net.overload import AdaptiveTimeout
-from raftfs.outgoing.buffered_response import split_raw_response
 from raftfs.s3.auth import signature_v4
 from raftfs.s3.auth.access_keys import AccessKeyCache
+from raftfs.s3.auth.signature_v4 import Signer
 from raftfs.s3.bucket_settings import BucketSettingsCache
 from raftfs.s3.call import bucket_path, object_path
-from raftfs.s3.operations.objects import is_checksum_requested, object_headers
+from raftfs.s3.conditions import evaluate_read_conditions
+from raftfs.s3.operations.objects import RequestedRange, apply_range_to_response, object_headers, parse_range
 from raftfs.s3.protocol import parameters
 from raftfs.s3.protocol.errors import S3Error
 from raftfs.s3.protocol.request import S3Request, new_request_id
 
 SlowPath: TypeAlias = Callable[[http.Request, PendingRead], Awaitable[Response]]
-_KNOWN_HEADERS: Final = frozenset({
-    "host", "user-agent", "accept", "accept-encoding", "connection", "content-length",  # do not affect the response
-    "amz-sdk-invocation-id", "amz-sdk-request",
-    "authorization", "date", "x-amz-date", "x-amz-content-sha256", "x-amz-checksum-mode",
-})  # fmt: skip
+_SLOW_PATH_HEADERS: Final = frozenset({"origin", "expect", "if-range"})
+_KNOWN_S3_HEADERS: Final = frozenset({"x-amz-date", "x-amz-content-sha256", "x-amz-checksum-mode"})
 _OPERATIONS: Final = {"GET": "GetObject", "HEAD": "HeadObject"}
-
-
-class _VerifiedGet(NamedTuple):
-    """A GetObject or HeadObject request whose signature has been verified."""
-
-    access_key: str
-    secret: str
-    path: str
-    bucket_path: str
-    with_sums: bool
 
 
 class S3FastPath:
@@ -67,54 +53,49 @@ class S3FastPath:
         return f"<S3FastPath, {self.slow_call_timer!r}>"
 
     def take(self, call: FastPathCall) -> Continuation | None:
-        request = call.request
+        raw = call.request
+        operation = _OPERATIONS.get(raw.method)
         if (
-            request.method not in _OPERATIONS
-            or request.body.size != 0
+            operation is None
+            or raw.body.size != 0
             or len(self.slow_call_timer) >= limits.UPSTREAM_REQUESTS_MAX
+            or not _are_headers_eligible(operation, tuple(raw.headers))
         ):
-            return None
-        if (verified := self._verify_if_eligible(request)) is None:
-            return None
-        get, client = _PendingGet(self, call, verified), self._keys.client_for_secret(verified.secret)
-        read = client.start_read(request.method, file_url_path(verified.path), get.on_response)
-        if read is None:
-            return None
-        get.sent_s = read.sent_s
-        if not self._keys.nodes_check_tokens:
-            get.secret_read = self._keys.start_secret_read(verified.access_key)
-        self.slow_call_timer.add(call, read.sent_s)
-        return partial(self._slow_path, request, read)
-
-    def _verify_if_eligible(self, raw: http.Request) -> _VerifiedGet | None:
-        """Return the verified request, or None if it is not eligible for the fast path or its signature is wrong."""
-        operation = _OPERATIONS[raw.method]
-        if not _are_headers_eligible(operation, tuple(raw.headers)):
             return None
         try:
             request = S3Request(raw, self._domains)
             if not _is_request_eligible(request, operation):
                 return None
-            path = object_path(request.bucket, request.key)
-            claim = signature_v4.parse_signature(request, datetime.now(UTC))
-            access_key = claim.credential.access_key
-            secret = self._keys.cached_secret(access_key)
-            if secret is None:
-                return None
-            claim.verify(request, secret)
+            path, signer = object_path(request.bucket, request.key), self._authenticate(request)
             parameters.check_and_filter_request(request, operation)  # logs the ignored names
         except S3Error:  # the slow path reports it
             return None
-        return _VerifiedGet(access_key, secret, path, bucket_path(request.bucket), is_checksum_requested(request))
+        part = parse_range(request)
+        get, client = _PendingGet(self, call, request, part, signer.secret), self._keys.client_for_secret(signer.secret)
+        read = client.start_read(raw.method, file_url_path(path), part.range, get.on_response)
+        if read is None:
+            return None
+        get.sent_s = read.sent_s
+        if not self._keys.nodes_check_tokens:
+            get.secret_read = self._keys.start_secret_read(signer.access_key)
+        self.slow_call_timer.add(call, read.sent_s)
+        return partial(self._slow_path, raw, read)
+
+    def _authenticate(self, request: S3Request) -> Signer:
+        """Raises S3Error if the signature is wrong, or if the key's secret is not cached."""
+        claim = signature_v4.parse_signature(request, datetime.now(UTC))
+        return claim.verify(request, self._keys.cached_secret(claim.credential.access_key))
 
 
 class _PendingGet:
     """A fast-path GET or HEAD that is waiting for the leader's response."""
 
-    __slots__ = ("_call", "_fast_path", "_verified", "secret_read", "sent_s")
+    __slots__ = ("_call", "_fast_path", "_part", "_request", "_secret", "secret_read", "sent_s")
 
-    def __init__(self, fast_path: S3FastPath, call: FastPathCall, verified: _VerifiedGet) -> None:
-        self._fast_path, self._call, self._verified = fast_path, call, verified
+    def __init__(
+        self, fast_path: S3FastPath, call: FastPathCall, request: S3Request, part: RequestedRange, secret: str
+    ) -> None:
+        self._fast_path, self._call, self._request, self._part, self._secret = fast_path, call, request, part, secret
         self.sent_s = 0.0  # event loop time
         self.secret_read: asyncio.Task[str | None] | None = None  # detects a revoked key if the nodes do not
 
@@ -124,51 +105,51 @@ class _PendingGet:
             self.secret_read.add_done_callback(lambda _: self.on_response(result))
             return
         self._fast_path.slow_call_timer.discard(self._call)
-        data = None
-        if not isinstance(result, Exception) and result.is_raw and result.status == 200 and self._is_key_valid():
-            data = self._build_response(result.body)
-        if data is None:
+        response = None
+        if not isinstance(result, Exception) and result.entry is not None and self._is_key_valid():
+            response = self._build_response(result.entry, result.body)
+        if response is None:
             self._call.fall_back_to_slow_path()
         else:
             self._fast_path.adaptive_timeout.record_delay(self._call.request.clock() - self.sent_s)
-            self._call.relay_raw_response(200, data)
+            self._call.relay_raw_response(*response)
 
     def _is_key_valid(self) -> bool:
         if (read := self.secret_read) is None:
             return True
-        return not read.cancelled() and read.exception() is None and read.result() == self._verified.secret
+        return not read.cancelled() and read.exception() is None and read.result() == self._secret
 
-    def _build_response(self, payload: bytes) -> bytes | None:
-        """Convert the leader's response into a serialized S3 response, or return None if the slow path must do it."""
-        verified, path = self._verified, self._verified.path
-        settings = self._fast_path.bucket_cache.get_cached(verified.bucket_path)
-        if settings is None:
+    def _build_response(self, entry: FramedEntry, body: bytes) -> tuple[int, bytes] | None:
+        """Return the status and the serialized S3 response, or None if the slow path must build it."""
+        request, length = self._request, entry.size if self._call.request.is_head else len(body)
+        is_complete = length == entry.size if self._part.range is None else length > 0
+        settings = self._fast_path.bucket_cache.get_cached(bucket_path(request.bucket))
+        if settings is None or not is_complete:
             return None
-        stable, _, body = split_raw_response(payload)
         try:
-            size = parse_int_header(stable, "Content-Length", path) if self._call.request.is_head else len(body)
-            if stable.get("Content-Length") != str(size):
+            if evaluate_read_conditions(request.headers, entry):
                 return None
-            entry = parse_entry(path, stable, path, size)
-            headers = object_headers(entry, with_sums=verified.with_sums)
-            headers.update(settings.version_header(entry))
-            headers.update({"Content-Length": str(size), "x-amz-request-id": new_request_id()})
-            return encode_response_head(Response(headers=headers), length=size) + body
-        except (RaftfsError, ValueError):  # the slow path reports it
+            headers, start = object_headers(request, entry, settings), entry.start
+            status = apply_range_to_response(request, headers, self._part, start, start + length, entry.size)
+            headers["x-amz-request-id"] = new_request_id()
+            return status, encode_response_head(Response(status=status, headers=headers), length=length) + body
+        except (S3Error, ValueError):  # the slow path reports it
             return None
 
 
 @lru_cache(1024)
 def _are_headers_eligible(operation: str, headers: tuple[str, ...]) -> bool:
-    """Return True if every header is known or ignored, and none is repeated."""
-    found = set(map(str.lower, headers))
-    are_ignored = all(parameters.classify_header(operation, name, True) == "ignore" for name in found - _KNOWN_HEADERS)
-    return are_ignored and len(found) == len(headers)
+    """Return True if none of the headers asks for something that only the slow path provides."""
+    names = set(map(str.lower, headers)) - _KNOWN_S3_HEADERS
+    if names & _SLOW_PATH_HEADERS or (operation == "HeadObject" and "range" in names):
+        return False
+    s3_names = (name for name in names if name.startswith("x-amz-"))
+    return all(parameters.classify_header(operation, name, True) == "ignore" for name in s3_names)
 
 
 def _is_request_eligible(request: S3Request, operation: str) -> bool:
-    """Return True if the request reads a whole object and its query has at most a signature or the operation name."""
-    if not request.key or request.key.endswith("/") or request.header("x-amz-checksum-mode") not in ("", "ENABLED"):
+    """Return True if the request reads an object and its query has at most a signature or the operation name."""
+    if not request.key or request.key.endswith("/"):
         return False
     if "Authorization" in request.headers:
         return request.query_text in ("", f"x-id={operation}")  # some SDKs name the operation in each request

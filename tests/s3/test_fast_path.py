@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import re
 import socket
 import time
@@ -20,6 +21,7 @@ from botocore.credentials import Credentials
 from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.options import Options
 from raftfs.http.fast_path import FAST_PATH_VARIABLE, Continuation, FastPathCall
+from raftfs.limits import FRAMED_BODY_BYTES_MAX
 from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.gateway import S3Gateway
 from raftfs.s3.server import S3Config, S3Server
@@ -147,7 +149,9 @@ def filled(ways: GatewayPair, s3: Any, bucket: str) -> str:
     """Return a bucket with objects of all kinds."""
     s3.put_object(Bucket=bucket, Key="plain", Body=b"x" * 4096)
     s3.put_object(Bucket=bucket, Key="empty", Body=b"")
-    s3.put_object(Bucket=bucket, Key="long", Body=b"z" * 300_000)
+    s3.put_object(Bucket=bucket, Key="medium", Body=random.randbytes(200_000))
+    s3.put_object(Bucket=bucket, Key="long", Body=random.randbytes(FRAMED_BODY_BYTES_MAX + 1))
+    s3.put_object(Bucket=bucket, Key="ä b+c%", Body=b"encoded")
     s3.put_object(Bucket=bucket, Key="folder/", Body=b"")
     s3.put_object(
         Bucket=bucket, Key="a/described", Body=b"1", ContentType="text/html; charset=utf-8", CacheControl="no-cache",
@@ -162,7 +166,7 @@ def filled(ways: GatewayPair, s3: Any, bucket: str) -> str:
     return bucket
 
 
-KEYS = ("plain", "empty", "a/described", "own")
+KEYS = ("plain", "empty", "a/described", "own", "%C3%A4%20b%2Bc%25")
 
 
 def same_response(ways: GatewayPair, request: bytes) -> bytes:
@@ -178,6 +182,8 @@ def test_fast_path_serves_the_requests_that_sdks_send(ways: GatewayPair, filled:
     variants: list[dict[str, Any]] = [
         {}, sdk, sdk | {"x_amz_checksum_mode": "ENABLED"}, {"url": True}, {"host": f"{filled}.localhost"},
         {"query": f"?x-id={method.title()}Object"}, {"x_amz_api_version": "2006-03-01"}, {"x_amz_acl": "ignored"},
+        {"Content_Type": "application/xml", "x_amz_checksum_mode": "enabled"}, {"X_Forwarded_For": "192.0.2.1"},
+        {"If_Match": "*"},
     ]  # fmt: skip
     for key in KEYS if method == "GET" else (*KEYS, "long", "appended"):
         for variant in variants:
@@ -187,6 +193,39 @@ def test_fast_path_serves_the_requests_that_sdks_send(ways: GatewayPair, filled:
             response = ways.via_fast_path(partial(bytes, request))
             assert response.startswith(b"HTTP/1.1 200 ")
             assert response == exchange(ways.slow.url, request), (key, variant)
+
+
+@pytest.mark.parametrize(
+    ("key", "byte_range", "status"),
+    [
+        ("plain", "1-3", 206), ("plain", "4000-9999", 206), ("plain", "3-1", 200), ("a/described", "0-", 206),
+        ("long", "-65616", 206), ("long", "70000-135615", 206), ("medium", "5-", 206), ("medium", "", 200),
+    ],
+)  # fmt: skip
+def test_fast_path_serves_ranges_and_medium_objects(
+    ways: GatewayPair, filled: str, s3: Any, key: str, byte_range: str, status: int
+) -> None:
+    headers = {"If_Match": s3.head_object(Bucket=filled, Key=key)["ETag"], "x_amz_checksum_mode": "ENABLED"}
+    if byte_range:
+        headers["Range"] = f"bytes={byte_range}"
+    request = signed(ways.endpoint, f"/{filled}/{key}", **headers)  # type: ignore[arg-type]
+    response = ways.via_fast_path(partial(bytes, request))
+    assert response.startswith(b"HTTP/1.1 %d " % status)
+    assert response == exchange(ways.slow.url, request)
+
+
+def test_failed_conditions_and_ranges_get_the_same_response_on_both_paths(ways: GatewayPair, filled: str) -> None:
+    for key, status, headers in (
+        ("plain", 412, {"Range": "bytes=1-3", "If_Match": '"no"'}),
+        ("own", 304, {"Range": "bytes=1-3", "If_None_Match": "*"}),
+        ("a/described", 304, {"If_None_Match": "*"}),
+        ("plain", 200, {"Range": "bytes=1-3", "If_Range": '"no"'}),
+        ("empty", 416, {"Range": "bytes=-1"}),
+        ("empty", 416, {"Range": "bytes=0-"}),
+        ("long", 206, {"Range": "bytes=0-"}),
+    ):
+        request = signed(ways.endpoint, f"/{filled}/{key}", **headers)  # type: ignore[arg-type]
+        assert same_response(ways, request).startswith(b"HTTP/1.1 %d " % status)
 
 
 def test_other_requests_get_the_same_response_on_both_paths(ways: GatewayPair, filled: str) -> None:

@@ -8,6 +8,7 @@ established, or if the request or its response does not fit into a frame.
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Final, TypeVar
@@ -31,6 +32,7 @@ from raftfs.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool,
 from raftfs.outgoing.sessions import NodeResponse
 
 T = TypeVar("T")
+_INNER_RANGE: Final = re.compile(r"bytes=([1-9][0-9]*)-([0-9]+)")
 _MULTIPLEXED_ROUTES: Final = ("/v1/files/", "/v1/dirs/")
 
 
@@ -40,17 +42,25 @@ class MultiplexedTransport(Transport):
     def _reset_loop_state(self) -> None:
         super()._reset_loop_state()
         self._pool = MultiplexedPool(partial(end_when_unacked, after_s=limits.CLIENT_UNACKED_S))
-        self._cached_headers: msgspec.Raw | None = None  # for a read with the full default deadline
+        self._cached_read_headers: tuple[list[tuple[str, str]], msgspec.Raw] | None = None  # as lines, and encoded
         self._cached_write_headers: list[tuple[str, str]] | None = None
 
-    def start_read(self, method: str, target: str, on_response: ResponseCallback) -> PendingRead | None:
+    def start_read(
+        self, method: str, target: str, byte_range: str | None, on_response: ResponseCallback
+    ) -> PendingRead | None:
         """Send a GET or HEAD to the leader immediately, for use as ``Request.pending_read``. Return None if that
-        would require waiting or no multiplexed connection is established. Call it only on the client's event loop."""
+        would require waiting or a multiplexed connection cannot be used. Call it only on the client's event loop."""
         if (connection := self._leader_connection()) is None:
             return None
-        if self._cached_headers is None or self._has_token_file:
-            self._cached_headers = encode_headers(self._default_headers(mutation=False))
-        return PendingRead(connection, method, target, self._cached_headers, on_response)
+        if self._cached_read_headers is None or self._has_token_file:
+            lines = self._default_headers(mutation=False)
+            self._cached_read_headers = lines, encode_headers(lines)
+        lines, headers = self._cached_read_headers
+        if byte_range is not None:
+            if _exceeds_frame(byte_range):
+                return None
+            headers = encode_headers([*lines, ("Range", byte_range)])
+        return PendingRead(connection, method, target, headers, on_response)
 
     def start_write(
         self, target: str, headers: Mapping[str, str], data: bytes | None, on_response: ResponseCallback
@@ -143,11 +153,18 @@ class MultiplexedTransport(Transport):
             await self._pool.close()
 
 
+def _exceeds_frame(byte_range: str) -> bool:
+    """Return True if a Range header asks for more than any frame holds. A range from the start does not count, because
+    downloaders request it before they know whether the file is small."""
+    match = _INNER_RANGE.fullmatch(byte_range)
+    return match is not None and int(match[2]) - int(match[1]) >= limits.FRAMED_BODY_BYTES_MAX
+
+
 def _multiplexable_body(request: Request) -> bytes | None:
     """Return the request's body, or None if the request cannot use a multiplexed connection."""
     body = request.body
     if request.upload is not None or not request.target.startswith(_MULTIPLEXED_ROUTES):
         return None
     if body is None:
-        return b""
+        return None if _exceeds_frame(request.headers.get("Range", "")) else b""
     return body.data if isinstance(body, BytesBody) and len(body.data) <= limits.FRAMED_REQUEST_BYTES_MAX else None

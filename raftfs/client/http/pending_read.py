@@ -7,10 +7,15 @@ from collections.abc import Callable, Mapping
 from typing import TypeAlias
 
 import msgspec
+from msgspec.structs import replace
 
 from raftfs.client.http.body import BytesBody
+from raftfs.client.http.encoding import content_headers
 from raftfs.client.http.request import Request
+from raftfs.http import header_names
 from raftfs.http.connections.multiplexed_connection import FramedResponse, encode_headers
+from raftfs.http.fast_path import FramedEntry
+from raftfs.net.headers import ENTRY_HEADERS
 from raftfs.net.tokens import make_key
 from raftfs.outgoing.buffered_response import BufferedResponse
 from raftfs.outgoing.multiplexing import MultiplexedConnection, ResponseDeadline
@@ -28,17 +33,19 @@ class PendingRead:
         self, connection: MultiplexedConnection, method: str, target: str, headers: msgspec.Raw,
         on_response: ResponseCallback, body: bytes = b"", key: str = "",
     ) -> None:  # fmt: skip
-        self._connection, self._target, self._on_response = connection, target, on_response
-        self._method = method
+        self._connection, self._method, self._target = connection, method, target
+        self._on_response: ResponseCallback | None = on_response
         self._result: FramedResponse | Exception | None = None
         self.sent_s = asyncio.get_running_loop().time()
         self.is_claimed = False  # True once ``wait`` has been called
-        self._request_id = connection.start_request(method, target, headers, body, self._deliver, key=key)
+        self._request_id = connection.start_request(
+            method, target, headers, body, self._deliver, key=key, accepts_entry=method in ("GET", "HEAD")
+        )
 
     def __repr__(self) -> str:
         return (
             f"<{type(self).__name__} of {self._target} from {self._connection.node}, "
-            f"{'open' if self._result is None else 'answered'}>"
+            f"{'answered' if self._on_response is None else 'open'}>"
         )
 
     @property
@@ -51,19 +58,37 @@ class PendingRead:
         return self._connection.node
 
     def _deliver(self, result: FramedResponse | Exception) -> None:
-        self._result = result
-        self._on_response(result)
+        # The callback refers to this object, and the cycle would keep the response in memory until a collection.
+        self._result, on_response, self._on_response = result, self._on_response, None
+        assert on_response is not None, "a request has one response"
+        on_response(result)
 
     async def wait(self, deadline: ResponseDeadline) -> BufferedResponse | None:
         """Await the response instead of passing it to ``on_response``, like ``MultiplexedConnection.request``."""
         self.is_claimed = True
-        result = self._result
+        result, self._result = self._result, None
         if result is None:
             assert self._request_id is not None
             result = await self._connection.response_future(self._request_id, self.sent_s, deadline)
         if isinstance(result, Exception):
             raise result
+        if result.entry is not None:
+            result = replace(result, headers=_entry_headers(result.entry, result))
         return BufferedResponse.from_frame(self._connection.node, self._method, self._target, result)
+
+
+def _entry_headers(entry: FramedEntry, response: FramedResponse) -> list[tuple[str, str]]:
+    """Return the headers of the HTTP response that ``entry`` replaces, as far as the client reads them."""
+    headers = content_headers(None, entry.metadata) | {
+        "Content-Type": entry.content_type,
+        "Content-Length": str(len(response.body) or entry.size),  # a HEAD has no body
+        "ETag": header_names.etag(entry.revision),
+        header_names.REVISION: str(entry.read_revision),
+        **{name: str(getattr(entry, field)) for field, name in ENTRY_HEADERS.items()},
+    }
+    if response.status == 206:
+        headers["Content-Range"] = f"bytes {entry.start}-{entry.start + len(response.body) - 1}/{entry.size}"
+    return list(headers.items())
 
 
 class PendingWrite(PendingRead):

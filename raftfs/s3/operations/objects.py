@@ -5,8 +5,6 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from multidict import CIMultiDict
-
 from raftfs import errors, limits
 from raftfs.client.http.pending_read import PendingWrite
 from raftfs.errors import RaftfsError
@@ -15,13 +13,13 @@ from raftfs.http.request import is_digits
 from raftfs.http.response import http_date
 from raftfs.models import Entry, Version
 from raftfs.s3.body import VerifiedBody
-from raftfs.s3.bucket_settings import NULL_ID
+from raftfs.s3.bucket_settings import NULL_ID, BucketSettings
 from raftfs.s3.call import S3Call, object_path, xml_response
 from raftfs.s3.conditions import WriteCondition, etag_matches, evaluate_read_conditions, write_condition
 from raftfs.s3.operations import public_access, writing
 from raftfs.s3.operations.object_versions import start_version_download, stat_version
 from raftfs.s3.protocol import attributes, checksums
-from raftfs.s3.protocol.attributes import Checksums
+from raftfs.s3.protocol.attributes import Checksums, StoredObject
 from raftfs.s3.protocol.errors import S3Error, invalid_range_error, not_implemented_error, to_s3_error
 from raftfs.s3.protocol.request import S3Request
 from raftfs.s3.protocol.xml import Element, Value
@@ -72,23 +70,28 @@ def checksum_headers(sums: Checksums) -> dict[str, str]:
     return {"ETag": f'"{sums.etag}"', **sums.headers}
 
 
-def is_checksum_requested(request: S3Request) -> bool:
+def _is_checksum_requested(request: S3Request) -> bool:
     return request.header("x-amz-checksum-mode").upper() == "ENABLED"
 
 
-def object_headers(entry: Entry, *, with_sums: bool) -> CIMultiDict[str]:
-    """Return the response headers that describe an object, except its version id. ``with_sums`` adds its checksum."""
+def object_headers(request: S3Request, entry: StoredObject, settings: BucketSettings) -> dict[str, str]:
+    """Return the response headers that describe an object, with the request's ``response-*`` overrides."""
     headers = attributes.headers_from_metadata(entry)
     sums = attributes.stored_checksums(entry)
     headers["ETag"] = f'"{sums.etag}"'
     headers["Last-Modified"] = http_date(entry.modified_ms // 1000)
     headers["Accept-Ranges"] = "bytes"
-    if with_sums:
-        headers.update(sums.headers)
+    if sums.algorithm and _is_checksum_requested(request):
+        headers |= sums.headers
+    if request.query_text and not _RESPONSE_OVERRIDES.keys().isdisjoint(request.query):
+        for parameter, name in _RESPONSE_OVERRIDES.items():
+            if value := request.query.get(parameter):
+                headers[name] = attributes.encode_header_value(value)
+    headers |= settings.version_header(entry)
     return headers
 
 
-class _RequestedRange(NamedTuple):
+class RequestedRange(NamedTuple):
     """The requested part of an object. ``range`` is a Range header value, or None for the whole object. For a request
     by part number, ``part_count`` is the number of parts and ``sums`` holds the part's checksum."""
 
@@ -97,13 +100,16 @@ class _RequestedRange(NamedTuple):
     sums: Checksums | None = None
 
 
+_WHOLE_OBJECT: Final = RequestedRange()
+
+
 async def get_object(call: S3Call) -> Response:
     if call.is_directory_key:
         return await head_object(call)  # a directory has no content
     part = await _parse_range_or_part_number(call)
     entry, download = await start_version_download(call, part.range)
     try:
-        headers = await _headers_with_overrides(call, entry)
+        headers = object_headers(call.request, entry, await call.bucket_cache.read(call.bucket_path))
         if evaluate_read_conditions(call.request.headers, entry):
             await download.aclose()
             return _not_modified_response(headers)
@@ -112,42 +118,31 @@ async def get_object(call: S3Call) -> Response:
     except BaseException:
         await download.aclose()
         raise
-    status = _apply_range_to_response(call, headers, part, download.start, download.stop, entry)
+    status = apply_range_to_response(call.request, headers, part, download.start, download.stop, entry.size)
     return Response(
         download.as_bytes_or_stream(takes_sockets=call.request.takes_sockets), status=status, headers=headers
     )
 
 
-def _apply_range_to_response(
-    call: S3Call, headers: CIMultiDict[str], part: _RequestedRange, start: int, stop: int, entry: Entry
+def apply_range_to_response(
+    request: S3Request, headers: dict[str, str], part: RequestedRange, start: int, stop: int, size: int
 ) -> int:
     """Adjust the headers for a response with the bytes [start, stop), and return its status."""
     headers["Content-Length"] = str(stop - start)
-    if stop - start != entry.size or part.part_count:
+    if stop - start != size or part.part_count:
         attributes.drop_checksum_headers(headers)
-    if part.sums and is_checksum_requested(call.request):
+    if part.sums and _is_checksum_requested(request):
         headers.update(part.sums.headers)
     if part.part_count:
         headers["x-amz-mp-parts-count"] = str(part.part_count)
     if part.range is None:
         return 200
-    headers["Content-Range"] = f"bytes {start}-{stop - 1}/{entry.size}"
+    headers["Content-Range"] = f"bytes {start}-{stop - 1}/{size}"
     return 206
 
 
-async def _headers_with_overrides(call: S3Call, entry: Entry) -> CIMultiDict[str]:
-    """Return the object's headers with its version id and the request's ``response-*`` overrides."""
-    headers = object_headers(entry, with_sums=is_checksum_requested(call.request))
-    if not _RESPONSE_OVERRIDES.keys().isdisjoint(call.request.query):
-        for parameter, name in _RESPONSE_OVERRIDES.items():
-            if value := call.request.query.get(parameter):
-                headers[name] = attributes.encode_header_value(value)
-    headers.update(await call.version_header(entry))
-    return headers
-
-
-def _not_modified_response(headers: CIMultiDict[str]) -> Response:
-    headers.popall("Content-Type", None)
+def _not_modified_response(headers: dict[str, str]) -> Response:
+    del headers["Content-Type"]
     attributes.drop_checksum_headers(headers)
     return Response(status=304, headers=headers)
 
@@ -175,21 +170,26 @@ async def stat_object(
     return found
 
 
-async def _parse_range_or_part_number(call: S3Call) -> _RequestedRange:
-    text = call.request.headers.get("Range")
+def parse_range(request: S3Request) -> RequestedRange:
+    """Return the part that the Range header selects. Like AWS, ignore a header that is not a single valid range."""
+    text = request.headers.get("Range")
+    match = None if text is None else _RANGE_PATTERN.fullmatch(text.strip())
+    if match is None or (match[1] is None and match[2] is None):
+        return _WHOLE_OBJECT
+    if match[1] is not None and match[2] is not None and int(match[2]) < int(match[1]):
+        return _WHOLE_OBJECT
+    return RequestedRange(match[0])
+
+
+async def _parse_range_or_part_number(call: S3Call) -> RequestedRange:
     if call.request.query.get("partNumber") is None:
-        match = None if text is None else _RANGE_PATTERN.fullmatch(text.strip())
-        if match is None or (match[1] is None and match[2] is None):
-            return _RequestedRange()
-        if match[1] is not None and match[2] is not None and int(match[2]) < int(match[1]):
-            return _RequestedRange()
+        requested = parse_range(call.request)
         if_range = call.request.headers.get("If-Range")  # a date is too imprecise, so it never matches
-        if if_range is not None and not etag_matches(
-            if_range, attributes.stored_checksums(await stat_object(call)).etag
-        ):
-            return _RequestedRange()
-        return _RequestedRange(match[0])
-    if text is not None:
+        if requested.range is None or if_range is None:
+            return requested
+        is_unchanged = etag_matches(if_range, attributes.stored_checksums(await stat_object(call)).etag)
+        return requested if is_unchanged else _WHOLE_OBJECT
+    if "Range" in call.request.headers:
         raise S3Error("InvalidRequest", "Cannot specify both Range header and partNumber query parameter")
     number = call.part_number
     entry = await stat_object(call)
@@ -197,19 +197,20 @@ async def _parse_range_or_part_number(call: S3Call) -> _RequestedRange:
     if number > max(1, len(sizes)):
         raise S3Error("InvalidPartNumber", ActualPartCount=str(max(1, len(sizes))), PartNumberRequested=str(number))
     if not sizes or not entry.size:
-        return _RequestedRange(None if not entry.size else f"bytes=0-{entry.size - 1}", len(sizes))
+        return RequestedRange(None if not entry.size else f"bytes=0-{entry.size - 1}", len(sizes))
     start = sum(sizes[: number - 1])
     part = f"bytes={start}-{start + sizes[number - 1] - 1}"
-    return _RequestedRange(part, len(sizes), attributes.part_checksums(entry, number))
+    return RequestedRange(part, len(sizes), attributes.part_checksums(entry, number))
 
 
 async def head_object(call: S3Call) -> Response:
     part, entry = await _parse_range_or_part_number(call), await stat_object(call)
-    headers = await _headers_with_overrides(call, entry)
+    headers = object_headers(call.request, entry, await call.bucket_cache.read(call.bucket_path))
     if evaluate_read_conditions(call.request.headers, entry):
         return _not_modified_response(headers)
     start, stop = (0, entry.size) if part.range is None else _resolve_range(part.range, entry)
-    return Response(status=_apply_range_to_response(call, headers, part, start, stop, entry), headers=headers)
+    status = apply_range_to_response(call.request, headers, part, start, stop, entry.size)
+    return Response(status=status, headers=headers)
 
 
 def _resolve_range(byte_range: str, entry: Entry) -> tuple[int, int]:

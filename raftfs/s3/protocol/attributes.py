@@ -11,20 +11,20 @@ import re
 from base64 import b64decode, b64encode
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import groupby
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 from urllib.parse import parse_qsl, urlencode
-
-from multidict import CIMultiDict
 
 from raftfs import limits
 from raftfs.client.checksums import CHECKSUMS_KEY, PART_CHECKSUMS_KEY, PARTS_KEY, UPLOAD_KEY, without_checksums
 from raftfs.client.gateway_client import KeyListingEntry
+from raftfs.http.fast_path import FramedEntry
 from raftfs.limits import METADATA_BYTES_MAX
 from raftfs.models import Entry
 from raftfs.s3.protocol import checksums
 from raftfs.s3.protocol.errors import S3Error
 from raftfs.s3.protocol.request import S3Request, decode_text
 
+StoredObject: TypeAlias = Entry | FramedEntry
 OWNER_ID: Final = "raftfs"
 """The nominal owner of all buckets and objects; S3 responses require one."""
 _KEY_PREFIX: Final = "s3:"
@@ -125,7 +125,7 @@ def requested_type(request: S3Request) -> str:
     return decode_text(request.header("Content-Type")) or DEFAULT_CONTENT_TYPE
 
 
-def stored_content_type(entry: Entry) -> str | None:
+def stored_content_type(entry: StoredObject) -> str | None:
     return entry.content_type or entry.metadata.get(CONTENT_TYPE_KEY)
 
 
@@ -180,7 +180,7 @@ def multipart_upload_id_of(entry: Entry) -> str | None:
     return entry.metadata.get(UPLOAD_KEY)
 
 
-def stored_checksums(entry: Entry | KeyListingEntry) -> Checksums:
+def stored_checksums(entry: StoredObject | KeyListingEntry) -> Checksums:
     """Return an object's ETag and checksum. The MD5 of a file written or changed through another interface is unknown,
     so its ETag has a form that S3 clients do not mistake for an MD5."""
     if entry.type == "directory":
@@ -220,7 +220,7 @@ def part_checksums(entry: Entry, number: int) -> Checksums | None:
     return Checksums("", algorithm, checksums.encode(digest), stored_checksums(entry).checksum_type)
 
 
-def stored_tags(entry: Entry) -> dict[str, str]:
+def stored_tags(entry: StoredObject) -> dict[str, str]:
     found = entry.metadata.get(_TAGS_KEY)
     return dict(parse_qsl(found, keep_blank_values=True)) if found else {}
 
@@ -251,11 +251,9 @@ def validate_tags(tags: dict[str, str], limit: int = limits.S3_TAGS_MAX) -> dict
     return tags
 
 
-def headers_from_metadata(entry: Entry) -> CIMultiDict[str]:
+def headers_from_metadata(entry: StoredObject) -> dict[str, str]:
     """Return the response headers for an object's stored attributes, excluding its ETag, length and date."""
-    found: CIMultiDict[str] = CIMultiDict(
-        {"Content-Type": encode_header_value(stored_content_type(entry) or DEFAULT_CONTENT_TYPE)}
-    )
+    found = {"Content-Type": encode_header_value(stored_content_type(entry) or DEFAULT_CONTENT_TYPE)}
     missing = 0
     for key, value in entry.metadata.items():
         if key.startswith(_KEY_PREFIX):
@@ -274,8 +272,8 @@ def headers_from_metadata(entry: Entry) -> CIMultiDict[str]:
     return found
 
 
-def drop_checksum_headers(headers: CIMultiDict[str]) -> None:
-    for name in [name for name in headers if name.lower().startswith(checksums.HEADER_PREFIX)]:
+def drop_checksum_headers(headers: dict[str, str]) -> None:
+    for name in [name for name in headers if name.startswith(checksums.HEADER_PREFIX)]:
         del headers[name]
 
 
