@@ -7,7 +7,6 @@ import re
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from functools import lru_cache
 from typing import Final, NamedTuple
-from urllib.parse import quote
 
 from raftfs import errors, limits
 from raftfs.client.gateway_client import KeyListingEntry
@@ -23,7 +22,7 @@ KEYS_MAX: Final = limits.S3_KEYS_MAX
 MAX_CHAR: Final = "\U0010ffff"
 """The highest code point, which no key contains. ``prefix + MAX_CHAR`` sorts after all keys with that prefix."""
 _OWNER_XML: Final = render_children({"Owner": OWNER_ELEMENT})
-_UNRESERVED_KEY: Final = re.compile(r"[A-Za-z0-9/_.~-]*")
+_RESERVED_CHARS: Final = re.compile(r"[^A-Za-z0-9/_.~-]+")
 
 
 class ObjectPage(NamedTuple):
@@ -125,9 +124,12 @@ class KeyEncoder:
             raise S3Error("InvalidArgument", "Invalid Encoding Method specified in Request")
 
     def encode(self, text: str) -> str:
-        if _UNRESERVED_KEY.fullmatch(text):
-            return text
-        return quote(text, safe="/-_.~") if self.encoding else self._as_xml_text(text)
+        return _RESERVED_CHARS.sub(_percent_encode, text) if self.encoding else self._as_xml_text(text)
+
+
+def _percent_encode(found: re.Match[str]) -> str:
+    """Encode only the matched characters. ``urllib.parse.quote`` processes every byte of a key in Python."""
+    return "%" + found[0].encode().hex("%").upper()
 
 
 def object_listing_xml(key: str, entry: Entry | KeyListingEntry, with_owner: bool) -> str:
