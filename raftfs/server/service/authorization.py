@@ -315,6 +315,8 @@ class AccessControl:
             case commands.UploadBegin():
                 yield "writer", command.path
                 self._reject_standby_upload(command.path)
+            case commands.Remove(kind="file"):  # cannot remove a quota, so none needs to be looked up
+                yield "writer", command.path
             case commands.Remove():
                 yield from self._permissions_to_remove(command.path)
             case commands.LeaseAcquire() | commands.LeaseRenew() | commands.LeaseRelease():

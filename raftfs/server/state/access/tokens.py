@@ -6,6 +6,7 @@ tokens are deleted when the next token is created.
 
 from __future__ import annotations
 
+import math
 import sqlite3
 from collections.abc import Sequence
 from typing import Final
@@ -46,8 +47,13 @@ def list_tokens(db: sqlite3.Connection) -> list[Token]:
 
 
 def is_token_valid(db: sqlite3.Connection, token: int, now_ms: int) -> bool:
+    return now_ms < _load_expiry_ms(db, token)
+
+
+def _load_expiry_ms(db: sqlite3.Connection, token: int) -> float:
+    """Return the time from which a token is invalid: infinite if it never expires, and negative if it is revoked."""
     row = db.execute("SELECT expires_at_ms FROM token WHERE id = ?", (token,)).fetchone()
-    return row is not None and (row[0] is None or now_ms < row[0])
+    return -math.inf if row is None else math.inf if row[0] is None else row[0]
 
 
 def grants_allow(grants: Sequence[Grant], role: str, path: str) -> bool:
@@ -79,10 +85,19 @@ class Tokens:
     def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db = db
         self._meta = meta
+        self._expiry_ms: dict[int, float] = {}  # by token id
+
+    def reset_cache(self) -> None:
+        """Call this before any command that may change a token, and after a rollback."""
+        self._expiry_ms.clear()
 
     def check(self, token: int) -> None:
         """Reject the command if the token with this id is revoked or expired. The id 0 (no stored token) passes."""
-        if token and not is_token_valid(self._db, token, self._meta.clock_ms):
+        if not token:
+            return
+        if token not in self._expiry_ms:
+            self._expiry_ms[token] = _load_expiry_ms(self._db, token)
+        if self._meta.clock_ms >= self._expiry_ms[token]:
             raise Rejected(Code.NOT_ALLOWED, "the token or certificate was revoked, or has expired")
 
     def create(self, command: TokenCreate) -> Result:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftfs import limits
-from raftfs.server.state import Code, Command, Grant, MakeDirectory, Token, TokenCreate, TokenRevoke
+from raftfs.server.state import Code, Command, Grant, MakeDirectory, Remove, Token, TokenCreate, TokenRevoke
 from tests.server.state.driver import Driver
 
 DIGEST = bytes(range(32))
@@ -41,6 +41,13 @@ def test_revoked_token_is_rejected_from_the_next_command_on(driver: Driver) -> N
     assert rejected.code is Code.NOT_ALLOWED
     assert driver.reader.stat("/b") is None
     assert not driver.reader.is_token_valid(token.id, 0)
+
+
+def test_token_of_consecutive_deletions_is_rejected_after_its_revocation(driver: Driver) -> None:
+    token = _create(driver, TokenCreate("ci", WRITER, DIGEST))
+    assert driver.do(Remove("/none"), token=token.id).code is Code.NOT_FOUND
+    driver.do(TokenRevoke("ci"))
+    assert driver.do(Remove("/none"), token=token.id).code is Code.NOT_ALLOWED
 
 
 def test_token_ids_are_never_reused(driver: Driver) -> None:
