@@ -17,7 +17,7 @@ async def stall_timeout(timeout_s: float, progress_s: Callable[[], float]) -> As
         nonlocal timer
         deadline_s = progress_s() + timeout_s
         if deadline_s > planned_s:
-            timer = loop.call_at(deadline_s, check, deadline_s)
+            timer = loop.call_at(deadline_s, check, deadline_s)  # noqa: F821 - the timer is cancelled first
         else:
             timeout.reschedule(loop.time())
 
@@ -28,3 +28,4 @@ async def stall_timeout(timeout_s: float, progress_s: Callable[[], float]) -> As
             yield
         finally:
             timer.cancel()
+            del check  # its reference cycle would retain the chunks that ``progress_s`` refers to
