@@ -22,10 +22,12 @@ _REQUEST_LINE: Final = re.compile(rb"(GET|HEAD|PUT|POST|PATCH|DELETE) (/[!-~]*) 
 _HEADER_LINES: Final = re.compile(rb"(?:[\w!#$%&'*+.^`|~-]+:[ \t]*(?:[!-~][ -~\t]*)?\r\n)*", re.ASCII)
 _HEADER_FIELD: Final = re.compile(r"([^:]+):[ \t]*((?:.*[!-~])?)[ \t]*\r\n")
 _SPECIAL_HEADERS: Final = frozenset({"transfer-encoding", "expect", "upgrade", "connection", "te", "trailer"})
+_SIMPLE_VALUES: Final = {"connection": "keep-alive", "expect": "100-continue"}
 _REASON_PHRASES: Final = {status.value: status.phrase for status in HTTPStatus}
 # An ``istr`` key is faster to look up than a ``str``.
 _LENGTH_HEADER, _TYPE_HEADER, _DATE, _SERVER = map(istr, ("Content-Length", "Content-Type", "Date", "Server"))
 SERVER_NAME: Final = "raftfs"
+CONTINUE_RESPONSE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 _HEADER_CACHE_SIZE: Final = 256  # entries, each limited by the size of a simple request's head
 
 
@@ -67,7 +69,10 @@ def _parse_headers(lines: bytes) -> tuple[InternedHeaders, int | None, bool] | N
         return None
     text = headers.get(_LENGTH_HEADER)
     length = None if "transfer-encoding" in special else 0 if text is None else int(text) if is_digits(text) else None
-    is_simple = not special or (special == {"connection"} and headers["Connection"].lower() == "keep-alive")
+    is_simple = not special or (
+        all(headers[name].lower() == _SIMPLE_VALUES.get(name) for name in special)
+        and (length != 0 or "expect" not in special)
+    )
     return headers, length, is_simple
 
 

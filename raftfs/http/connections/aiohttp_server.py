@@ -11,7 +11,7 @@ import logging
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from functools import cache
-from typing import Any, Final
+from typing import Any
 
 import aiohttp
 from aiohttp import StreamReader, web
@@ -25,7 +25,7 @@ from raftfs.http.body import RequestBody
 from raftfs.http.connections.half_closed import READ_METHODS, wrap_with_disconnect_probe
 from raftfs.http.connections.interfaces import ConnectionOwner
 from raftfs.http.dispatcher import iter_response_slices, slow_client_error
-from raftfs.http.http11 import SERVER_NAME
+from raftfs.http.http11 import CONTINUE_RESPONSE, SERVER_NAME
 from raftfs.http.monitoring.metrics import HttpMetrics
 from raftfs.http.request import ConnectionPeer
 from raftfs.http.response import Response, problem_response
@@ -34,7 +34,6 @@ from raftfs.limits import BODY_IDLE_S_MAX, HEADER_LINE_BYTES_MAX, HEADERS_MAX, L
 log = logging.getLogger(__name__)
 
 _HTTP_VERSIONS = (HttpVersion10, HttpVersion11)
-_CONTINUE_RESPONSE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 _QUEUE_ATTRIBUTE = "_messages"
 """The only private attribute of aiohttp's request handler that is used here. It holds a connection's queued requests,
@@ -127,7 +126,7 @@ class AiohttpExchange:
         return None
 
     async def send_continue(self) -> None:
-        await self._request.writer.write(_CONTINUE_RESPONSE)
+        await self._request.writer.write(CONTINUE_RESPONSE)
         # aiohttp treats any output as the start of the response, but "100 Continue" is not.
         self._request.writer.output_size = 0
 

@@ -1,7 +1,7 @@
-"""The server side of an HTTP connection. It serves *simple* requests: complete, small and conventionally formatted.
+"""The server side of an HTTP connection. It serves *simple* requests: conventionally formatted, of known length.
 
-Every connection starts here. A large, slow, unusual or malformed request is passed to ``aiohttp_server`` with all bytes
-received so far, and the connection comes back after the response.
+Every connection starts here. An unusual or malformed request, or one whose head is slow, is passed to
+``aiohttp_server`` with all bytes received so far, and the connection comes back after the response.
 """
 
 from __future__ import annotations
@@ -13,17 +13,20 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from typing import Final, Protocol, cast
 
+from multidict import istr
+
 from raftfs.errors import Unavailable
 from raftfs.http.body import RequestBody
 from raftfs.http.connections import multiplexed_connection
 from raftfs.http.connections.aiohttp_server import AiohttpHandler, AiohttpServer
 from raftfs.http.connections.half_closed import READ_METHODS, wrap_with_disconnect_probe
+from raftfs.http.connections.incoming_body import IncomingBody
 from raftfs.http.connections.interfaces import RequestServer
 from raftfs.http.connections.multiplexed_connection import MultiplexedHandler
 from raftfs.http.connections.zero_copy import ZeroCopySender
 from raftfs.http.dispatcher import iter_response_slices, slow_client_error, split_into_slices
 from raftfs.http.fast_path import FastPathCall
-from raftfs.http.http11 import RequestHead, encode_response_head, parse_request_head
+from raftfs.http.http11 import CONTINUE_RESPONSE, RequestHead, encode_response_head, parse_request_head
 from raftfs.http.request import ConnectionPeer, Request
 from raftfs.http.response import Response
 from raftfs.limits import (
@@ -35,6 +38,7 @@ from raftfs.limits import (
 )
 from raftfs.net.file_parts import LocalPart, SocketPart
 
+_EXPECT: Final = istr("Expect")
 _FIRST_WRITE_BYTES_MAX: Final = PLAIN_HEAD_BYTES_MAX + WRITE_SLICE_BYTES  # a head and one slice of the body
 
 
@@ -57,7 +61,8 @@ class HttpConnection(asyncio.Protocol):
         self.peer = ConnectionPeer()
         self._buffer = b""  # received bytes that belong to no request yet
         self._head: RequestHead | None = None  # head of a request whose body is incomplete
-        self._wait_timer: asyncio.TimerHandle | None = None  # falls back to aiohttp if the request is slow
+        self._incoming: IncomingBody | None = None  # the streamed body of the current request
+        self._wait_timer: asyncio.TimerHandle | None = None  # ends the wait for the rest of a small request
         self._task: asyncio.Task[None] | None = None  # handles the current request on the slow path
         self._is_cancellable = False  # ``_task`` handles a read whose response has not started
         self._call: FastPathCall | None = None  # the current request, while it is on the fast path
@@ -147,13 +152,17 @@ class HttpConnection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._transport = None
         self._clear_partial_request()
+        if self._incoming is not None:
+            self._incoming.cut_off()
         self.resume_writing()
         self.server.connections.discard(self)
         if self._is_cancellable and self._task is not None:
             self._task.get_loop().call_soon(self._task.cancel)  # after its first step, so that its cleanup runs
 
     def data_received(self, data: bytes) -> None:
-        if self._should_close:
+        if self._incoming is not None:
+            data = self._incoming.feed(data)
+        if self._should_close or not data:
             return
         self._buffer = self._buffer + data if self._buffer else data
         if not self._is_handling_request:
@@ -164,6 +173,10 @@ class HttpConnection(asyncio.Protocol):
     def eof_received(self) -> bool | None:
         """Handle a half-close: the client sends no more data, but may still be waiting for a response."""
         self._half_closed = True
+        if self._incoming is not None:
+            self._incoming.cut_off()
+        elif self._head is not None:
+            self._start_next_request()
         if self._is_handling_request:
             self._probe_half_closed_client()
             return self._transport is not None and self._transport.get_extra_info("sslcontext") is None
@@ -197,11 +210,10 @@ class HttpConnection(asyncio.Protocol):
             and head.headers.get("Upgrade") in multiplexed_connection.PROTOCOLS
         ):
             self._upgrade_to_multiplexed(head.headers["Upgrade"])
-        elif not head.is_simple or head.body_end is None or head.body_end - head.body_start > PLAIN_BODY_BYTES_MAX:
+        elif not head.is_simple or head.body_end is None:
             self._pass_to_aiohttp(head.body_end)
-        elif len(data) < head.body_end:
-            self._head = head
-            self._schedule_aiohttp_fallback()
+        elif len(data) < head.body_end or head.body_end - head.body_start > PLAIN_BODY_BYTES_MAX:
+            self._receive_body(head, head.body_end - head.body_start)
         else:
             self._clear_partial_request()
             self._buffer, self._is_head = data[head.body_end :], head.method == "HEAD"
@@ -211,6 +223,38 @@ class HttpConnection(asyncio.Protocol):
             self._call = self.server.try_fast_path(request, self) if self._writable is None else None
             if self._call is None:
                 self.run_on_slow_path(request)
+
+    def _receive_body(self, head: RequestHead, size: int) -> None:
+        """Stream a large body. Wait briefly for a small one, because the fast path needs a complete request."""
+        assert self._transport is not None
+        if head.method in READ_METHODS:
+            self._pass_to_aiohttp(head.body_end)
+        elif size > PLAIN_BODY_BYTES_MAX or self._half_closed:
+            self._start_streamed_request(head, size, _EXPECT in head.headers and self._head is None)
+        elif self._head is None:
+            self._clear_partial_request()
+            if _EXPECT in head.headers:
+                self._transport.write(CONTINUE_RESPONSE)
+            loop, self._head = asyncio.get_running_loop(), head
+            self._wait_timer = loop.call_later(PLAIN_WAIT_S_MAX, self._start_streamed_request, head, size, False)
+
+    def _start_streamed_request(self, head: RequestHead, size: int, expects_continue: bool) -> None:
+        """Dispatch a write without waiting for its body."""
+        assert self._transport is not None
+        self._clear_partial_request()
+        incoming = self._incoming = IncomingBody(self._transport, size)
+        self._buffer, self._is_head, self._is_cancellable = incoming.feed(self._buffer[head.body_start :]), False, False
+        if self._half_closed:
+            incoming.cut_off()
+        body = RequestBody(size, incoming, expects_continue=expects_continue)
+        request = self.server.create_request(head.method, head.target, head.headers, body, self.peer)
+
+        async def serve() -> None:
+            await self.server.dispatcher.dispatch(request, self)
+            self._should_close |= not await incoming.try_discard_rest()
+            self._incoming = None
+
+        self._task = asyncio.create_task(self._run_request(serve))
 
     def run_on_slow_path(self, request: Request) -> None:
         self._call = None
@@ -259,8 +303,6 @@ class HttpConnection(asyncio.Protocol):
         """Hand the connection and its buffered bytes to aiohttp. ``request_bytes`` is the length of the next request,
         including its head, or None if unknown."""
         assert self._transport is not None
-        if request_bytes is None and self._head is not None:
-            request_bytes = self._head.body_end
         self._clear_partial_request()
         data, self._buffer = self._buffer, b""
         handler = self._aiohttp_handler = self.server.aiohttp_server.create_handler(self, request_bytes)

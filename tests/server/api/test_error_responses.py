@@ -268,10 +268,10 @@ async def test_half_closed_connection_is_closed_after_the_response(url: str, siz
     writer.close()
 
 
-async def test_rejected_request_gets_no_100_continue(url: str) -> None:
+async def test_rejected_large_request_gets_no_100_continue(url: str) -> None:
     parts = urlsplit(url)
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
-    writer.write(request("PUT", "/v1/files/a?nonsense=1", None, Content_Length="5", Expect="100-continue"))
+    writer.write(request("PUT", "/v1/files/a?nonsense=1", None, Content_Length="500000", Expect="100-continue"))
     assert (await reader.readuntil(b"\r\n")).startswith(b"HTTP/1.1 400")
     writer.close()
 

@@ -1,0 +1,88 @@
+"""Receives a request body of known length while the request is being handled."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from contextlib import suppress
+
+from raftfs.errors import IncompleteBody
+from raftfs.http.http11 import CONTINUE_RESPONSE
+from raftfs.limits import BODY_READ_AHEAD_BYTES_MAX, BODY_READ_AHEAD_PIECES_MAX, LINGER_S_MAX, PLAIN_BODY_BYTES_MAX
+
+
+class IncomingBody:
+    """A ``BodySource`` that passes on the pieces as they were received, without copying them.
+
+    It reads ahead no further than the handler has already read, so a request that waits for its turn holds little
+    memory. ``missing_bytes`` have not been received yet.
+    """
+
+    def __init__(self, transport: asyncio.Transport, size: int) -> None:
+        self._transport, self.missing_bytes = transport, size
+        self._pieces = deque[bytes]()
+        self._queued_bytes = self._read_bytes = 0
+        self._changed = asyncio.Event()
+        self._is_paused = self._is_discarding = self._is_cut_off = False
+
+    def feed(self, data: bytes) -> bytes:
+        """Take received bytes, and return those that follow the body."""
+        piece, rest = data[: self.missing_bytes], data[self.missing_bytes :]
+        self.missing_bytes -= len(piece)
+        if piece and not self._is_discarding:
+            self._pieces.append(piece)
+            self._queued_bytes += len(piece)
+            ahead_bytes_max = min(max(self._read_bytes, PLAIN_BODY_BYTES_MAX), BODY_READ_AHEAD_BYTES_MAX)
+            is_full = self._queued_bytes >= ahead_bytes_max or len(self._pieces) >= BODY_READ_AHEAD_PIECES_MAX
+            self._set_paused(is_full and self.missing_bytes > 0)
+        self._changed.set()
+        return rest
+
+    def cut_off(self) -> None:
+        """Record that the client will send nothing more."""
+        self._is_cut_off = True
+        self._changed.set()
+
+    async def send_continue(self) -> None:
+        if not self._transport.is_closing():
+            self._transport.write(CONTINUE_RESPONSE)
+
+    def read_nowait(self) -> bytes:
+        if not self._pieces:
+            return b""
+        piece = self._pieces.popleft()
+        self._queued_bytes -= len(piece)
+        self._read_bytes += len(piece)
+        if not self._pieces:
+            self._set_paused(False)
+        return piece
+
+    async def read(self) -> bytes:
+        """Return the next piece of the body, or empty bytes at its end. Raises IncompleteBody."""
+        await self._wait_for_piece_or_end()
+        if self._is_discarding:
+            raise IncompleteBody("the response has already been sent")
+        return self.read_nowait()
+
+    async def try_discard_rest(self) -> bool:
+        """Read briefly after the response, so that a TCP reset does not discard it. Return True if the body ended."""
+        self._is_discarding = True
+        self._pieces.clear()
+        self._set_paused(False)
+        if self.missing_bytes:
+            with suppress(TimeoutError, IncompleteBody):
+                async with asyncio.timeout(LINGER_S_MAX):
+                    await self._wait_for_piece_or_end()
+        return not self.missing_bytes
+
+    async def _wait_for_piece_or_end(self) -> None:
+        while self.missing_bytes and not self._pieces:
+            if self._is_cut_off:
+                raise IncompleteBody("the client closed the connection")
+            self._changed.clear()
+            await self._changed.wait()
+
+    def _set_paused(self, is_paused: bool) -> None:
+        if is_paused != self._is_paused and not self._transport.is_closing():
+            self._is_paused = is_paused
+            (self._transport.pause_reading if is_paused else self._transport.resume_reading)()
