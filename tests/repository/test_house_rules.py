@@ -152,6 +152,7 @@ EXEMPT_CONSTANTS = {
     "machine": {
         "STATE_ENTRY_CALM_BYTES", "STATE_WAL_CALM_BYTES", "STATE_WAL_BYTES", "STATE_HASH_ENTRIES", "STATE_HASHES_MAX",
         "RECLAIM_FREE_PARTS", "RECLAIM_STEP_BYTES", "RECLAIM_STEP_ROWS",
+        "STATE_TRANSACTION_BYTES", "STATE_TRANSACTION_ROWS",
     },
     "storage/time_index": {"_MINUTE_MS"},  # never changes
     "storage/name_prefetch": {"BATCH_MAX"},

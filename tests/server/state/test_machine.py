@@ -19,6 +19,8 @@ import pytest
 
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import CorruptData, StorageFull
+from raftfs.server.consensus import CommittedEntry
+from raftfs.server.node import StateApplier
 from raftfs.server.state import (
     AppliedLogPosition,
     Code,
@@ -472,6 +474,35 @@ def test_full_disk_raises_storage_full_and_the_entry_can_be_retried(driver: Driv
     assert driver.list_paths("/") == ["/f"]
     db.execute("PRAGMA max_page_count = 1000000")
     assert driver.apply_entry(*big)[0].code is Code.CREATED
+
+
+@pytest.mark.parametrize("generate", [random_entries, new_files])
+def test_grouping_of_entries_into_transactions_changes_nothing(
+    tmp_path: Path, generate: Callable[[int, int], list[list[bytes]]]
+) -> None:
+    entries = [CommittedEntry(index, 1 + index // 7, commands) for index, commands in enumerate(generate(1, 40), 1)]
+    outcomes, commits = [], []
+    for size in (1, 10):
+        statements: list[str] = []
+        with closing(StateMachine(tmp_path / f"{size}.db", version=FORMAT_VERSION)) as machine:
+            machine._db.set_trace_callback(statements.append)
+            groups = (entries[at : at + size] for at in range(0, len(entries), size))
+            results = [result for group in groups for result in StateApplier(machine).apply(group)]
+            outcomes.append((results, machine.recent_state_hashes, all_rows(tmp_path / f"{size}.db")))
+        commits.append(statements.count("COMMIT"))
+    assert outcomes[0] == outcomes[1]
+    assert commits[1] < commits[0] / 4
+
+
+def test_full_disk_keeps_the_entries_before_the_one_that_does_not_fit(driver: Driver) -> None:
+    driver.put("/f", b"1")
+    db, first = driver.machine._db, driver.machine.applied_index + 1
+    db.execute(f"PRAGMA max_page_count = {db.execute('PRAGMA page_count').fetchone()[0]}")
+    big = [encode(Envelope(CommitFile(f"/big{number}", 200, data=bytes(200)), 1)) for number in range(100)]
+    entries = [CommittedEntry(first, 1, [encode(Envelope(MakeDirectory("/d"), 1))]), CommittedEntry(first + 1, 1, big)]
+    assert [results[0].code for results in StateApplier(driver.machine).apply(entries)] == [Code.CREATED]
+    assert driver.machine.applied_index == first
+    assert driver.list_paths("/") == ["/d", "/f"]
 
 
 OPEN_ON_FULL_DISK_SCRIPT = """

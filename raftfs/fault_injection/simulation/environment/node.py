@@ -47,7 +47,8 @@ from raftfs.server.node import StateApplier
 from raftfs.server.service.cluster.membership import initial_configuration
 from raftfs.server.service.repair.state_transfer import install_state_snapshot
 from raftfs.server.service.service import Service
-from raftfs.server.state import Reader, ReclaimProgress, Result, StateMachine
+from raftfs.server.state import AppliedLogPosition, Reader, ReclaimProgress, Result, StateMachine
+from raftfs.server.state.machine import LogEntry
 from raftfs.server.state.storage.pack_writer import PackSizeLimits, PackWriter
 from raftfs.server.state.storage.repacking import DiskPressure
 
@@ -152,9 +153,21 @@ class CheckedStateMachine(StateMachine):
             self._node.machine.loop.event_counts["disk: full for the state"] += 1
             raise StorageFull("no space left on the simulated disk")
         results = super().apply(index, term, commands, configuration)
-        self._node.machine.loop.event_counts["history pruned"] += sum(result.pruned > 0 for result in results)
-        self._node.oracle.check_applied_entry(self._node, index, term, commands, results, self.state_hash)
+        self._report_applied((index, term, commands, configuration), results, self.state_hash)
         return results
+
+    def apply_together(self, entries: Sequence[LogEntry]) -> list[tuple[list[Result], AppliedLogPosition]]:
+        if self._node.machine.disk.free_bytes() <= sum(len(command) for entry in entries for command in entry[2]):
+            return []
+        applied = super().apply_together(entries)
+        for entry, (results, position) in zip(entries, applied, strict=False):
+            self._report_applied(entry, results, position.state_hash)
+        return applied
+
+    def _report_applied(self, entry: LogEntry, results: list[Result], state_hash: bytes) -> None:
+        index, term, commands, _ = entry
+        self._node.machine.loop.event_counts["history pruned"] += sum(result.pruned > 0 for result in results)
+        self._node.oracle.check_applied_entry(self._node, index, term, commands, results, state_hash)
 
     @contextmanager
     def node_local_transaction(self) -> Iterator[tuple[sqlite3.Connection, PackWriter]]:

@@ -146,7 +146,7 @@ class ProposalQueue:
             return 0.0
         # A slow link gains nothing from more data in the log, where a write can no longer be rejected.
         is_small = self._waiting_bytes * in_flight < limits.ENTRY_BYTES_MAX
-        if is_replicating and is_small and in_flight < limits.PIPELINE_DEPTH_MAX:
+        if is_replicating and is_small and in_flight < limits.PIPELINED_ENTRIES_MAX:
             return max(0.0, self._appended_s + limits.PIPELINE_INTERVAL_S - self._now_s())
         return float("inf")
 

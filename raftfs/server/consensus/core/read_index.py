@@ -16,7 +16,7 @@ from typing import Final
 
 import msgspec
 
-from raftfs.limits import PIPELINE_DEPTH_MAX, PIPELINE_INTERVAL_S
+from raftfs.limits import PIPELINE_INTERVAL_S, PIPELINED_ENTRIES_MAX
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.raft_state import RaftContext
 
@@ -84,7 +84,7 @@ class ReadIndex:
     def next_start_s(self) -> float:
         """When the waiting reads stop waiting for the pending round or request, and get their own."""
         pending = self._rounds or self._requests
-        if not self._waiting or len(pending) >= PIPELINE_DEPTH_MAX:
+        if not self._waiting or len(pending) >= PIPELINED_ENTRIES_MAX:
             return float("inf")
         return pending[-1].sent_at_s + PIPELINE_INTERVAL_S if pending else float("-inf")
 
