@@ -3,12 +3,15 @@
 Making many file names durable takes about as long as making one durable, and overlaps with the arrival of more data.
 With a placement table, the leader closes a group explicitly (``chunk.end``), because the group would otherwise wait for
 chunks that went to other members.
+
+The small chunks of concurrent writers are batched too, but only while the disk is busy, so a single writer never waits.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 from raftfs import limits
 from raftfs.server.chunks import ChunkStore
@@ -24,12 +27,21 @@ class _FsyncGroup:
         self.fsync_task: asyncio.Task[None]
 
 
+class _QueuedChunk(NamedTuple):
+    digest: bytes
+    data: Data
+    verified: bool
+    stored: asyncio.Future[None]
+
+
 class GroupCommit:
     """Groups chunks for fsync. A group closes at GROUP_CHUNKS_MAX chunks, after GROUP_S_MAX, or on ``close_group``."""
 
     def __init__(self, store: ChunkStore, workers: WorkerPool, background: BackgroundTasks) -> None:
         self._store, self._workers, self._background = store, workers, background
         self._open_group: _FsyncGroup | None = None
+        self._queue: list[_QueuedChunk] = []  # small chunks that wait for the next batch
+        self._running_batches = 0
 
     async def store(self, chunks: Mapping[bytes, Data], *, verified: bool, grouped: bool = False) -> None:
         """Make chunks (digest → bytes) durable on this node. ``grouped``: more chunks will follow, so the fsync may
@@ -40,12 +52,56 @@ class GroupCommit:
                 await self.put_with_shared_fsync(digest, data, verified=verified)
                 return
             self.close_group()  # this may be the last chunk of its body, so the group need not wait for more
-            await self._workers.run(self._store.put, digest, data, verified=verified)
+            if len(data) > limits.BATCHED_CHUNK_BYTES_MAX:
+                await self._workers.run(self._store.put, digest, data, verified=verified)
+                return
+            stored = asyncio.get_running_loop().create_future()
+            self._queue.append(_QueuedChunk(digest, data, verified, stored))
+            # A batch syncs its files one by one, so a longer queue gets more threads, to keep the disk's queue filled.
+            if len(self._queue) >= 2 * self._running_batches:
+                self._start_batch()
+            await stored
             return
         digests = sorted(chunks)
         starts = range(0, len(digests), limits.CHUNKS_SYNCED_TOGETHER)
         parts = ({d: chunks[d] for d in digests[at : at + limits.CHUNKS_SYNCED_TOGETHER]} for at in starts)
         await asyncio.gather(*(self._workers.run(self._store.put_many, part, verified=verified) for part in parts))
+
+    def _start_batch(self) -> None:
+        batch, self._queue = [one for one in self._queue if not one.stored.cancelled()], []
+        if batch:
+            self._running_batches += 1
+            self._background.spawn(self._run_batch(batch), "batch of chunks")
+
+    async def _run_batch(self, batch: Sequence[_QueuedChunk]) -> None:
+        try:
+            for chunk, error in zip(batch, await self._workers.run(self._put_batch, batch), strict=True):
+                if chunk.stored.cancelled():
+                    continue
+                if error is None:
+                    chunk.stored.set_result(None)
+                else:
+                    chunk.stored.set_exception(error)
+        except BaseException:  # the node is stopping
+            for chunk in (*batch, *self._queue):
+                chunk.stored.cancel()
+            raise
+        finally:
+            self._running_batches -= 1
+        self._start_batch()
+
+    def _put_batch(self, batch: Sequence[_QueuedChunk]) -> list[Exception | None]:
+        """Store the chunks, and return the error for each. If a batch fails, try its chunks separately, because one may
+        be corrupt or only some may fit on the disk."""
+        try:
+            if len(batch) == 1:
+                self._store.put(batch[0].digest, batch[0].data, verified=batch[0].verified)
+            else:
+                chunks = {chunk.digest: chunk.data for chunk in batch}
+                self._store.put_many(chunks, verified=all(chunk.verified for chunk in batch))
+        except Exception as error:
+            return [error] if len(batch) == 1 else [self._put_batch([chunk])[0] for chunk in batch]
+        return [None] * len(batch)
 
     async def put_with_shared_fsync(self, digest: bytes, data: Data, *, verified: bool) -> None:
         """Store a chunk like ``ChunkStore.put``, but share the fsync with the other chunks of the open group."""

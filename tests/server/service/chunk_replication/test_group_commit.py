@@ -1,4 +1,4 @@
-"""Group commit of the chunks of large bodies."""
+"""Group commit of the chunks of large bodies and of concurrent writers."""
 
 from __future__ import annotations
 
@@ -52,6 +52,32 @@ async def test_rejected_chunk_does_not_affect_its_group(tmp_path: Path) -> None:
     groups.close_group()
     await good
     assert store.get(hash_chunk(b"good")) == b"good"
+    await background.close()
+    await workers.close()
+
+
+@pytest.mark.parametrize("has_corrupt_chunk", [False, True])
+async def test_concurrent_writers_share_fsyncs_but_not_errors(tmp_path: Path, has_corrupt_chunk: bool) -> None:
+    synced: list[str] = []
+    workers, background = WorkerPool(1, "test"), BackgroundTasks()
+    store = ChunkStore(tmp_path / "chunks")
+    groups = GroupCommit(store, workers, background)
+    contents = (b"%d" % number for number in range(20_000))
+    chunks = [(digest, data) for data in contents if (digest := hash_chunk(data))[0] == 0][:13]  # of one directory
+    if has_corrupt_chunk:
+        chunks[5] = chunks[5][0], b"damaged on its way"
+
+    async def put(digest: bytes, data: bytes) -> None:
+        await groups.store({digest: data}, verified=False)
+        assert store.get(digest) == data
+
+    with fsync.simulated(WatchedKernel(lambda what, _: synced.append(what))):
+        results = await asyncio.gather(*(put(*chunk) for chunk in chunks), return_exceptions=True)
+    if has_corrupt_chunk:
+        assert isinstance(results.pop(5), DigestMismatch)
+    else:
+        assert (synced.count("data"), synced.count("directory")) == (13, 4)  # batches of 1, 2, 4 and 6 chunks
+    assert not any(results)
     await background.close()
     await workers.close()
 
