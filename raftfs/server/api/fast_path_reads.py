@@ -24,6 +24,7 @@ from raftfs.server.service.options import ReadInfo, ReadOptions
 
 if TYPE_CHECKING:
     from raftfs.http import Request
+    from raftfs.models import Consistency
     from raftfs.server.service.authorization import Caller
     from raftfs.server.service.files.reads import OpenFile
     from raftfs.server.service.service import Service
@@ -49,26 +50,31 @@ class FastPathReads:
 
     def __init__(self, service: Service) -> None:
         self._service = service
-        self._queued: list[_QueuedRead] = []  # in this event loop iteration
+        self._queued: dict[Consistency, list[_QueuedRead]] = {}  # in this event loop iteration
 
     def __repr__(self) -> str:
-        return f"<FastPathReads, {len(self._queued)} waiting>"
+        return f"<FastPathReads, {sum(map(len, self._queued.values()))} waiting>"
 
     def add(self, call: FastPathCall, caller: Caller | None) -> None:
-        if not self._queued:
-            self._service.context.background.spawn(self._serve_queued(), "fast-path reads")
-        self._queued.append((call, caller))
+        consistency: Consistency = "bounded" if call.request.query_contains("consistency=bounded") else "linearizable"
+        if consistency not in self._queued:
+            self._queued[consistency] = []
+            self._service.context.background.spawn(self._serve_queued(consistency), "fast-path reads")
+        self._queued[consistency].append((call, caller))
 
-    async def _serve_queued(self) -> None:
-        queued, self._queued = self._queued, []
+    async def _serve_queued(self, consistency: Consistency) -> None:
+        queued = self._queued.pop(consistency)
         try:
             reads = [read async for some in _in_slices(queued) for read in self._reject_oversized(some)]
             if not reads:
                 return
             # The slow path takes over in time to enforce each request's own deadline.
             timeout_s = min(limits.READ_TRY_S, *(call.request.timeout_s / 2 for call, _ in reads))
-            await self._service.read_gate.authorize_and_wait(None, ReadOptions(timeout_s=timeout_s))
-            await self._read_chunks([read async for some in _in_slices(reads) for read in self._look_up(some)])
+            options = ReadOptions(consistency, timeout_s=timeout_s)
+            age_ms = await self._service.read_gate.authorize_and_wait(None, options)
+            await self._read_chunks(
+                [read async for some in _in_slices(reads) for read in self._look_up(some, consistency, age_ms)]
+            )
         except Exception:  # the slow path will hit the same error
             for call, _ in queued:
                 call.fall_back_to_slow_path()  # does nothing if the call already has its response
@@ -84,18 +90,18 @@ class FastPathReads:
                     remaining.append((call, caller))
         return remaining
 
-    def _look_up(self, reads: Sequence[_QueuedRead]) -> list[_ChunkRead]:
-        """Respond from the current state, and return the reads that need chunks. A read barrier must have completed."""
+    def _look_up(self, reads: Sequence[_QueuedRead], consistency: Consistency, age_ms: int | None) -> list[_ChunkRead]:
+        """Respond from the current state, and return the reads that need chunks. The read gate has admitted them."""
         infos: dict[tuple[int, int | None], ReadInfo] = {}  # by the caller's token and the requested revision
         files, chunk_reads = self._service.files, []
         with self._service.reader.transaction():
             for call, caller in reads:
                 query = call.request.target.partition("?")[2]
-                revision = int(query.removeprefix("revision=")) if query else None
+                revision = int(query.removeprefix("revision=").partition("&")[0]) if query else None
                 key = 0 if caller is None else caller.token, revision
                 try:
                     if (info := infos.get(key)) is None:
-                        info = infos[key] = self._read_info(caller, revision)
+                        info = infos[key] = self._read_info(caller, ReadOptions(consistency, revision=revision), age_ms)
                     if call.request.is_head:
                         self._respond_to_head(call, info, revision)
                     elif read := _start_get(call, files.open_unchecked(call.request.path, info, revision)):
@@ -104,10 +110,10 @@ class FastPathReads:
                     call.fall_back_to_slow_path(partial(return_or_raise, error))
         return chunk_reads
 
-    def _read_info(self, caller: Caller | None, revision: int | None) -> ReadInfo:
+    def _read_info(self, caller: Caller | None, options: ReadOptions, age_ms: int | None) -> ReadInfo:
         """Return the revision and freshness of a caller's read. Raises Unauthorized if its token is no longer valid."""
         with nullcontext() if caller is None else self._service.access.acting_as(caller, counted=False):
-            return self._service.read_gate.build_read_info(self._service.reader, ReadOptions(revision=revision), None)
+            return self._service.read_gate.build_read_info(self._service.reader, options, age_ms)
 
     def _respond_to_head(self, call: FastPathCall, info: ReadInfo, revision: int | None) -> None:
         if (stat := self._service.reader.stat(call.request.path, revision)) is None:

@@ -99,6 +99,18 @@ async def test_read_responses_are_identical_on_both_paths(tmp_path: Path, method
         assert both.counter.accepted == before + len(files) + 3
 
 
+async def test_bounded_reads_at_a_revision_are_identical_on_both_paths(tmp_path: Path) -> None:
+    async with server_pair(tmp_path) as both:
+        for content in (b"a" * 300_000, b"b"):
+            await exchange(both.slow_url, request("PUT", "/v1/files/f", content))
+        for revision, expected in ((1, b"\r\n\r\naaaa"), (2, b"Raftfs-Stale: true"), (9, b" 503 ")):
+            sent = request("GET", f"/v1/files/f?revision={revision}&consistency=bounded", Range="bytes=0-3")
+            fast, slow = [await exchange(url, sent) for url in (both.fast_url, both.slow_url)]
+            assert expected in fast
+            assert _TIME_DEPENDENT_PARTS.sub(b"", fast) == _TIME_DEPENDENT_PARTS.sub(b"", slow)
+        assert both.counter.accepted == 3
+
+
 async def test_delete_responses_are_identical_on_both_paths(tmp_path: Path) -> None:
     deletes = [
         ("d", "1", b" 409 "), ("d/a/b", "2", b"HTTP/1.1 4"), ("d/a", "3", b"Parent-Empty: false"),
