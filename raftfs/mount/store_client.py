@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import aclosing
 from dataclasses import replace
 from functools import cached_property
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias, TypeVar, cast
 
 from raftfs import limits
 from raftfs.client import AsyncClient
@@ -19,6 +19,7 @@ from raftfs.client.http.download import open_download
 from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import read_response
+from raftfs.client.http.retry import CallDeadline
 from raftfs.client.http.transport import Transport
 from raftfs.errors import Conflict, DeadlineExceeded, RaftfsError, Unavailable, UnknownOutcome
 from raftfs.models import (
@@ -39,11 +40,14 @@ from raftfs.mount.lock_table import LockTarget, RangeLock
 from raftfs.net.tokens import make_key
 from raftfs.outgoing.sessions import NodeResponse
 
+T = TypeVar("T")
+
 MetadataChanges: TypeAlias = dict[str, str | None]
 """Key -> new value, or None to remove the key."""
 
 
 _REVISION_HEADER: Final = "Raftfs-Revision"
+_MULTIPLEXED_READ_BYTES_MAX: Final = 256 * 1024  # a longer response would delay the other requests on the connection
 
 TRANSIENT_ERRORS: Final = (Unavailable, DeadlineExceeded, UnknownOutcome)
 """Errors after which the same request may succeed later. All other errors are caused by the request itself."""
@@ -70,6 +74,19 @@ class PreparedAppend(NamedTuple):
     changes: MetadataChanges
 
 
+class MountTransport(MultiplexedTransport):
+    """Reads file data from the leader without a read barrier, because the data at a given revision never changes. Reads
+    through the endpoints keep the barrier: they may reach a follower that has not applied that revision yet."""
+
+    async def _attempt(
+        self, request: Request, headers: Mapping[str, str], endpoint: str, deadline: CallDeadline,
+        consume: Callable[[NodeResponse], Awaitable[T]], *, direct: bool = False,
+    ) -> T:  # fmt: skip
+        if direct and "revision" in request.query and "Range" in request.headers:
+            request = replace(request, query={**request.query, "consistency": "bounded"})
+        return await super()._attempt(request, headers, endpoint, deadline, consume, direct=direct)
+
+
 class MountClient(AsyncClient):
     """A client whose results include the store's revision."""
 
@@ -78,11 +95,11 @@ class MountClient(AsyncClient):
 
     @cached_property
     def _transport(self) -> Transport:
-        return MultiplexedTransport(self.options)  # a program is blocked on each request, so latency matters most
+        return MountTransport(self.options)  # a program is blocked on each request, so latency matters most
 
     @cached_property
     def _download_transport(self) -> Transport:
-        return Transport(self.options)  # spreads the long reads of all mounts over the members
+        return Transport(self.options)  # reads from a follower if the leader is busy or far away
 
     async def close(self) -> None:
         await self._download_transport.aclose()
@@ -131,11 +148,13 @@ class MountClient(AsyncClient):
         """Read a range of the observed version, whatever is at its path now. Raise Pruned if the store no longer has
         that version, and Conflict if the path had a different one at that revision."""
         query = {"revision": str(observed.revision)}
-        download = await open_download(self._download_transport, observed.entry.path, query, None, start, stop)
+        transport = self._transport if stop - start <= _MULTIPLEXED_READ_BYTES_MAX else self._download_transport
+        download = await open_download(transport, observed.entry.path, query, None, start, stop)
         async with aclosing(download):
             if download.pinned.etag != f'"r{observed.entry.revision}"':
                 raise Conflict(f"{observed.entry.path} had a different version at revision {observed.revision}")
-            return b"".join([piece async for piece in download.chunks()])
+            data = download.as_bytes_or_stream(takes_sockets=False)
+            return data if isinstance(data, bytes) else b"".join([cast(bytes, piece) async for piece in data])
 
     async def upload_part(self, path: str, data: bytes | bytearray) -> str:
         """Upload data for the file at ``path``, and return the upload's name. The data must not change meanwhile."""

@@ -17,14 +17,13 @@ from functools import cached_property
 from typing import Any, Final, TypeVar
 
 from raftfs.client.http.endpoints import LEADER_REQUEST
-from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.request import Request
 from raftfs.client.http.retry import CallDeadline
 from raftfs.client.http.transport import Transport
 from raftfs.errors import DeadlineExceeded, Diverged, UpgradeUnfinished
 from raftfs.http.header_names import REVISION
 from raftfs.models import Bookmark, WatchEvent
-from raftfs.mount.store_client import MountClient
+from raftfs.mount.store_client import MountClient, MountTransport
 from raftfs.outgoing.sessions import NodeResponse
 from raftfs.paths import StorePath
 
@@ -155,5 +154,5 @@ class _RollbackGuardedTransport(Transport):
         return await super()._attempt(request, headers, endpoint, deadline, consume, direct=direct)
 
 
-class _GuardedMultiplexedTransport(_RollbackGuardedTransport, MultiplexedTransport):
+class _GuardedMultiplexedTransport(_RollbackGuardedTransport, MountTransport):
     pass

@@ -45,6 +45,11 @@ class BlockCache:
     def __contains__(self, number: int) -> bool:
         return number in self._own_blocks
 
+    def data(self, number: int) -> bytes | None:
+        """Return a block's data if it has arrived."""
+        block = self._own_blocks.get(number)
+        return None if block is None or not block.task.done() or has_fetch_failed(block.task) else block.task.result()
+
     def get(self, number: int, fetch: Callable[[int], Coroutine[Any, Any, bytes]], own_max: int) -> CachedBlock | None:
         """Return a block, and start fetching it if it is not cached. ``own_max``: the block limit for this file.
 

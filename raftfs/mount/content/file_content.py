@@ -154,6 +154,10 @@ class FileContent:
         if not self.is_dirty:
             self._reader.prefetch()
 
+    def read_cached(self, start: int, size: int) -> memoryview | None:
+        """Like ``read``, but return None instead of waiting."""
+        return None if self.is_dirty else self._reader.read_cached(start, start + size)
+
     async def read(self, start: int, size: int) -> bytes:
         """Read up to ``size`` bytes, including unsaved changes."""
         if not self.is_dirty:

@@ -6,13 +6,14 @@ import asyncio
 from itertools import pairwise
 from typing import Final
 
-from raftfs.mount.content.block_cache import BLOCK_BYTES, CACHED_BLOCKS_MAX, BlockCache, has_fetch_failed
+from raftfs.mount.content.block_cache import BLOCK_BYTES, CACHED_BLOCKS_MAX, BlockCache, CachedBlock, has_fetch_failed
 from raftfs.mount.store_client import EntryAtRevision, MountClient
 
 _READAHEAD_BLOCKS: Final = 3
 _WINDOW_BLOCKS: Final = _READAHEAD_BLOCKS + 3  # the cache limit for a file that is not cached whole
-_FETCH_BYTES_MIN: Final = 128 * 1024  # a request costs more than transferring this much
-_RANDOM_FETCHES_MAX: Final = 16  # after this many random fetches, a file that fits is cached whole
+_RANDOM_FETCH_BYTES: Final = 16 * 1024  # the least that is fetched after a seek
+_SHORT_RUN_BYTES: Final = 128 * 1024  # fetched for consecutive reads; only a longer run of them gets whole blocks
+_RANDOM_FETCHES_PER_BLOCK: Final = 8  # these cost about as much as the block; after more, a file that fits is cached
 
 
 class FileVersionReader:
@@ -21,8 +22,8 @@ class FileVersionReader:
     def __init__(self, store: MountClient, observed: EntryAtRevision) -> None:
         self._store, self.observed = store, observed
         self._blocks = BlockCache()
-        # Where the last read ended. A read that starts there is sequential.
-        self._next_offset = 0
+        # The range that the latest consecutive reads have covered.
+        self._run_start = self._run_stop = 0
         # The offset and data of the last fetch that bypassed the block cache.
         self._last_fetch = (0, b"")
         self._random_fetches = 0
@@ -38,25 +39,46 @@ class FileVersionReader:
         stop = min(stop, self.observed.entry.size)
         if start >= stop:
             return b""
-        is_sequential, self._next_offset = start == self._next_offset > 0, stop
+        run_bytes = self._record_read(start, stop)
         if len(self._last_fetch[1]) == self.observed.entry.size:
             return self._last_fetch[1][start:stop]
         edges = [start, *range((start // BLOCK_BYTES + 1) * BLOCK_BYTES, stop, BLOCK_BYTES), stop]
-        return b"".join([await self._read_within_one_block(*part, is_sequential) for part in pairwise(edges)])
+        return b"".join([await self._read_within_one_block(*part, run_bytes) for part in pairwise(edges)])
 
-    async def _read_within_one_block(self, start: int, stop: int, is_sequential: bool) -> bytes:
-        number, size = start // BLOCK_BYTES, self.observed.entry.size
-        caches_all = self._random_fetches > _RANDOM_FETCHES_MAX and size <= CACHED_BLOCKS_MAX * BLOCK_BYTES
-        own_max = CACHED_BLOCKS_MAX if caches_all else _WINDOW_BLOCKS
-        is_cached = (is_sequential or caches_all or number in self._blocks) and not self._is_closed
-        block = self._blocks.get(number, self._fetch_block, own_max) if is_cached else None
-        if block is None:
-            return await self._read_uncached(start, stop, is_sequential)
-        # A short run after a seek, as in reading backwards, gets no readahead.
-        if is_sequential and (number == 0 or number - 1 in self._blocks):
-            for ahead in range(number + 1, min(number + 1 + _READAHEAD_BLOCKS, -(-size // BLOCK_BYTES))):
-                self._blocks.get(ahead, self._fetch_block, own_max)
+    def read_cached(self, start: int, stop: int) -> memoryview | None:
+        """Like ``read``, without a copy, if the range starts in a cached block and does not continue in the next."""
+        number, offset = divmod(start, BLOCK_BYTES)
+        if offset + stop - start > BLOCK_BYTES or (data := self._blocks.data(number)) is None:
+            return None
+        self._get_block(number, self._record_read(start, stop))
+        return memoryview(data)[offset : offset + stop - start]
+
+    def _record_read(self, start: int, stop: int) -> int:
+        """Return the number of bytes that were read consecutively up to ``start``."""
+        if start != self._run_stop:
+            self._run_start = start
+        self._run_stop = stop
+        return start - self._run_start
+
+    async def _read_within_one_block(self, start: int, stop: int, run_bytes: int) -> bytes:
+        number = start // BLOCK_BYTES
+        if (block := self._get_block(number, run_bytes)) is None:
+            return await self._read_uncached(start, stop, is_sequential=run_bytes > 0)
         return (await block.wait_for_data())[start - number * BLOCK_BYTES : stop - number * BLOCK_BYTES]
+
+    def _get_block(self, number: int, run_bytes: int) -> CachedBlock | None:
+        """Return the block for a read, and start the readahead. Return None if the read should bypass the cache."""
+        is_sequential, count = run_bytes >= _SHORT_RUN_BYTES, -(-self.observed.entry.size // BLOCK_BYTES)
+        caches_all = self._random_fetches > count * _RANDOM_FETCHES_PER_BLOCK and count <= CACHED_BLOCKS_MAX
+        if self._is_closed or not (is_sequential or caches_all or number in self._blocks):
+            return None
+        own_max = CACHED_BLOCKS_MAX if caches_all else _WINDOW_BLOCKS
+        block = self._blocks.get(number, self._fetch_block, own_max)
+        # A short run after a seek, as in reading backwards, gets no readahead.
+        if block is not None and is_sequential and (number == 0 or number - 1 in self._blocks):
+            for ahead in range(number + 1, min(number + 1 + _READAHEAD_BLOCKS, count)):
+                self._blocks.get(ahead, self._fetch_block, own_max)
+        return block
 
     def cache_whole_file(self, data: bytes) -> None:
         self._last_fetch = 0, data
@@ -64,11 +86,11 @@ class FileVersionReader:
     def prefetch(self) -> None:
         """Start fetching the file if it is small."""
         size = self.observed.entry.size
-        if 0 < size <= _FETCH_BYTES_MIN and self._prefetch_task is None and self._last_fetch[1] == b"":
+        if 0 < size <= _SHORT_RUN_BYTES and self._prefetch_task is None and self._last_fetch[1] == b"":
             self._prefetch_task = asyncio.create_task(self._fetch_range(0, size))
             self._prefetch_task.add_done_callback(has_fetch_failed)
 
-    async def _read_uncached(self, start: int, stop: int, is_sequential: bool) -> bytes:
+    async def _read_uncached(self, start: int, stop: int, *, is_sequential: bool) -> bytes:
         """Read a range without the block cache, fetching little more than that range."""
         if self._prefetch_task is not None:
             task, self._prefetch_task = self._prefetch_task, None
@@ -76,8 +98,9 @@ class FileVersionReader:
         begin, data = self._last_fetch
         if not begin <= start <= stop <= begin + len(data):
             self._random_fetches += not is_sequential
-            begin, data = start, await self._fetch_range(start, max(stop, start + _FETCH_BYTES_MIN))
-            if len(data) <= _FETCH_BYTES_MIN:
+            bytes_min = _SHORT_RUN_BYTES if is_sequential or start == 0 else _RANDOM_FETCH_BYTES
+            begin, data = start, await self._fetch_range(start, max(stop, start + bytes_min))
+            if len(data) <= _SHORT_RUN_BYTES:
                 self._last_fetch = begin, data
         return data[start - begin : stop - begin]
 

@@ -7,10 +7,10 @@ import errno
 import logging
 import os
 import stat
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from itertools import count
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from raftfs import limits
 from raftfs.client import Slice
@@ -137,9 +137,10 @@ class OpenFiles:
 
     # Reading and writing
 
-    async def read(self, request: FuseRequest) -> Reply:
+    def read(self, request: FuseRequest) -> Reply | Coroutine[Any, Any, Reply]:
         _, start, size, *_ = abi.READ.unpack_from(request.body)
-        return await self._ensure_content(self._tree[request.node_id]).read(start, size)
+        content = self._ensure_content(self._tree[request.node_id])
+        return content.read_cached(start, size) or content.read(start, size)
 
     async def write(self, request: FuseRequest) -> Reply:
         handle, start, size, write_flags, _, flags, _ = abi.WRITE.unpack_from(request.body)
