@@ -233,7 +233,7 @@ class MultiplexedConnection:
 
     async def request(
         self, method: str, target: str, headers: Mapping[str, str], body: bytes,
-        on_reached: Callable[[], None] | None = None, deadline: ResponseDeadline | None = None,
+        on_reached: Callable[[], None] | None = None, deadline: ResponseDeadline | None = None, key: str = "",
     ) -> BufferedResponse | None:  # fmt: skip
         """Send a request and return its response, or None if either does not fit into a frame. Raises
         aiohttp.ClientConnectionError, or TimeoutError at the ``deadline``."""
@@ -241,7 +241,7 @@ class MultiplexedConnection:
             lines, sent_s = encode_headers([(str(name), value) for name, value in headers.items()]), self._clock()
         except UnicodeEncodeError:  # a header is not valid UTF-8
             return None
-        number = self.start_request(method, target, lines, body, lambda _: None, on_reached)
+        number = self.start_request(method, target, lines, body, lambda _: None, on_reached, key)
         if number is None:
             return None
         return BufferedResponse.from_frame(

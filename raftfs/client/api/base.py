@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from functools import cached_property, partial
 from typing import Self
 
+from raftfs.client.http.multiplexed_transport import LibraryTransport
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import Model, read_response, read_response_as_model
 from raftfs.client.http.transport import Transport
@@ -15,7 +16,7 @@ from raftfs.client.options import Configured
 class BaseClientMixin(Configured):
     @cached_property
     def _transport(self) -> Transport:
-        return Transport(self.options)
+        return LibraryTransport(self.options)
 
     async def close(self) -> None:
         """Close all connections. Calls on a closed client raise RuntimeError; closing it again has no effect."""

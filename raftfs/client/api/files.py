@@ -71,7 +71,7 @@ class FileOperationsMixin(ListingMixin):
                     await pin_file_version(self._transport, path, query, timeout)
                     return b""
                 download = await open_download(self._transport, path, query, timeout, start, stop)
-                return b"".join([chunk async for chunk in download.chunks()])
+                return await download.read_all()
 
     async def read_text(
         self,

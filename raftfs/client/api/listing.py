@@ -19,7 +19,7 @@ from raftfs.client.signatures import flatten_batches
 from raftfs.client.time_parsing import Moment, to_past_datetime
 from raftfs.errors import InvalidPath, InvalidRequest, IsADirectory, NotADirectory, NotFound
 from raftfs.models import Consistency, Entry, EntryList, EntryType, ExportPage
-from raftfs.outgoing.sessions import NodeResponse
+from raftfs.outgoing.sessions import NodeResponse, response_url
 from raftfs.paths import StorePath
 
 if TYPE_CHECKING:
@@ -71,7 +71,7 @@ class ListingMixin(BaseClientMixin):
         normal = paths.normalize(path)
 
         async def consume(response: NodeResponse) -> Entry:
-            return responses.parse_entry(normal, response.headers, str(response.url))
+            return responses.parse_entry(normal, response.headers, response_url(response))
 
         async with enforce_call_timeout(timeout):
             return await self._send_head(

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping
-from contextlib import aclosing, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, nullcontext
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
@@ -123,14 +123,24 @@ class Download:
                     self._record_activity()
                 self._disconnect()
 
+    async def read_all(self) -> bytes:
+        data = self._take_if_complete()
+        return b"".join([chunk async for chunk in self.chunks()]) if data is None else data
+
     def as_bytes_or_stream(self, *, takes_sockets: bool) -> bytes | AsyncGenerator[bytes | SocketPart, None]:
         """Return the data as the body of a server's response: as bytes if all of it has arrived, otherwise as an
         iterator. ``takes_sockets``: allow ``SocketPart`` items, as in ``zero_copy_parts``."""
-        response, size = self._response, self.stop - self.start
-        if response is not None and not isinstance(response, aiohttp.ClientResponse) and len(response.body) == size:
-            self._response, self._position = None, self.stop
-            return response.body
+        if (data := self._take_if_complete()) is not None:
+            return data
         return self.zero_copy_parts() if takes_sockets else self.chunks()
+
+    def _take_if_complete(self) -> bytes | None:
+        """Return all of the data if it arrived in one frame."""
+        response, size = self._response, self.stop - self.start
+        if response is None or isinstance(response, aiohttp.ClientResponse) or len(response.body) != size:
+            return None
+        self._response, self._position = None, self.stop
+        return response.body
 
     def _record_activity(self) -> None:
         """Record progress on the connection limiter, which extends the deadlines of the downloads waiting there."""
@@ -295,15 +305,17 @@ def _parse_content_range(headers: Mapping[str, str], url: str) -> tuple[int, int
     return first, last + 1, size
 
 
-@asynccontextmanager
-async def enforce_call_timeout(timeout_s: float | None) -> AsyncIterator[None]:
+def enforce_call_timeout(timeout_s: float | None) -> AbstractAsyncContextManager[None]:
     """Limit the duration of a whole call, including reading the body. Raises DeadlineExceeded."""
-    if timeout_s is not None:
-        check_duration("timeout", timeout_s)
+    return nullcontext() if timeout_s is None else _call_timeout(timeout_s)
+
+
+@asynccontextmanager
+async def _call_timeout(timeout_s: float) -> AsyncIterator[None]:
+    check_duration("timeout", timeout_s)
     reasons: list[str] = []
     before = UNAVAILABLE_REASON.get()
-    if timeout_s is not None:
-        UNAVAILABLE_REASON.set(reasons)
+    UNAVAILABLE_REASON.set(reasons)
     try:
         async with asyncio.timeout(timeout_s) as scope:
             yield

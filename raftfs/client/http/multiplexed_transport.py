@@ -1,8 +1,8 @@
 """A transport that sends small requests over multiplexed connections (``raftfs.outgoing.multiplexing``).
 
-The S3 and WebDAV gateways send so many small requests that a full HTTP client would be their bottleneck. Retries,
-deadlines and errors are inherited from ``transport``. A request falls back to HTTP if no multiplexed connection is
-established, or if the request or its response does not fit into a frame.
+A full HTTP client would use most of the CPU time of a small request. Retries, deadlines and errors are inherited from
+``transport``. A request falls back to HTTP if no multiplexed connection is established, or if the request or its
+response does not fit into a frame.
 """
 
 from __future__ import annotations
@@ -23,7 +23,12 @@ from raftfs.client.http.pending_read import PendingRead, PendingWrite, ResponseC
 from raftfs.client.http.request import Request
 from raftfs.client.http.retry import CallDeadline
 from raftfs.client.http.send_watchdog import BodySender
-from raftfs.client.http.transport import Transport, classify_connection_error, classify_error_response
+from raftfs.client.http.transport import (
+    Transport,
+    classify_connection_error,
+    classify_error_response,
+    orphaned_connections,
+)
 from raftfs.errors import RaftfsError
 from raftfs.http.connections.multiplexed_connection import encode_headers
 from raftfs.net.sockets import end_when_unacked
@@ -37,6 +42,8 @@ _MULTIPLEXED_ROUTES: Final = ("/v1/files/", "/v1/dirs/")
 
 
 class MultiplexedTransport(Transport):
+    """The transport of gateways and mounts, which multiplexes requests to endpoints and members alike."""
+
     _leader_reads = True
 
     def _reset_loop_state(self) -> None:
@@ -44,6 +51,11 @@ class MultiplexedTransport(Transport):
         self._pool = MultiplexedPool(partial(end_when_unacked, after_s=limits.CLIENT_UNACKED_S))
         self._cached_read_headers: tuple[list[tuple[str, str]], msgspec.Raw] | None = None  # as lines, and encoded
         self._cached_write_headers: list[tuple[str, str]] | None = None
+
+    def _orphan_connections(self) -> None:
+        if self._sessions:
+            orphaned_connections.append(self._pool)
+        super()._orphan_connections()
 
     def start_read(
         self, method: str, target: str, byte_range: str | None, on_response: ResponseCallback
@@ -91,23 +103,34 @@ class MultiplexedTransport(Transport):
         headers.pop("Idempotency-Key", None)
         return [*headers.items(), ("Raftfs-Timeout", self._timeout_header_value(deadline, mutation=mutation))]
 
+    def _may_multiplex(self, request: Request, *, direct: bool) -> bool:
+        return True
+
     async def _attempt(
         self, request: Request, headers: Mapping[str, str], endpoint: str, deadline: CallDeadline,
         consume: Callable[[NodeResponse], Awaitable[T]], *, direct: bool = False,
     ) -> T:  # fmt: skip
         pending = None if request.pending_read is None or request.pending_read.is_claimed else request.pending_read
-        connection, data = None, _multiplexable_body(request)
+        connection, data = None, _multiplexable_body(request) if self._may_multiplex(request, direct=direct) else None
         if data is not None:
             self.get_session()  # raises RuntimeError if the client is closed; drops another event loop's connections
             connection = self._pool.get(endpoint, self._tls_context(endpoint))
-        if data is None or (connection is None and pending is None):
+        if data is None:
             return await super()._attempt(request, headers, endpoint, deadline, consume, direct=direct)
+        if connection is None and pending is None:
+            result = await super()._attempt(request, headers, endpoint, deadline, consume, direct=direct)
+            # An endpoint with a path is a proxy, whose root may belong to another server.
+            if not self._closed and URL(endpoint).path == "/":
+                self._pool.connect_in_background(endpoint, self._tls_context(endpoint))
+            return result
         limiter, response = self._limiters[False], None
         if pending is None:  # a request that was already sent must not fail as if it had not been
             await limiter.acquire(deadline)
-        sent = headers
+        sent = dict(headers)
+        # Without the key, the node finds most headers in its cache. A frontend would replace the key of a frame.
+        key = sent.pop("Idempotency-Key", "") if direct and connection is not None and connection.supports_raw else ""
         if not request.is_transfer or request.timeout_s is not None:
-            sent = {**headers, "Raftfs-Timeout": self._timeout_header_value(deadline, mutation=request.mutation)}
+            sent["Raftfs-Timeout"] = self._timeout_header_value(deadline, mutation=request.mutation)
         idle_s = self._idle_timeout_s(request, direct=direct)
         timeout = ResponseDeadline(min(asyncio.get_running_loop().time() + idle_s, deadline.end_s), deadline.end_s)
         try:
@@ -116,7 +139,7 @@ class MultiplexedTransport(Transport):
                     response = await pending.wait(timeout)
                 elif connection is not None:
                     response = await connection.request(
-                        request.method, request.path_with_query(direct=direct), sent, data, None, timeout
+                        request.method, request.path_with_query(direct=direct), sent, data, None, timeout, key
                     )
         except (aiohttp.ClientError, OSError) as error:
             raise classify_connection_error(error, None, endpoint, request.mutation) from error
@@ -138,19 +161,31 @@ class MultiplexedTransport(Transport):
         response = None if connection is None else await connection.request("GET", PROBE_TARGET, {}, b"")
         return response or await super()._probe_liveness(endpoint)
 
-    async def _send_http(
-        self, endpoint: str, method: str, url: URL, headers: Mapping[str, str], data: bytes | BodySender | None
-    ) -> NodeResponse:
-        response = await super()._send_http(endpoint, method, url, headers, data)
-        # An endpoint with a path is a proxy, whose root may belong to another server.
-        if not isinstance(data, BodySender) and url.raw_path.startswith(_MULTIPLEXED_ROUTES):
-            self._pool.connect_in_background(endpoint, self._tls_context(endpoint))
-        return response
-
     async def aclose(self) -> None:
         await super().aclose()
         if self._owns_sessions():
             await self._pool.close()
+
+
+class LibraryTransport(MultiplexedTransport):
+    """The transport of the client library. It multiplexes only small requests that go directly to a member, so a client
+    that sends few requests, or reaches the cluster through a proxy, uses plain HTTP."""
+
+    _leader_reads = False
+    _expects_long_file = False  # the last file that was read over HTTP would not have fitted into a frame
+
+    def _may_multiplex(self, request: Request, *, direct: bool) -> bool:
+        if request.method == "GET":  # a file that does not fit costs a second request
+            return direct and not self._expects_long_file
+        return direct and not request.may_write_chunks
+
+    async def _send_http(
+        self, endpoint: str, method: str, url: URL, headers: Mapping[str, str], data: bytes | BodySender | None
+    ) -> NodeResponse:
+        response = await super()._send_http(endpoint, method, url, headers, data)
+        if method == "GET" and url.raw_path.startswith("/v1/files/"):
+            self._expects_long_file = (response.content_length or 0) > limits.FRAMED_BODY_BYTES_MIN
+        return response
 
 
 def _exceeds_frame(byte_range: str) -> bool:

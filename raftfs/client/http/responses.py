@@ -18,7 +18,7 @@ from raftfs.limits import CLIENT_ANSWER_BYTES_MAX
 from raftfs.models import Entry, Problem, wrong_fields
 from raftfs.models.validation import error_reason
 from raftfs.net.headers import ENTRY_HEADERS
-from raftfs.outgoing.sessions import NodeResponse, read_body
+from raftfs.outgoing.sessions import NodeResponse, read_body, response_url
 
 Model = TypeVar("Model", bound=BaseModel)
 
@@ -46,7 +46,7 @@ async def read_response(response: NodeResponse) -> bytes:
 
 
 async def read_response_as_model(model: type[Model], response: NodeResponse) -> Model:
-    return parse_model(model, await read_response(response), str(response.url))
+    return parse_model(model, await read_response(response), response_url(response))
 
 
 def parse_model(model: type[Model], body: bytes, url: str) -> Model:

@@ -64,8 +64,8 @@ T = TypeVar("T")
 _NOT_LEADER_STATUS: Final = 307  # a follower's response to a write that it may not forward
 _NOT_SENT: Final = classify_no_response(connected=False, sent=False)
 _ROUTES_WITHOUT_LEASE = ("/v1/cluster/members", "/v1/cluster/leader")  # servers reject a lease on these
-_orphaned_sessions: list[aiohttp.ClientSession] = []
-"""Sessions of a parent process or a closed event loop. Never closed, because that would affect the parent's sockets."""
+orphaned_connections: list[object] = []
+"""Connections of a parent process or a closed event loop. Closing them would affect the parent's sockets."""
 
 
 def _socket_with_ack_timeout(address: aiohttp.AddrInfoType) -> socket.socket:
@@ -368,13 +368,16 @@ class Transport:
         if self._owner is not None and self._owner != owner:
             if self._owner[0] == owner[0] and not self._owner[1].is_closed():
                 raise RuntimeError("this raftfs client belongs to another event loop that is still open")
-            _orphaned_sessions.extend(self._sessions.values())
-            self._sessions = {}
+            self._orphan_connections()
             self._reset_loop_state()
         self._owner = owner
         if long_body not in self._sessions:
             self._sessions[long_body] = self._new_session(long_body)
         return self._sessions[long_body]
+
+    def _orphan_connections(self) -> None:
+        orphaned_connections.extend(self._sessions.values())
+        self._sessions = {}
 
     def _reset_loop_state(self) -> None:
         """Create the connection limiters. Large transfers have their own, so that small requests never wait for
@@ -397,10 +400,10 @@ class Transport:
     async def aclose(self) -> None:
         """Close the connections. Idempotent, and safe in a forked child, where the parent's connections stay open."""
         self._closed = True
-        sessions, self._sessions = list(self._sessions.values()), {}
         if not self._owns_sessions():
-            _orphaned_sessions.extend(sessions)
+            self._orphan_connections()
             return
+        sessions, self._sessions = list(self._sessions.values()), {}
         await self._liveness.close()
         for session in sessions:
             await session.close()

@@ -193,9 +193,10 @@ def run_script(script: str, *arguments: str) -> str:
 
 
 FORK_SCRIPT = """
-import os, sys, threading, raftfs.client.blocking.client
+import gc, os, sys, threading, raftfs.client.blocking.client
 fs = raftfs.connect(sys.argv[1])
-fs.write(sys.argv[2], b"parent", parents=True)
+for _ in range(30):  # enough for a multiplexed connection
+    fs.write(sys.argv[2], b"parent", parents=True)
 held = threading.Event()
 def hold():
     with raftfs.client.blocking.client._lock:
@@ -208,6 +209,7 @@ if child == 0:
     assert fs.read(sys.argv[2]) == b"parent"
     fs.write(sys.argv[2], b"child")
     fs.close()
+    gc.collect()
     os._exit(0)
 assert os.waitpid(child, 0)[1] == 0
 assert fs.read(sys.argv[2]) == b"child"

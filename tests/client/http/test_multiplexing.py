@@ -1,0 +1,85 @@
+"""The client library multiplexes the small requests that it sends directly to a member."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+
+import pytest
+
+from raftfs import AsyncClient, limits
+from raftfs.http import HttpMetrics, HttpServer, Request, Response, json_response
+from tests.support.scripted_server import ENTRY
+
+LONG = bytes(2 * limits.FRAMED_BODY_BYTES_MAX)
+
+
+class Member:
+    """A leader that records, for each file request, whether it was multiplexed and its idempotency key."""
+
+    has_audit_log, deadline_s = False, 60.0
+
+    def __init__(self) -> None:
+        self.metrics, self.url, self.will_disconnect = HttpMetrics(), "", False
+        self.multiplexed: list[bool] = []
+        self.keys: list[str | None] = []
+
+    async def respond(self, request: Request) -> Response:
+        if request.target == "/v1/cluster/leader":
+            node = {"id": "n1", "url": self.url}
+            return json_response({"cluster_id": "c", "leader": node, "term": 1, "node": "n1", "members": [node]})
+        self.multiplexed.append("Host" not in request.headers)
+        self.keys.append(request.headers.get("Idempotency-Key") or request.spare_key)
+        if self.will_disconnect:
+            self.will_disconnect = False
+            raise ConnectionResetError
+        if request.write:
+            await request.body.try_buffer_whole_body()
+            return json_response(ENTRY)
+        headers = {"ETag": '"r5"', "Raftfs-Revision": "9"}
+        if request.target.endswith("/long"):
+            return Response(stream(LONG), headers={**headers, "Content-Length": str(len(LONG))})
+        return Response(b"x", headers=headers)
+
+
+async def stream(data: bytes) -> AsyncIterator[bytes]:
+    yield data
+
+
+@pytest.fixture
+async def member() -> AsyncIterator[Member]:
+    app = Member()
+    async with HttpServer(app, "127.0.0.1:0", grace_s=0.1) as server:
+        app.url = server.url
+        yield app
+
+
+@pytest.fixture
+async def fs(member: Member) -> AsyncIterator[AsyncClient]:
+    """A client that has a multiplexed connection to ``member``."""
+    async with AsyncClient([member.url, member.url.replace("127.0.0.1", "localhost")]) as client:
+        async with asyncio.timeout(10):
+            while True not in member.multiplexed:
+                await client.write("/f", b"x")
+        assert len(member.multiplexed) >= limits.CLIENT_SHORTCUT_REQUESTS
+        member.multiplexed.clear()
+        yield client
+
+
+async def test_multiplexed_write_is_retried_over_http_with_its_key(member: Member, fs: AsyncClient) -> None:
+    member.will_disconnect = True
+    await fs.write("/f", b"x")
+    assert member.multiplexed == [True, False]
+    *earlier, first, second = member.keys
+    assert first == second
+    assert first not in (None, *earlier)
+
+
+async def test_only_the_first_of_several_long_files_is_requested_twice(member: Member, fs: AsyncClient) -> None:
+    assert [await fs.read(path) for path in ("/long", "/long", "/f", "/f")] == [LONG, LONG, b"x", b"x"]
+    assert member.multiplexed == [True, False, False, False, True]
+
+
+async def test_write_with_chunks_is_not_multiplexed(member: Member, fs: AsyncClient) -> None:
+    await fs.write("/f", bytes(limits.INLINE_BYTES_MAX + 1))
+    assert member.multiplexed == [False]
