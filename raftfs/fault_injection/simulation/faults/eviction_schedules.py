@@ -1,7 +1,7 @@
 """Scripted scenarios that would delete a replica wrongly if a rule of eviction or garbage collection were missing.
 
 Each needs several rare events in a specific order, which random seeds almost never produce. All of them start with an
-idle five-node cluster and use a replication factor of two.
+idle five-node cluster, and most use a replication factor of two.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _STEP_TIMEOUT_S: Final = 20.0
 _POLL_INTERVAL_S: Final = 0.01
 _SETTLE_S: Final = 1.0
 _SUSPEND_S: Final = 3600.0
-_PUT_DELAY_S: Final = 60.0
+_REQUEST_DELAY_S: Final = 60.0
 
 
 class EvictionScenarios:
@@ -156,6 +156,17 @@ class EvictionScenarios:
         await self._write_file()
         override(service.proposer, _consensus=consensus)
 
+    async def remove_replicas(self, a: SimNode, b: SimNode, c: SimNode, d: SimNode) -> None:
+        """Without a placement table, request the removal of two of the three members that have a chunk."""
+        for node in (c, d):
+            _delay_chunk_puts(node)
+        for node in (self._leader(), a, b):
+            _delay_requests(node, ("chunk.get",))
+        await self._write_file()
+        for node in (a, b):
+            await self._leader().call(partial(request_member_removal, node.name))
+        await self._leader().call(lambda service: service.proposer.propose(SetSettings({})))
+
     async def _set_up_pending_eviction(self, a: SimNode, b: SimNode, c: SimNode, d: SimNode) -> None:
         """Move a file's chunk from c and d to a and b, and pause c and d just before they evict their replicas."""
         await self._assign_all_slots([c, d], applied_on=self._nodes.values())
@@ -222,14 +233,18 @@ class EvictionScenarios:
 
 
 def _delay_chunk_puts(node: SimNode) -> None:
+    _delay_requests(node, ("chunk.put", "chunk.add", "chunk.puts"))
+
+
+def _delay_requests(node: SimNode, kinds: tuple[str, ...]) -> None:
     assert node.transport is not None
     for kind, handler in list(node.transport.handlers.items()):
-        if kind in ("chunk.put", "chunk.add", "chunk.puts"):
+        if kind in kinds:
             node.transport.set_handler(kind, partial(_handle_request_after_delay, handler))
 
 
 async def _handle_request_after_delay(handler: PeerRequestHandler, peer: str, payload: memoryview) -> bytes:
-    await asyncio.sleep(_PUT_DELAY_S)
+    await asyncio.sleep(_REQUEST_DELAY_S)
     return await handler(peer, payload)
 
 

@@ -462,13 +462,8 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
     "chunks: no grace period": PlantedBugCase(_chunk_bug(store=chunk_faults.SkipsGracePeriod), 100),
     "chunks: collection by an old state": PlantedBugCase(_gc_bug(service=chunk_faults.collect_from_stale_state), 100),
     "chunks: members change while chunks are missing": PlantedBugCase(
-        _chunk_bug(
-            service=chunk_faults.assume_members_have_all_chunks,
-            changes=("add", "remove"),
-            nodes=3,
-            harm=("fill_disk", "isolate"),
-        ),
-        100,
+        _scripted_bug("remove_replicas", service=chunk_faults.assume_members_have_all_chunks, changes=("end_removed",)),
+        3,
     ),
     "chunks: old copies count": PlantedBugCase(_gc_bug(service=chunk_faults.skip_resending_old_chunks), 150),
     "chunks: a late commit is not expected": PlantedBugCase(
