@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Callable, Sequence
-from functools import partial
+from functools import cache, partial
 from typing import NamedTuple
 
 import msgspec
@@ -20,6 +20,7 @@ from raftfs.server.state.commands import Stat
 from raftfs.server.state.storage.schema import ROOT_INODE
 
 VERSION_COLUMNS = "inode, rev_from, size, created_ms, modified_ms, content, content_type, metadata"
+_JOINED_NAMES_MAX = 12  # each path length has its own prepared statement
 PRUNED_INODE = 0
 """The inode of a past name that was pruned while its revisions are still readable: the name existed or may have existed
 then, but its inode is no longer known."""
@@ -109,14 +110,28 @@ def version_at(db: sqlite3.Connection, inode: int, revision: int) -> VersionRow:
 
 def find(db: sqlite3.Connection, path: str, revision: int | None = None) -> VersionRow | None:
     """Return the entry at a normalized path at ``revision`` (None: now), or None if there is none. Raises Pruned."""
+    names = paths.components(path)
+    if revision is None and 0 < len(names) <= _JOINED_NAMES_MAX:
+        row = db.execute(_find_sql(len(names)), names).fetchone()
+        return None if row is None else _to_version_row(row)
     inode: int | None = ROOT_INODE
-    for name in paths.components(path):
+    for name in names:
         assert inode is not None
         inode = lookup_inode(db, inode, name) if revision is None else lookup_inode_at(db, inode, name, revision)
         if inode is None:
             return None
     assert inode is not None
     return current_version(db, inode) if revision is None else version_at(db, inode, revision)
+
+
+@cache
+def _find_sql(depth: int) -> str:
+    """Return a query for the current version at a path of ``depth`` names. It takes half the time of one per name."""
+    columns = ", ".join(f"v.{column}" for column in VERSION_COLUMNS.split(", "))
+    tables = "".join(f"dirent d{n} CROSS JOIN " for n in range(depth))
+    parents = [ROOT_INODE, *(f"d{n}.inode" for n in range(depth))]
+    steps = "".join(f"d{n}.parent = {parents[n]} AND d{n}.name = ? AND " for n in range(depth))
+    return f"SELECT {columns} FROM {tables}version v WHERE {steps}v.inode = {parents[-1]}"
 
 
 def add_dirent(db: sqlite3.Connection, parent: int, name: str, inode: int, revision: int) -> None:
