@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 _seek_lock: Final = threading.Lock()
+_thread_state: Final = threading.local()
 
 
 def state_directory() -> Path:
@@ -45,9 +46,11 @@ def read_from_page_cache(file: int, size: int, start: int) -> bytes:
     """Like ``read_at``, but return fewer bytes or raise BlockingIOError instead of waiting for the disk, if the
     platform and the file system support that."""
     if sys.platform == "linux" and hasattr(os, "RWF_NOWAIT"):
-        buffer = bytearray(size)
+        if len(getattr(_thread_state, "buffer", b"")) < size:  # reusing memory is much faster than allocating it
+            _thread_state.buffer = memoryview(bytearray(size))
+        buffer = _thread_state.buffer[:size]
         try:
-            return bytes(memoryview(buffer)[: os.preadv(file, [buffer], start, os.RWF_NOWAIT)])
+            return bytes(buffer[: os.preadv(file, [buffer], start, os.RWF_NOWAIT)])
         except NotImplementedError:  # the kernel or the C library has no preadv2
             pass
         except OSError as error:

@@ -125,14 +125,11 @@ class Connection(asyncio.BufferedProtocol):
         if self.closed or self._transport is None:
             return
         length = sum(map(len, parts))
-        if length <= SHORT_BYTES:
-            if not self._batch:
-                asyncio.get_running_loop().call_soon(self._flush_batched_frames)
-            self._batch += (LENGTH.pack(length), *parts)
-            return
-        self._flush_batched_frames()
-        for part in (LENGTH.pack(length), *parts):
-            self._write(part)
+        if not self._batch:
+            asyncio.get_running_loop().call_soon(self._flush_batched_frames)
+        self._batch += (LENGTH.pack(length), *parts)
+        if length > 2 * SHORT_BYTES:  # a larger batch would cost memory, and save little
+            self._flush_batched_frames()
 
     def send_immediately(self, frame: bytes) -> None:
         """Like ``send``, but without waiting for the end of the current event loop iteration."""
