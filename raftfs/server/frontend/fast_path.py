@@ -118,6 +118,7 @@ class _FastPathAttempt:
         )
         if not request.write:
             forwarder.directory.add_reads_in_flight(connection.node, 1)
+            forwarder.directory.refresh_leader_in_background(self.sent_s)
         fast_path.slow_call_timer.add(call, self.sent_s)
 
     def __repr__(self) -> str:

@@ -62,6 +62,8 @@ class Forwarder:
         if leader_first and self.directory.known_leader() is None:
             await self.directory.find_leader()
         is_linearizable = _is_linearizable(request)
+        if is_linearizable and request.route in _FRAMED_ROUTES:
+            self.directory.refresh_leader_in_background(request.clock())
         tried: set[str] = set()
         last: Response | None = None
         best: Response | None = None
@@ -133,7 +135,7 @@ class Forwarder:
             # A stream would not fit into a frame, so a gateway would have to request the listing again over HTTP.
             return Response(response.body, status=response.status, headers=end_to_end_headers(response))
         size = response.content_length
-        if request.is_head or (size is not None and size <= limits.INLINE_BYTES_MAX):
+        if request.is_head or response.status == 304 or (size is not None and size <= limits.INLINE_BYTES_MAX):
             try:
                 return await buffer_response(request, response)
             except aiohttp.ClientPayloadError as error:

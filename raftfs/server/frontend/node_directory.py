@@ -29,6 +29,7 @@ from raftfs.server.frontend.upstream import Upstream
 log = logging.getLogger(__name__)
 
 _LEADER_QUERY_S_MAX: Final = 5.0  # lets a distant node respond on a new connection
+_LEADER_REFRESH_S: Final = 10.0  # between searches for the leader while reads arrive
 _LATENCY_S_MAX: Final = 1.0  # a longer response time is not latency: the node was frozen
 
 
@@ -174,6 +175,12 @@ class NodeDirectory:
             self._search = asyncio.create_task(self._query_all_nodes_for_leader(suspect))
         # Other callers share the search, so it must survive the cancellation of this caller.
         return await asyncio.shield(self._search)
+
+    def refresh_leader_in_background(self, now_s: float) -> None:
+        """Search for the leader, unless that was done recently. Followers serve reads too, only with an extra round
+        trip, so a frontend that gets no writes would otherwise never learn the leader."""
+        if now_s >= self._next_search_s + _LEADER_REFRESH_S and (self._search is None or self._search.done()):
+            self._search = asyncio.create_task(self._query_all_nodes_for_leader(None))
 
     async def close(self) -> None:
         if self._search is not None and not self._search.done():

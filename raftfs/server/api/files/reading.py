@@ -227,7 +227,7 @@ def exceeds_frame(request: Request, path: str, reader: Reader) -> bool:
         part = parse_range(text, FILE_BYTES_MAX)
         if (part is None or part[1] - part[0] > request.frame_bytes_max) and (stat := reader.stat(path)) is not None:
             start, stop = parse_range(text, stat.size) or (0, stat.size)
-            return stop - start > request.frame_bytes_max
+            return stop - start > request.frame_bytes_max and should_send_content(request.headers, stat)
     return False
 
 
