@@ -253,6 +253,23 @@ def test_verify_once_trusts_a_file_until_it_is_modified(tmp_path: Path) -> None:
         store.get(DIGEST)
 
 
+@pytest.mark.parametrize("verify_once", [False, True])
+def test_chunk_that_failed_verification_is_never_returned_later(tmp_path: Path, verify_once: bool) -> None:
+    """A quarantine that fails leaves the corrupt file in place and unchanged, so it must not count as verified."""
+    store = ChunkStore(tmp_path / "chunks", verify_once=verify_once)
+    store.put(DIGEST, DATA)
+    chunk_file(tmp_path, DIGEST).write_bytes(bytes(len(DATA)))
+    (tmp_path / "chunks" / "quarantine").rmdir()
+    (tmp_path / "chunks" / "quarantine").touch()
+    for _ in range(2):
+        with pytest.raises((ChunkCorrupt, OSError)):
+            store.get(DIGEST)
+        assert chunk_file(tmp_path, DIGEST).exists()
+        assert store.open_if_known_intact(DIGEST) is None
+        assert store.read_range(DIGEST, 0, 10) is None
+        assert store.read_cached(DIGEST, len(DATA), 0, len(DATA)) is None
+
+
 def test_put_replaces_a_corrupt_file(store: ChunkStore, tmp_path: Path) -> None:
     store.put(DIGEST, DATA)
     chunk_file(tmp_path, DIGEST).write_bytes(b"damaged")

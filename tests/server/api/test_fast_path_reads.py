@@ -1,0 +1,256 @@
+"""Reads on a node's fast path: ranges, chunks, large frames, and the number of read barriers."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import socket
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import aiohttp
+import msgspec
+import pytest
+
+from raftfs import AsyncClient, limits
+from raftfs.client.gateway_client import GatewayClient
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.http import HttpServer
+from raftfs.http.connections.multiplexed_connection import (
+    PROTOCOLS,
+    UPGRADE_TARGET,
+    FramedRequest,
+    FramedResponse,
+    encode_headers,
+)
+from raftfs.net.frames import LENGTH
+from raftfs.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool
+from raftfs.server.chunks import hash_chunk
+from raftfs.server.chunks.store import chunk_path
+from tests.server.api.test_fast_path import exchange, requires_fast_path, server_pair
+from tests.server.frontend.test_fast_path import counting_frontend, warm_up_fast_path
+from tests.support.raw_http import request
+from tests.support.three_services import until
+
+pytestmark = requires_fast_path
+
+MIB = 1024 * 1024
+MEDIUM, LARGE = os.urandom(200_000), os.urandom(limits.CHUNK_BYTES + MIB)
+ACROSS_CHUNKS = slice(limits.CHUNK_BYTES - 70_000, limits.CHUNK_BYTES + 10)
+
+
+@pytest.fixture
+async def cluster(tmp_path: Path) -> AsyncIterator[InProcessCluster]:
+    async with InProcessCluster(tmp_path) as cluster:
+        async with AsyncClient(cluster.urls[0]) as fs:
+            await fs.write("/medium", MEDIUM, metadata={"a": "ö"}, ack="all")
+        yield cluster
+
+
+async def store_file(cluster: InProcessCluster, path: str, data: bytes) -> None:
+    async with AsyncClient(cluster.urls[0]) as fs:
+        await fs.write(path, data)
+
+
+class FrameSender:
+    """The sending side of a multiplexed connection, with full control over the fields of a request."""
+
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._reader, self._writer = reader, writer
+
+    def send(self, name: str, *newer_fields: int, method: str = "GET", **headers: str) -> None:
+        """Without ``newer_fields`` (``body_bytes_max``, ``accepts_entry``), send what older releases do."""
+        framed = FramedRequest(1, method, f"/v1/files/{name}", encode_headers(list(headers.items())), b"", True)
+        frame = msgspec.msgpack.encode([*msgspec.structs.astuple(framed)[:7], *newer_fields])
+        self._writer.write(LENGTH.pack(len(frame)) + frame)
+
+    async def receive(self) -> FramedResponse:
+        (length,) = LENGTH.unpack(await self._reader.readexactly(LENGTH.size))
+        return msgspec.msgpack.decode(await self._reader.readexactly(length), type=FramedResponse)
+
+    async def get(self, name: str, **headers: str) -> FramedResponse:
+        self.send(name, MIB, True, **headers)
+        return await self.receive()
+
+
+@asynccontextmanager
+async def frame_sender(url: str) -> AsyncIterator[FrameSender]:
+    reader, writer = await asyncio.open_connection(*url.removeprefix("http://").split(":"))
+    try:
+        writer.write(request("GET", UPGRADE_TARGET, Connection="Upgrade", Upgrade=PROTOCOLS[0]))
+        await reader.readuntil(b"\r\n\r\n")
+        yield FrameSender(reader, writer)
+    finally:
+        writer.close()
+
+
+async def test_ranges_conditions_revisions_and_encoded_paths_get_identical_responses(tmp_path: Path) -> None:
+    reads: list[tuple[str, dict[str, str], int]] = [
+        ("a%20%C3%B6%25", {}, 200),
+        ("a%20%C3%B6%25?revision=1", {"Range": "bytes=1-"}, 206),
+        ("a%20%C3%B6%25?revision=99", {}, 400),
+        ("medium?revision=1", {}, 404),
+        ("medium", {"Range": "bytes=65530-65540"}, 206),
+        ("medium", {"Range": "bytes=-7"}, 206),
+        ("medium", {"Range": "bytes=200000-"}, 416),
+        ("medium", {"Range": "bytes=9-1"}, 400),
+        ("medium", {"Range": "bytes=0-1,5-6"}, 200),
+        ("medium", {"Range": "bytes=0-1", "If_Range": '"r1"'}, 200),
+        ("medium", {"If_Match": '"r1"'}, 412),
+        ("medium", {"If_None_Match": "*"}, 304),
+    ]
+    async with server_pair(tmp_path) as both:
+        for name, body in [("a%20%C3%B6%25", b"first"), ("a%20%C3%B6%25", b"second"), ("medium", MEDIUM)]:
+            await exchange(both.slow_url, request("PUT", f"/v1/files/{name}", body))
+        for target, headers, status in reads:
+            for method in ("HEAD", "GET"):
+                sent = request(method, f"/v1/files/{target}", **headers)
+                slow, fast = [await exchange(url, sent) for url in (both.slow_url, both.fast_url)]
+                assert re.sub(rb"Date: [^\r]*", b"", fast) == re.sub(rb"Date: [^\r]*", b"", slow), sent
+            assert fast.startswith(b"HTTP/1.1 %d " % status), sent
+        for name in ("a/%2E%2E/medium", "medium%00", "%FF", "%zz", "a%2F%2Fb", "a#b"):
+            assert b" 400 " in await exchange(both.fast_url, request("GET", f"/v1/files/{name}")), name
+        assert both.counter.accepted == 2 * len(reads)
+
+
+async def test_chunks_are_sent_with_an_entry_unless_there_are_conditions(cluster: InProcessCluster) -> None:
+    async with frame_sender(cluster.urls[0]) as sender:
+        found = await sender.get("medium")
+        assert found.entry is not None
+        assert (found.status, found.body, found.entry.size, found.entry.metadata) == (200, MEDIUM, 200_000, {"a": "ö"})
+        assert (await sender.get("medium", **{"If-None-Match": "*"})).status == 304
+        assert ("Content-Range", "bytes */200000") in (await sender.get("medium", Range="bytes=200000-")).headers
+
+
+async def test_range_across_chunks_stays_on_the_fast_path_once_they_are_verified(tmp_path: Path) -> None:
+    async with InProcessCluster(tmp_path, nodes=1, verify="once") as cluster, frame_sender(cluster.urls[0]) as sender:
+        await store_file(cluster, "/large", LARGE)
+        text = f"bytes={ACROSS_CHUNKS.start}-{ACROSS_CHUNKS.stop - 1}"
+        first, second = [await sender.get("large", Range=text) for _ in range(2)]
+        assert (first.status, first.body) == (second.status, second.body) == (206, LARGE[ACROSS_CHUNKS])
+        assert first.entry is None
+        assert second.entry is not None
+        assert second.entry.start == ACROSS_CHUNKS.start
+
+
+@pytest.mark.parametrize("part", [slice(0, len(MEDIUM)), slice(10, 20)], ids=["whole", "range"])
+@pytest.mark.parametrize("damage", [Path.unlink, lambda file: file.write_bytes(MEDIUM[::-1])], ids=["lost", "corrupt"])
+async def test_bad_replica_is_repaired_without_a_second_request(
+    cluster: InProcessCluster, tmp_path: Path, part: slice, damage: Callable[[Path], object]
+) -> None:
+    file, text = chunk_path(tmp_path / "n1" / "chunks", hash_chunk(MEDIUM)), f"bytes={part.start}-{part.stop - 1}"
+    cluster.nodes["n1"].service.replicas.store.get_for_ranges(hash_chunk(MEDIUM))
+    damage(file)
+    async with frame_sender(cluster.urls[0]) as sender:
+        assert (await sender.get("medium", Range=text)).body == MEDIUM[part]
+    assert file.read_bytes() == MEDIUM
+
+
+async def test_stalled_disk_blocks_neither_other_reads_nor_the_deadline(
+    cluster: InProcessCluster, tmp_path: Path
+) -> None:
+    file = chunk_path(tmp_path / "n1" / "chunks", hash_chunk(MEDIUM))
+    file.unlink()
+    os.mkfifo(file)  # opening it blocks until there is a writer
+    try:
+        async with frame_sender(cluster.urls[0]) as sender:
+            sender.send("medium", MIB, **{"Raftfs-Timeout": "0.7"})
+            sender.send("medium", method="HEAD")
+            assert [(await sender.receive()).status for _ in range(2)] == [200, 504]
+    finally:
+        writer = os.open(file, os.O_RDWR)
+        file.unlink()
+        os.close(writer)
+
+
+async def test_older_sender_gets_no_large_frame(cluster: InProcessCluster) -> None:
+    async with frame_sender(cluster.urls[0]) as sender:
+        sender.send("medium")
+        assert (await sender.receive()).status == 0
+
+
+async def test_new_connection_gets_large_frames_only_after_it_has_carried_as_much(cluster: InProcessCluster) -> None:
+    await store_file(cluster, "/mebibyte", LARGE[:MIB])
+
+    async def get(connection: MultiplexedConnection | None, name: str) -> bool:
+        assert connection is not None
+        return await connection.request("GET", f"/v1/files/{name}", {}, b"") is not None
+
+    pool, url = MultiplexedPool(), cluster.urls[0]
+    pool.connect_in_background(url, True)
+    await until(lambda: pool.get(url, True) is not None)
+    assert not await get(pool.get(url, True), "mebibyte")
+    while not await get(pool.get(url, True), "mebibyte"):
+        assert await get(pool.get(url, True), "medium")
+    await pool.close()
+
+
+@pytest.mark.parametrize("is_multiplexed", [False, True])
+async def test_responses_that_nobody_reads_hold_bounded_memory(cluster: InProcessCluster, is_multiplexed: bool) -> None:
+    await store_file(cluster, "/mebibyte", LARGE[:MIB])
+    app = cluster.nodes["n1"].app
+    async with HttpServer(app, "127.0.0.1:0", grace_s=0.1, fast_path=app.fast_path) as server:
+        memory = server.dispatcher.response_memory
+        if is_multiplexed:
+            async with frame_sender(server.url) as sender:
+                for _ in range(200):  # far more than the kernel buffers
+                    sender.send("mebibyte", MIB)
+                    await asyncio.sleep(0.002)
+                await until(lambda: not app.metrics.in_flight or memory.is_full)
+                assert memory.is_full
+        else:
+            with socket.create_connection(("127.0.0.1", int(server.url.rpartition(":")[2]))) as client:
+                client.sendall(request("GET", "/v1/files/mebibyte") * 50)
+                await until(lambda: memory.used == MIB and not app.metrics.in_flight)
+        await until(lambda: not memory.used)
+
+
+@pytest.mark.parametrize("size", [100, 200_000, MIB, 2 * MIB])
+async def test_get_waits_for_one_barrier(cluster: InProcessCluster, http: aiohttp.ClientSession, size: int) -> None:
+    """Each barrier costs a round trip between members, whether or not the response fits into a frame."""
+    await store_file(cluster, "/file", LARGE[:size])
+    async with counting_frontend(cluster.urls) as (frontend, counter), GatewayClient(cluster.urls[0]) as gateway:
+        await warm_up_fast_path(http, frontend, counter)
+        for url, headers in [(cluster.urls[0], {}), (frontend, {}), (frontend, {"Accept-Language": "en"})]:
+            before = cluster.log.barriers
+            async with http.get(f"{url}/v1/files/file", headers=headers) as response:
+                assert await response.read() == LARGE[:size]
+            assert cluster.log.barriers == before + 1, (url, headers)
+        for _ in range(5):  # the first reads open the multiplexed connection
+            before = cluster.log.barriers
+            assert await gateway.read("/file") == LARGE[:size]
+            assert cluster.log.barriers == before + 1
+
+
+async def test_frontend_that_gets_only_reads_finds_the_leader(
+    cluster: InProcessCluster, http: aiohttp.ClientSession
+) -> None:
+    """A follower's barrier takes two round trips."""
+    cluster.log.set_leader("n3")
+    traffic, in_a_row = cluster.nodes["n3"].service.cluster.traffic, 0
+    async with counting_frontend(cluster.urls) as (url, _):
+        for _attempt in range(200):
+            before = traffic.reads
+            async with http.head(f"{url}/v1/files/medium"):
+                in_a_row = in_a_row + 1 if traffic.reads > before else 0
+            if in_a_row == 10:
+                break
+    assert in_a_row == 10
+
+
+async def test_frontend_relays_not_modified_without_a_body(cluster: InProcessCluster) -> None:
+    async with counting_frontend(cluster.urls) as (url, _):  # its first request is not multiplexed
+        received = await exchange(url, request("GET", "/v1/files/medium", If_None_Match="*"))
+    assert received.startswith(b"HTTP/1.1 304 ")
+    assert b"chunked" not in received
+
+
+async def test_frontend_forwards_the_range(cluster: InProcessCluster, http: aiohttp.ClientSession) -> None:
+    async with counting_frontend(cluster.urls) as (url, counter):
+        await warm_up_fast_path(http, url, counter)
+        before = counter.accepted
+        async with http.get(f"{url}/v1/files/m%65dium", headers={"Range": "bytes=5-99999"}) as response:
+            assert (response.status, await response.read()) == (206, MEDIUM[5:100_000])
+        assert counter.accepted == before + 1
