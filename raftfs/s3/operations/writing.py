@@ -1,9 +1,9 @@
-"""Object creation. Data is first stored as an upload that no client sees; one change then turns it into a file."""
+"""Object creation. Large data is first stored as an upload that no client sees; one change turns it into a file."""
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftfs import errors, paths
 from raftfs.client.api.transactions import Transaction
@@ -11,7 +11,7 @@ from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.pending_read import PendingWrite
 from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.errors import RaftfsError
-from raftfs.limits import BUFFERED_BODY_BYTES_MAX
+from raftfs.limits import BUFFERED_BODIES_BYTES_MAX, BUFFERED_BODY_BYTES_MAX, CHUNK_BYTES
 from raftfs.models.transactions import (
     ComposeOperation,
     MetadataOperation,
@@ -23,6 +23,7 @@ from raftfs.models.transactions import (
     TransactionResult,
     WriteOperation,
 )
+from raftfs.net.semaphore import WeightedSemaphore
 from raftfs.net.tokens import make_upload_name
 from raftfs.s3.body import VerifiedBody
 from raftfs.s3.call import S3Call, translate_write_errors
@@ -30,6 +31,8 @@ from raftfs.s3.conditions import WriteCondition, write_condition, write_conditio
 from raftfs.s3.protocol import attributes
 from raftfs.s3.protocol.attributes import Checksums
 from raftfs.s3.protocol.errors import S3Error
+
+_chunk_buffers: Final = WeightedSemaphore(BUFFERED_BODIES_BYTES_MAX)  # for bodies above BUFFERED_BODY_BYTES_MAX
 
 
 class BufferedObject(NamedTuple):
@@ -47,14 +50,21 @@ class WriteResult(NamedTuple):
 async def put_body(
     call: S3Call, content: VerifiedBody, content_type: str, metadata: Mapping[str, str], condition: WriteCondition
 ) -> WriteResult:
-    """Store the request body as an object, buffering it if it is small."""
-    if content.size is None or content.size > BUFFERED_BODY_BYTES_MAX:
-        return await write_object_from_stream(
-            call, content.pieces(), content.size,
-            lambda: (attributes.build_checksums(content.md5, content.checksum), content.length), content_type, metadata,
-            condition,
-        )  # fmt: skip
-    return await put_buffered(call, await read_object(content, content_type, metadata), condition)
+    """Store the request body as an object. A body of one chunk is buffered if memory allows: its checksums are then
+    known in advance, so one request can create the object."""
+    size = content.size
+    if size is not None and size <= BUFFERED_BODY_BYTES_MAX:
+        return await put_buffered(call, await read_object(content, content_type, metadata), condition)
+    if size is not None and size <= CHUNK_BYTES and _chunk_buffers.try_acquire(size):
+        try:
+            return await put_buffered(call, await read_object(content, content_type, metadata), condition)
+        finally:
+            _chunk_buffers.release(size)
+    return await write_object_from_stream(
+        call, content.pieces(), size,
+        lambda: (attributes.build_checksums(content.md5, content.checksum), content.length), content_type, metadata,
+        condition,
+    )  # fmt: skip
 
 
 async def read_object(content: VerifiedBody, content_type: str, metadata: Mapping[str, str]) -> BufferedObject:

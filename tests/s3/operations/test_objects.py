@@ -10,7 +10,7 @@ import pytest
 from boto3.s3.transfer import TransferConfig
 from botocore.exceptions import ClientError
 
-from raftfs import Slice
+from raftfs import Slice, limits
 from tests.s3.conftest import Endpoint
 
 KEY = "a/b c+ü&%20.txt"
@@ -195,3 +195,15 @@ def test_patched_file_has_its_new_contents_and_a_new_etag(s3: Any, bucket: str, 
     found = s3.get_object(Bucket=bucket, Key="patched")
     assert (found["ETag"] != before, found["Body"].read()) == (True, data[:50_000] + b"new" + data[50_003:])
     assert s3.get_object(Bucket=bucket, Key="patched", Range="bytes=50001-50002")["Body"].read() == b"ew"
+
+
+@pytest.mark.parametrize("size", [100_000, limits.CHUNK_BYTES])
+def test_object_of_one_chunk_takes_one_log_entry(s3: Any, bucket: str, endpoint: Endpoint, size: int) -> None:
+    s3.put_object(Bucket=bucket, Key="new/first", Body=(first := os.urandom(size)))  # also creates the directory
+    entries = []
+    for _ in range(3):  # background work may add an entry
+        before = endpoint.fs.cluster_status().applied_index
+        s3.put_object(Bucket=bucket, Key="new/second", Body=(second := os.urandom(size)))
+        entries.append(endpoint.fs.cluster_status().applied_index - before)
+    assert min(entries) == 1
+    assert [endpoint.fs.read(f"/{bucket}/new/{name}") for name in ("first", "second")] == [first, second]
