@@ -71,6 +71,7 @@ class ChunkPusher:
         # Peer of an older release without ``chunk.add`` → time until which that request is not tried again.
         self._ungrouped_until_s: dict[str, float] = {}
         self.health = health
+        self._records_replicas = False  # cached, because the data format never decreases
         self._members_with_open_group: set[str] = set()  # their fsync groups may be waiting for more chunks
         self._chunks_in_group = 0  # chunks sent since those groups opened
         self.on_under_replicated: Callable[[bytes, int], None] = lambda digest, length: None
@@ -117,7 +118,8 @@ class ChunkPusher:
     def members_with_replica(self, result: PushResult, digest: bytes) -> list[str]:
         """Return the members to record in a command as having this chunk; empty if the active data format does not
         record them. Omit replicas so old that they may be garbage-collected before the command is applied."""
-        if self._reader.applied_position().format < PLACEMENT_SINCE:
+        self._records_replicas = self._records_replicas or self._reader.applied_position().format >= PLACEMENT_SINCE
+        if not self._records_replicas:
             return []
         members = self._consensus.configuration.ids
         return [member for member in result.quorum.members_with_replica(digest, result.since) if member in members]

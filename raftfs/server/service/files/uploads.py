@@ -153,7 +153,7 @@ class UploadService:
         body.limit_size(body.size_max)
         async with nullcontext() if name is None else self.take_exclusive_access(name, body):
             is_part = more or body.start > 0
-            if isinstance(command, CommitFile) and not is_part and self._is_new_single_chunk(body, write, name):
+            if isinstance(command, CommitFile) and not is_part and self._is_single_chunk(command, body, write, name):
                 result = await self._put_single_chunk(command, body, sha256, write, name)
             else:
                 head = b"" if is_part else await body.read_head(limits.INLINE_BYTES_MAX)
@@ -176,23 +176,24 @@ class UploadService:
         command = msgspec.structs.replace(command, size=len(data), data=data)
         return await self._proposer.submit(command, write, sha256=sha256)
 
-    def _is_new_single_chunk(self, body: UploadBody, write: WriteOptions, name: str | None) -> bool:
-        """Return True if the body is one chunk, and the local state knows no earlier attempt of the write. That state
-        may be stale, which is harmless: the state machine checks the idempotency key again."""
+    def _is_single_chunk(self, command: CommitFile, body: UploadBody, write: WriteOptions, name: str | None) -> bool:
+        """Return True if the body is one chunk, and the local state suggests neither an earlier attempt nor a
+        rejection. That state may be stale, which is harmless: the state machine checks both again."""
         if body.size is None or not limits.INLINE_BYTES_MAX < body.size <= limits.CHUNK_BYTES:
             return False
-        return (
-            self._single_chunks.is_supported
-            and (write.key is None or self._reader.find_idempotent_result(write.key) is None)
-            and (name is None or self._reader.find_upload(name) is None)
-        )
+        with self._reader.transaction():
+            return (
+                self._single_chunks.is_supported
+                and (write.key is None or self._reader.find_idempotent_result(write.key) is None)
+                and (name is None or self._reader.find_upload(name) is None)
+                and not self._commit_may_be_rejected(command, body.size)
+            )
 
     async def _put_single_chunk(
         self, command: CommitFile, body: UploadBody, sha256: bytes | None, write: WriteOptions, name: str | None
     ) -> Result:
         size = body.size
         assert size is not None
-        await self._reject_early_if_commit_fails(command, size, sha256, write)
         self._sender.require_free_space()
         async with self.acquire_upload_slot(write):
             if size > limits.BUFFERED_BODY_BYTES_MAX:  # smaller chunks bypass the queue
