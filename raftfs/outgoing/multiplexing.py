@@ -83,7 +83,7 @@ class ResponseDeadline:
 
 
 class _RecentBytes:
-    """Counts the bytes received in intervals of FRAMED_WINDOW_S."""
+    """Counts the bytes transferred in intervals of FRAMED_WINDOW_S."""
 
     def __init__(self) -> None:
         self._interval = self._current = self._previous = 0
@@ -167,7 +167,7 @@ class MultiplexedPool:
             return
         old = self._connections.get(node)
         self._connections[node] = multiplexed = MultiplexedConnection(
-            node, tls, self._on_connection_lost, supports_raw=protocol == PROTOCOLS[0]
+            node, tls, self._on_connection_lost, version=len(PROTOCOLS) - PROTOCOLS.index(protocol)
         )
         transport.set_protocol(multiplexed.connection)
         multiplexed.connection.connection_made(transport)
@@ -215,14 +215,17 @@ class MultiplexedConnection:
     """An established multiplexed connection to a node. ``supports_raw``: the node can send raw HTTP responses."""
 
     def __init__(
-        self, node: str, tls: TlsSetting, on_lost: Callable[[MultiplexedConnection], None], *, supports_raw: bool
+        self, node: str, tls: TlsSetting, on_lost: Callable[[MultiplexedConnection], None], *, version: int
     ) -> None:
-        self.node, self.tls, self._on_lost, self.supports_raw = node, tls, on_lost, supports_raw
+        self.node, self.tls, self._on_lost, self.supports_raw = node, tls, on_lost, version >= 2
+        self._supports_long_bodies = version >= 3
         self._clock = asyncio.get_running_loop().time
         self._last_response_s = 0.0
         self._is_retired = False  # replaced by a newer connection
         self._last_number = 0
         self._received = _RecentBytes()
+        self._delivered = _RecentBytes()  # of long bodies, counted when their responses arrive
+        self._long_bodies: dict[int, int] = {}  # request number → size of a long body that has no response yet
         self._callbacks: dict[int, ResponseCallback] = {}  # of pending requests, by number
         self.connection = Connection(
             frame_bytes_max=limits.FRAMED_ANSWER_BYTES_MAX, on_frame=self._on_frame, on_lost=self._on_connection_lost
@@ -254,6 +257,9 @@ class MultiplexedConnection:
     ) -> int | None:  # fmt: skip
         """Send a request and return its number, or None if it does not fit into a frame. ``on_response`` is called
         once, later, unless ``response_future`` replaces it. The other arguments are as in ``FramedRequest``."""
+        is_long = len(body) > limits.FRAMED_REQUEST_BYTES_MAX
+        if is_long and not self._can_send_long_body(len(body)):
+            return None
         self._last_number = number = self._last_number + 1
         # A frame delays all later ones and shows no progress until it is complete, so a slow link gets small frames.
         window = max(limits.FRAMED_WINDOW_BYTES_MIN, self._received.total(self._clock()))
@@ -261,13 +267,22 @@ class MultiplexedConnection:
         request = _encode(
             FramedRequest(number, method, target, headers, body, self.supports_raw, key, body_bytes_max, accepts_entry)
         )
-        if len(request) > limits.FRAMED_REQUEST_BYTES_MAX:
+        if len(request) - (len(body) if is_long else 0) > limits.FRAMED_REQUEST_BYTES_MAX:
             return None
+        if is_long:
+            self._long_bodies[number] = len(body)
         if on_reached is not None:
             on_reached()
         self._callbacks[number] = on_response
         self.connection.send(request)
         return number
+
+    def _can_send_long_body(self, size: int) -> bool:
+        """Return True if the long bodies in flight would total no more than the link has recently delivered."""
+        if not self._supports_long_bodies or size > limits.FRAMED_BODY_BYTES_MAX:
+            return False
+        window = max(limits.FRAMED_WINDOW_BYTES_MIN, self._delivered.total(self._clock()))
+        return size + sum(self._long_bodies.values()) <= window
 
     def response_future(
         self, number: int, sent_s: float, deadline: ResponseDeadline | None = None
@@ -313,6 +328,8 @@ class MultiplexedConnection:
             log.warning("closed a connection to %s: invalid response: %s", self.node, error)
             self.connection.abort()
             return
+        if (size := self._long_bodies.pop(response.number, 0)) and response.status:
+            self._delivered.add(size, self._last_response_s)
         on_response = self._callbacks.pop(response.number, None)
         if on_response is not None:  # otherwise the request was abandoned
             on_response(response)

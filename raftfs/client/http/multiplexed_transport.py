@@ -202,4 +202,4 @@ def _multiplexable_body(request: Request) -> bytes | None:
         return None
     if body is None:
         return None if _exceeds_frame(request.headers.get("Range", "")) else b""
-    return body.data if isinstance(body, BytesBody) and len(body.data) <= limits.FRAMED_REQUEST_BYTES_MAX else None
+    return body.data if isinstance(body, BytesBody) and len(body.data) <= limits.FRAMED_BODY_BYTES_MAX else None

@@ -4,7 +4,8 @@ The sender opens one with ``GET /v1/frames`` and ``Upgrade: raftfs-frames``. Bot
 in any order. Semantics, permissions and errors are the same as over HTTP. If a response does not fit into a frame, the
 request must be retried over HTTP.
 
-``PROTOCOLS`` lists the protocol versions, newest first. Version 2 added raw HTTP responses, for ``fast_path``.
+``PROTOCOLS`` lists the protocol versions, newest first. Version 2 added raw HTTP responses, for ``fast_path``. Version
+3 added *long* request bodies, of up to FRAMED_BODY_BYTES_MAX; a server that is short of memory asks for HTTP instead.
 
 A ``CANCEL_METHOD`` request cancels the read with the same number. Older nodes reject that method, and the sender
 ignores their response. Losing the connection cancels all of its reads.
@@ -31,6 +32,7 @@ from raftfs.http.interned_headers import InternedHeaders
 from raftfs.http.request import Request
 from raftfs.http.response import Response
 from raftfs.limits import (
+    BUFFERED_BODIES_BYTES_MAX,
     FRAMED_BODY_BYTES_MAX,
     FRAMED_BODY_BYTES_MIN,
     FRAMED_REQUEST_BYTES_MAX,
@@ -43,7 +45,7 @@ from raftfs.net.frames import Connection
 log = logging.getLogger(__name__)
 
 UPGRADE_TARGET: Final = "/v1/frames"
-PROTOCOLS: Final = ("raftfs-frames-2", "raftfs-frames")
+PROTOCOLS: Final = ("raftfs-frames-3", "raftfs-frames-2", "raftfs-frames")
 CANCEL_METHOD: Final = "CANCEL"
 
 
@@ -70,8 +72,8 @@ class FramedRequest(msgspec.Struct, array_like=True, frozen=True):
 
 
 class FramedResponse(msgspec.Struct, array_like=True, frozen=True):
-    """The response to a ``FramedRequest``. Status 0 means that the response is streamed, so the request must be retried
-    over HTTP. ``is_raw``: ``body`` is a serialized HTTP response, including its head."""
+    """The response to a ``FramedRequest``. Status 0 means that the request or its response does not fit, so it must be
+    retried over HTTP. ``is_raw``: ``body`` is a serialized HTTP response, including its head."""
 
     number: int
     status: int
@@ -114,7 +116,9 @@ class MultiplexedHandler:
         self._unsent: list[Callable[[], None] | None] = []
         self._drain_task: asyncio.Task[None] | None = None
         self.connection = Connection(
-            frame_bytes_max=FRAMED_REQUEST_BYTES_MAX, on_frame=self._on_frame, on_lost=self._on_connection_lost
+            frame_bytes_max=FRAMED_REQUEST_BYTES_MAX + FRAMED_BODY_BYTES_MAX,
+            on_frame=self._on_frame,
+            on_lost=self._on_connection_lost,
         )
 
     @property
@@ -144,6 +148,8 @@ class MultiplexedHandler:
     def _on_frame(self, _: Connection, raw: memoryview) -> None:
         try:
             framed = _decode_request(raw)
+            if len(raw) - len(framed.body) > FRAMED_REQUEST_BYTES_MAX:
+                raise ValueError("its target and headers are too long")
             headers = _decode_headers(bytes(framed.headers))
         except UNDECODABLE as error:
             log.warning("closed a connection from another raftfs server after a malformed request: %s", error)
@@ -153,6 +159,9 @@ class MultiplexedHandler:
             self._cancel_read_request(framed.number)
             return
         self._owner.idle_since_s = time.monotonic()
+        if len(raw) > FRAMED_REQUEST_BYTES_MAX and RequestBody.total_buffered.bytes >= BUFFERED_BODIES_BYTES_MAX:
+            self.connection.send(_encode(FramedResponse(framed.number, 0)))  # HTTP can apply backpressure
+            return
         body = RequestBody(len(framed.body), data=framed.body)
         request = self._server.create_request(framed.method, framed.target, headers, body, self._owner.peer)
         request.spare_key, request.accepts_entry = framed.key or None, framed.accepts_entry

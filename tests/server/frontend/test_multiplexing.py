@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import AsyncIterator
 
 import aiohttp
 import pytest
 from multidict import CIMultiDict
 
-from raftfs import errors
+from raftfs import errors, limits
 from raftfs.http import HttpMetrics, HttpServer, Request, Response, json_response
+from raftfs.http.body import RequestBody
 from raftfs.http.connections.multiplexed_connection import PROTOCOLS, UPGRADE_TARGET, encode_upgrade_response
+from raftfs.outgoing.buffered_response import BufferedResponse
 from raftfs.outgoing.sessions import read_body
 from raftfs.server.frontend.upstream import Upstream
 from tests.server.frontend.conftest import OpenFrontend
@@ -52,6 +55,15 @@ async def fetch(upstream: Upstream, url: str, target: str, body: bytes = b"") ->
         response.close()
 
 
+async def is_framed(upstream: Upstream, url: str) -> bool:
+    """Send a PUT with a long body, and return True if it was served on the multiplexed connection."""
+    body = bytes(2 * LONG_BODY_BYTES)
+    response = await upstream.send_prefer_multiplexed(url, "PUT", "/v1/files/a", CIMultiDict(), body)
+    assert await read_body(response, 3 * LONG_BODY_BYTES, errors.Unavailable) == b"PUT " + body
+    response.close()
+    return isinstance(response, BufferedResponse)
+
+
 async def wait_until_multiplexed(upstream: Upstream, url: str) -> None:
     while upstream._pool.get(url, True) is None:  # not observable through the public interface
         await fetch(upstream, url, "a")
@@ -73,9 +85,25 @@ async def test_small_requests_are_multiplexed_and_large_ones_fall_back_to_http(u
         found = await asyncio.gather(*(fetch(upstream, server.url, "a", body) for body in bodies))
         assert found == [b"PUT " + body for body in bodies]
         assert await fetch(upstream, server.url, "a?long") == bytes(LONG_BODY_BYTES), "comes in pieces, so by HTTP"
-        assert await fetch(upstream, server.url, "a", bytes(LONG_BODY_BYTES * 2)) == b"PUT " + bytes(
-            LONG_BODY_BYTES * 2
-        )
+
+
+async def test_long_bodies_are_multiplexed_only_as_fast_as_the_link_has_delivered_them(upstream: Upstream) -> None:
+    async with HttpServer(EchoNode(), "127.0.0.1:0", grace_s=0.1) as server:
+        await wait_until_multiplexed(upstream, server.url)
+        assert await asyncio.gather(*(is_framed(upstream, server.url) for _ in range(2))) == [True, False]
+        while not all(await asyncio.gather(*(is_framed(upstream, server.url) for _ in range(2)))):
+            pass  # until the window has grown
+
+
+async def test_server_that_is_short_of_memory_receives_long_bodies_over_http(upstream: Upstream) -> None:
+    async with HttpServer(EchoNode(), "127.0.0.1:0", grace_s=0.1) as server:
+        await wait_until_multiplexed(upstream, server.url)
+        other = RequestBody(limits.BUFFERED_BODIES_BYTES_MAX, data=bytes(limits.BUFFERED_BODIES_BYTES_MAX))
+        try:
+            assert not await is_framed(upstream, server.url)
+        finally:
+            other.release()
+        assert await is_framed(upstream, server.url)
 
 
 async def test_lost_connection_fails_pending_requests_and_is_reestablished(upstream: Upstream) -> None:
@@ -115,7 +143,7 @@ async def test_invalid_frame_closes_the_connection(protocol: str) -> None:
 async def test_older_node_gets_the_frame_protocol_that_it_supports(upstream: Upstream) -> None:
     async def pipe(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while data := await reader.read(65536):
-            writer.write(data.replace(PROTOCOLS[0].encode(), b"not-yet-known"))
+            writer.write(re.sub(rb"raftfs-frames-\d", b"not-yet-known", data))
         writer.close()
 
     async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -130,6 +158,7 @@ async def test_older_node_gets_the_frame_protocol_that_it_supports(upstream: Ups
         await wait_until_multiplexed(upstream, url)
         assert upstream.fast_path_connection(url) is None, "it knows no whole answers"
         assert await fetch(upstream, url, "a", b"x") == b"PUT x"
+        assert not await is_framed(upstream, url)
         older.close()
 
 
