@@ -52,7 +52,8 @@ class AiohttpServer(web.Server):
 
     def create_handler(self, owner: ConnectionOwner, request_bytes: int | None) -> AiohttpHandler:
         """Return a handler that serves one request of ``request_bytes`` bytes and then returns the connection to
-        ``owner``. If the length is None (unknown), the handler keeps the connection."""
+        ``owner``. If the length is None (unknown), the handler keeps the connection until it has served a request
+        without a body."""
         return AiohttpHandler(
             self, owner, request_bytes,
             loop=asyncio.get_running_loop(),
@@ -84,7 +85,7 @@ class AiohttpServer(web.Server):
         task: asyncio.Task[None],
     ) -> web.BaseRequest:  # fmt: skip
         assert isinstance(protocol, AiohttpHandler)
-        protocol.current_body = payload
+        protocol.current_body = protocol.last_body = payload
         protocol.has_bad_version = message.version not in _HTTP_VERSIONS
         if protocol.has_bad_version:  # aiohttp would echo the request's HTTP version
             message = message._replace(version=HttpVersion11, should_close=True)
@@ -182,6 +183,7 @@ class AiohttpHandler(web.RequestHandler):
         self._rejected = False  # after a rejection, further input is discarded
         self._half_closed = False  # the client has closed its sending side
         self.current_body: StreamReader | None = None  # of the request in progress
+        self.last_body: StreamReader | None = None  # of the last request that was started
         self.cancellable_task: asyncio.Task[Any] | None = None  # a read whose response has not started
         self.has_bad_version = False
         """True if the current request is neither HTTP/1.0 nor HTTP/1.1."""
@@ -215,7 +217,8 @@ class AiohttpHandler(web.RequestHandler):
     ) -> tuple[web.StreamResponse, bool]:
         """Finish a response, and return the connection to its owner if the whole request has been read."""
         result = await super().finish_response(request, resp, start_time)
-        owner, is_fully_read = self._owner, self._unread_bytes == 0 and request.content.at_eof()
+        owner = self._owner
+        is_fully_read = self._unread_bytes == 0 and request.content.at_eof() and not self._queued_requests()
         if owner is not None and is_fully_read and resp.keep_alive and not result[1] and not self._half_closed:
             self._owner = self.transport = None
             self.connection_lost(None)
@@ -255,12 +258,27 @@ class AiohttpHandler(web.RequestHandler):
             return
         if self._unread_bytes is not None:
             self._unread_bytes -= len(data)
-        super().data_received(data)
+        if self._unread_bytes is None and data.endswith(b"\r\n\r\n") and self._is_between_requests():
+            self._parse_and_find_request_end(data)
+        else:
+            super().data_received(data)
         queue = self._queued_requests()
         if queue and isinstance(getattr(queue[-1][0], "exc", None), Exception):
             # The parser has failed, and aiohttp does not notify the body that it was filling.
             self._rejected = True
             self._fail_incomplete_bodies(IncompleteBody("the rest of the request is not valid HTTP/1.1"))
+
+    def _is_between_requests(self) -> bool:
+        return self.last_body is not None and self.last_body.is_eof() and not self._pending_bodies()
+
+    def _parse_and_find_request_end(self, data: bytes) -> None:
+        """Parse ``data``. aiohttp does not report where a request ends; but if the last byte alone completes a request,
+        the parser holds nothing of the next one, and the connection can return to its owner."""
+        super().data_received(data[:-1])
+        was_incomplete = not self._queued_requests()
+        super().data_received(data[-1:])
+        if was_incomplete and [body.is_eof() for body in self._pending_bodies()] == [True]:
+            self._unread_bytes = 0
 
     def eof_received(self) -> bool | None:  # type: ignore[override]  # asyncio's own contract
         """Handle a half-close: the client sends no more data, but may still be waiting for a response."""

@@ -260,3 +260,23 @@ def test_arbitrary_requests_get_identical_responses_on_both_paths(
                     assert found[0] == found[1], data
 
     asyncio.run(run())
+
+
+async def test_connection_returns_to_the_fast_path_after_a_chunked_request(tmp_path: Path) -> None:
+    """pyarrow uploads with chunked encoding, and then sends its reads on the same connection."""
+    put = b"PUT /v1/files/f HTTP/1.1\r\nHost: test\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n"
+    get = request("GET", "/v1/files/f")
+    async with server_pair(tmp_path) as both:
+        host, port = both.fast_url.removeprefix("http://").split(":")
+        reader, writer = await asyncio.open_connection(host, int(port))
+        async with asyncio.timeout(30):
+            writer.write(put)
+            assert b" 201 " in await reader.readuntil(b"\r\n\r\n")
+            # The connection must stay with aiohttp while its parser holds the start of another request.
+            for data, responses in ((get + get[:9], 1), (get[9:] + get, 2), (get, 1), (get, 1)):
+                assert both.counter.accepted == 0
+                writer.write(data)
+                for _ in range(responses):
+                    await reader.readuntil(b"\r\n\r\nabc")
+        writer.close()
+        assert both.counter.accepted == 1
