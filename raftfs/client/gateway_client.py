@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import closing
 from dataclasses import replace
 from functools import cached_property
-from typing import ClassVar, Final, TypeVar
+from typing import Final, TypeVar
 from urllib.parse import quote
 
 import msgspec
@@ -15,14 +14,12 @@ from raftfs import limits, paths
 from raftfs.client.api.staging import try_delete_upload
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.http import encoding
-from raftfs.client.http.body import StreamBody
 from raftfs.client.http.download import Download, open_download_with_entry
 from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.pending_read import PendingRead, PendingWrite, ResponseCallback
-from raftfs.client.http.relayed_body import RelayedBody
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import parse_entry, read_response, read_response_as_model
-from raftfs.client.http.resume import ResumableUpload
+from raftfs.client.http.upload_relay import relay_upload
 from raftfs.client.options import Options
 from raftfs.errors import BadAnswer
 from raftfs.http import header_names
@@ -87,8 +84,6 @@ class _S3KeyTransport(MultiplexedTransport):
 
 class GatewayClient(AsyncClient):
     """An ``AsyncClient`` that also relays downloads, lists in S3 key order and manages unfinished uploads."""
-
-    _relayed_bytes: ClassVar[int] = 0  # the memory that ``stage_upload`` has reserved in this process
 
     @cached_property
     def _transport(self) -> MultiplexedTransport:
@@ -201,22 +196,7 @@ class GatewayClient(AsyncClient):
         """Store data for the file at ``path`` as the upload ``name``. Exceptions raised by ``pieces`` propagate."""
         query = {"upload": name, "path": paths.normalize(path)}
         request = Request("PUT", "/v1/uploads", _NO_CONTENT, query=query, mutation=True, is_transfer=True)
-        part_bytes = min(size or 0, limits.RELAYED_PART_BYTES_MAX)
-        if not size or GatewayClient._relayed_bytes + part_bytes > limits.PARTS_BYTES_MAX:
-            # A stream goes to the endpoints, where a frontend buffers it for retries.
-            await self._transport.send(replace(request, body=StreamBody(pieces, size)), read_response)
-            return
-        GatewayClient._relayed_bytes += part_bytes
-        try:
-            with closing(RelayedBody(pieces, size, part_bytes)) as body:
-                while body.size < size:
-                    upload = ResumableUpload()
-                    upload.name, upload.offset = name, body.size
-                    body.start_next_part()
-                    await self._transport.send(replace(request, body=body, upload=upload), read_response)
-                await body.finish()
-        finally:
-            GatewayClient._relayed_bytes -= part_bytes
+        await relay_upload(self._transport, request, name, pieces, size)
 
     async def discard_upload(self, name: str) -> None:
         """Delete an upload, ignoring errors: it will expire anyway."""

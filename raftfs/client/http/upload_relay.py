@@ -1,4 +1,4 @@
-"""The body of an upload that a gateway relays from its client to the leader.
+"""Uploads that a gateway relays from its client directly to the leader.
 
 The client sends its bytes only once, but a new leader needs those that had not become durable. The stream is therefore
 sent in parts, one request each, and the current part stays in memory.
@@ -8,11 +8,21 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from contextlib import closing
+from dataclasses import replace
+from typing import Final
 
-from raftfs.client.http.body import SeekableBody
+from raftfs.client.http.body import SeekableBody, StreamBody
+from raftfs.client.http.request import Request
+from raftfs.client.http.responses import read_response
+from raftfs.client.http.resume import ResumableUpload
+from raftfs.client.http.transport import Transport
 from raftfs.errors import InvalidRequest, Unavailable
-from raftfs.limits import CHUNK_BYTES, CLIENT_BLOCK_BYTES
+from raftfs.limits import CHUNK_BYTES, CLIENT_BLOCK_BYTES, PART_BYTES_MIN, RELAYED_PARTS_BYTES_MAX
 from raftfs.net.buffers import new_buffer
+from raftfs.net.memory_budget import MemoryBudget
+
+_part_memory: Final = MemoryBudget(RELAYED_PARTS_BYTES_MAX)
 
 
 class RelayedBody(SeekableBody):
@@ -89,3 +99,23 @@ class RelayedBody(SeekableBody):
         return InvalidRequest(
             f"the request body does not have its declared length of {self._total_bytes} bytes", outcome="not_applied"
         )
+
+
+async def relay_upload(
+    transport: Transport, request: Request, name: str, pieces: AsyncIterator[bytes], size: int | None
+) -> None:
+    """Send ``request`` with ``pieces`` as the data of the upload ``name``. Exceptions of ``pieces`` propagate."""
+    if size:
+        share_bytes = _part_memory.free_bytes // 2 // CHUNK_BYTES * CHUNK_BYTES
+        part_bytes = min(size, max(share_bytes, PART_BYTES_MIN))
+        async with _part_memory.try_reserve(part_bytes) as is_reserved:
+            if is_reserved:
+                with closing(RelayedBody(pieces, size, part_bytes)) as body:
+                    while body.size < size:
+                        upload = ResumableUpload()  # without a name, so that the first attempt queries no offset
+                        upload.name, upload.offset = name, body.size
+                        body.start_next_part()
+                        await transport.send(replace(request, body=body, upload=upload), read_response)
+                    return await body.finish()
+    # A stream goes to the endpoints, where a frontend retains its parts.
+    await transport.send(replace(request, body=StreamBody(pieces, size)), read_response)

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from raftfs.client.http.relayed_body import RelayedBody
+from raftfs.client.http.upload_relay import RelayedBody
 from raftfs.errors import InvalidRequest, Unavailable
 from raftfs.limits import CHUNK_BYTES
 
