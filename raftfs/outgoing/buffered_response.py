@@ -2,41 +2,15 @@
 
 from __future__ import annotations
 
-from functools import lru_cache
+import re
 from typing import Final, Self
 
-from multidict import CIMultiDict, istr
+from multidict import CIMultiDict
 from yarl import URL
 
-from raftfs.http.connections.multiplexed_connection import (
-    FramedResponse,
-)
-from raftfs.http.interned_headers import InternedHeaders
+from raftfs.http.connections.multiplexed_connection import FramedResponse
 
-_HEADER_CACHE_SIZE: Final = 1024
-_VOLATILE_HEADERS: Final = tuple((istr(name), f"\r\n{name}: ".encode()) for name in ("Raftfs-Revision", "Date"))
-"""The headers that differ between responses for the same version of a file."""
-
-
-@lru_cache(_HEADER_CACHE_SIZE)
-def _parse_response_headers(head: bytes) -> InternedHeaders:
-    """Parse the headers of an HTTP response head that lacks its terminating blank line."""
-    fields = [line.partition(": ") for line in head.decode("utf-8", "replace").split("\r\n")[1:]]
-    return InternedHeaders(CIMultiDict([(name, value) for name, _, value in fields]))
-
-
-def split_raw_response(response: bytes) -> tuple[InternedHeaders, list[tuple[str, str]], bytes]:
-    """Split a serialized HTTP response into the headers that are fixed for a file version, the other headers, and the
-    body. The fixed headers are interned, so values derived from them can be cached across responses."""
-    head, _, body = response.partition(b"\r\n\r\n")
-    volatile = list[tuple[str, str]]()
-    for name, mark in _VOLATILE_HEADERS:
-        before, found, after = head.partition(mark)
-        if found:
-            value, end, after = after.partition(b"\r\n")
-            volatile.append((name, value.decode("utf-8", "replace")))
-            head = before + end + after
-    return _parse_response_headers(head), volatile, body
+_HEADER_FIELD: Final = re.compile(r"\r\n([^:\r]+): ([^\r]*)")
 
 
 class BufferedResponse:
@@ -45,17 +19,13 @@ class BufferedResponse:
     connection = None
     """Always None, because the connection is shared with other requests."""
 
-    stable_headers: InternedHeaders | None = None
-    """The interned headers from ``split_raw_response``, if the response arrived as raw HTTP."""
-
     def __init__(self, node: str, method: str, target: str, frame: FramedResponse) -> None:
         self._node, self._target = node, target
         self.method, self.status, self.body = method, frame.status, frame.body
         self.headers: CIMultiDict[str]
         if frame.is_raw:
-            self.stable_headers, volatile, self.body = split_raw_response(frame.body)
-            self.headers = CIMultiDict(self.stable_headers)
-            self.headers.extend(volatile)
+            head, _, self.body = frame.body.partition(b"\r\n\r\n")
+            self.headers = CIMultiDict(_HEADER_FIELD.findall(head.decode("utf-8", "replace")))
         else:
             self.headers = CIMultiDict(frame.headers)
         self.content_length = len(self.body)

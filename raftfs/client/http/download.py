@@ -255,7 +255,7 @@ async def open_download_with_entry(
     byte_range: str | None,
     pending: PendingRead | None = None,
 ) -> tuple[Entry, Download]:
-    """Request a file, and return its entry and a download. The entry may be cached, so do not modify it.
+    """Request a file, and return its entry and a download.
     ``byte_range``: a Range header with a single range. ``pending``: see ``Request.pending_read``."""
     headers = {} if byte_range is None else {"Range": byte_range}
     request = Request("GET", file_url_path(path), _OK_OR_PARTIAL, query=query, headers=headers, pending_read=pending)
@@ -263,13 +263,7 @@ async def open_download_with_entry(
     async def consume(response: NodeResponse) -> tuple[Entry, Download]:
         url = response_url(response)
         download = _download_from_response(transport, request, response, url)
-        size, stable_headers = (
-            download.pinned.size,
-            None if isinstance(response, aiohttp.ClientResponse) else response.stable_headers,
-        )
-        if stable_headers is None:
-            return responses.parse_entry(path, response.headers, url, size), download
-        return responses.parse_entry_cached(path, stable_headers, url, size), download
+        return responses.parse_entry(path, response.headers, url, download.pinned.size), download
 
     return await transport.send(request, consume)
 

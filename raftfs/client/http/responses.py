@@ -167,10 +167,6 @@ def parse_entry(path: str, headers: Mapping[str, str], url: str, size: int | Non
         raise BadAnswer(f"the response from {url} lacks the headers of a raftfs file ({problem})") from None
 
 
-parse_entry_cached: Final = lru_cache(1024)(parse_entry)
-"""A cached ``parse_entry`` for the interned headers of multiplexed responses. Callers must not modify the entry."""
-
-
 def _parse_metadata(headers: Mapping[str, str]) -> dict[str, str]:
     return {key: unquote(value) for name, value in headers.items() if (key := _metadata_key(name)) is not None}
 
