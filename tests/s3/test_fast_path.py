@@ -275,6 +275,15 @@ def test_fallback_to_the_slow_path_sends_no_second_request_to_the_node(
             samples.append(ways.node_request_count() - before)
         counts.append(min(samples))
     assert counts[0] == counts[1] > 0
+    if (method, key) == ("HEAD", "missing"):
+        assert counts[0] == 1
+
+
+def test_large_range_inside_an_object_is_not_requested_in_a_frame(ways: GatewayPair, filled: str) -> None:
+    request = signed(ways.endpoint, f"/{filled}/long", Range=f"bytes=1-{FRAMED_BODY_BYTES_MAX + 1}")
+    before = ways.fast.counter.accepted
+    assert same_response(ways, request).startswith(b"HTTP/1.1 206 ")
+    assert ways.fast.counter.accepted == before
 
 
 def test_fast_path_sees_changes_to_objects_and_bucket_settings(ways: GatewayPair, filled: str, s3: Any) -> None:

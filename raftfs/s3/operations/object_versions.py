@@ -170,7 +170,8 @@ async def stat_version(call: S3Call, path: str | None = None, version: str | Non
 
 async def _missing_key_error(call: S3Call, path: str, bucket: str) -> S3Error:
     """Return the error for a missing object, with delete marker headers if a delete marker is the cause."""
-    error = await call.not_found_error(bucket=bucket)
+    # A response to HEAD has no error code, so it is not worth a request to find out whether the bucket exists.
+    error = S3Error("NoSuchKey") if call.request.method == "HEAD" else await call.not_found_error(bucket=bucket)
     if (
         error.code == "NoSuchKey"
         and call.store is not call.anonymous_store
