@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import base64
 import hashlib
+import http.client
+import socket
 import zlib
 from collections.abc import AsyncIterator
 from functools import partial
@@ -18,6 +20,7 @@ from botocore.credentials import Credentials
 from raftfs.client.options import Options
 from raftfs.errors import Forbidden
 from raftfs.http import HttpMetrics, HttpServer, Request, Response, header_names, json_response
+from raftfs.http.http11 import CONTINUE_RESPONSE
 from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.server import S3Config
 from tests.s3.conftest import Endpoint
@@ -41,6 +44,8 @@ def write(key: tuple[str, str], target: str, body: bytes | None = DATA, **header
     for name, value in headers.items():
         del request.headers[name.replace("_", "-")]
         request.headers[name.replace("_", "-")] = value
+    if "Transfer-Encoding" in request.headers:
+        del request.headers["Content-Length"]
     auth = SigV4Auth(Credentials(*key), "s3", "us-east-1")
     auth._normalize_url_path = lambda path: path  # S3 signs the path as it is sent
     auth.add_auth(request)
@@ -88,6 +93,49 @@ def test_fast_path_serves_the_writes_that_sdks_send(ways: GatewayPair, key: tupl
         assert (ways.via_fast_path(recreate_and_delete), stored()) == (expected[2], before)
 
 
+def chunked_put(key: tuple[str, str], target: str) -> tuple[bytes, bytes]:
+    """Return the head and the body of a PUT as boto3 sends it over TLS."""
+    request = write(
+        key, target, b"", x_amz_content_sha256="STREAMING-UNSIGNED-PAYLOAD-TRAILER", Content_Encoding="aws-chunked",
+        x_amz_trailer="x-amz-checksum-crc32", x_amz_decoded_content_length=str(len(DATA)), Expect="100-continue",
+        Transfer_Encoding="chunked",
+    )  # fmt: skip
+    pieces = (b"8\r\n%s\r\n" % DATA, b"0\r\nx-amz-checksum-crc32:%s\r\n\r\n" % CRC32.encode(), b"")
+    return request, b"".join(b"%x\r\n%s\r\n" % (len(piece), piece) for piece in pieces)
+
+
+def send_after_continue(url: str, head: bytes, body: bytes) -> http.client.HTTPResponse:
+    with socket.create_connection(("127.0.0.1", int(url.rpartition(":")[2])), timeout=30) as connection:
+        connection.sendall(head)
+        assert connection.recv(len(CONTINUE_RESPONSE), socket.MSG_WAITALL) == CONTINUE_RESPONSE
+        connection.sendall(body)
+        with http.client.HTTPResponse(connection) as response:
+            response.begin()
+            return response
+
+
+@pytest.mark.parametrize(
+    ("change", "status", "is_fast"),
+    [
+        ((b"", b""), 200, True),
+        ((b"d\r\n8", b"d;name=value\r\n8"), 200, False),
+        ((b"contents", b"Contents"), 400, False),
+        ((b"d\r\n8", b"c\r\n8"), 400, False),
+    ],
+    ids=["conventional", "extension", "wrong checksum", "wrong size"],
+)
+def test_chunked_put(
+    ways: GatewayPair, key: tuple[str, str], bucket: str, change: tuple[bytes, bytes], status: int, is_fast: bool
+) -> None:
+    head, body = chunked_put(key, f"/{bucket}/d/k")
+    before = ways.fast.counter.completed
+    for _ in range(5):  # now and then, the slow path refreshes a cache
+        assert send_after_continue(ways.fast.url, head, body.replace(*change)).status == status
+    assert (ways.fast.counter.completed > before) == is_fast
+    stored = [ways.endpoint.fs.read(one.path) for one in ways.endpoint.fs.list(f"/{bucket}/d") if one.name == "k"]
+    assert stored == ([DATA] if status == 200 else [])
+
+
 def test_other_writes_get_the_same_response_on_both_paths(ways: GatewayPair, key: tuple[str, str], bucket: str) -> None:
     at = f"/{bucket}/d/other"
     requests = [
@@ -132,13 +180,15 @@ class ScriptedLeader:
     has_audit_log, deadline_s = False, 60.0
 
     def __init__(self) -> None:
-        self.metrics, self.url = HttpMetrics(), ""
+        self.metrics, self.url, self.checks_keys, self.secret_reads = HttpMetrics(), "", True, 0
         self.script: list[Exception | Response | None] = []
         self.keys: list[str | None] = []
 
     async def respond(self, request: Request) -> Response:
         if request.target.endswith("/s3"):
-            return json_response({"secret": SECRET}, headers={header_names.CHECKS_S3_KEYS: "true"})
+            self.secret_reads += 1
+            headers = {header_names.CHECKS_S3_KEYS: "true"} if self.checks_keys else None
+            return json_response({"secret": SECRET}, headers=headers)
         if request.target == "/v1/cluster/leader":
             node = {"id": "n1", "url": self.url}
             return json_response({"cluster_id": "c", "leader": node, "term": 1, "node": "n1", "members": [node]})
@@ -189,3 +239,14 @@ async def test_slow_path_retries_with_the_same_key_and_reports_an_unknown_outcom
     first, second = leader.keys
     assert first == second
     assert first not in (None, *earlier)
+
+
+async def test_secret_is_read_for_each_write_if_the_nodes_do_not_check_keys() -> None:
+    leader = ScriptedLeader()
+    leader.checks_keys = False
+    async with HttpServer(leader, "127.0.0.1:0", grace_s=0.1) as node:
+        leader.url = node.url
+        async with CountingServer(S3Config("127.0.0.1:0"), AccessKeyCache(Options((node.url,)))) as gateway:
+            for _ in range(30):
+                await asyncio.to_thread(exchange, gateway.url, write(("key", SECRET), "/bucket/k"))
+    assert leader.secret_reads == len(leader.keys) == 30

@@ -16,6 +16,7 @@ from typing import Final, Protocol, cast
 from multidict import istr
 
 from raftfs.errors import Unavailable
+from raftfs.http import chunked_body
 from raftfs.http.body import RequestBody
 from raftfs.http.connections import multiplexed_connection
 from raftfs.http.connections.aiohttp_server import AiohttpHandler, AiohttpServer
@@ -210,19 +211,41 @@ class HttpConnection(asyncio.Protocol):
             and head.headers.get("Upgrade") in multiplexed_connection.PROTOCOLS
         ):
             self._upgrade_to_multiplexed(head.headers["Upgrade"])
+        elif head.body_end is None and chunked_body.announces_small_body(head):
+            self._receive_chunked_body(head)
         elif not head.is_simple or head.body_end is None:
             self._pass_to_aiohttp(head.body_end)
         elif len(data) < head.body_end or head.body_end - head.body_start > PLAIN_BODY_BYTES_MAX:
             self._receive_body(head, head.body_end - head.body_start)
         else:
-            self._clear_partial_request()
-            self._buffer, self._is_head = data[head.body_end :], head.method == "HEAD"
-            body = RequestBody(head.body_end - head.body_start, data=data[head.body_start : head.body_end])
-            request = self.server.create_request(head.method, head.target, head.headers, body, self.peer)
-            # A client that is not reading its responses takes the slow path, which applies backpressure.
-            self._call = self.server.try_fast_path(request, self) if self._writable is None else None
-            if self._call is None:
-                self.run_on_slow_path(request)
+            self._start_complete_request(head, data[head.body_start : head.body_end], head.body_end)
+
+    def _start_complete_request(self, head: RequestHead, data: bytes, end: int) -> None:
+        """Dispatch a request with the body ``data``. It occupies the buffer up to the offset ``end``."""
+        self._clear_partial_request()
+        self._buffer, self._is_head = self._buffer[end:], head.method == "HEAD"
+        body = RequestBody(len(data), data=data)
+        request = self.server.create_request(head.method, head.target, head.headers, body, self.peer)
+        # A client that is not reading its responses takes the slow path, which applies backpressure.
+        self._call = self.server.try_fast_path(request, self) if self._writable is None else None
+        if self._call is None:
+            self.run_on_slow_path(request)
+
+    def _receive_chunked_body(self, head: RequestHead) -> None:
+        """Wait briefly for a small chunked body, because the fast path needs a complete request."""
+        assert self._transport is not None
+        try:
+            decoded = chunked_body.decode(self._buffer, head.body_start)
+        except ValueError:
+            self._pass_to_aiohttp(None)
+            return
+        if decoded is not None:
+            self._start_complete_request(head, *decoded)
+        elif self._head is None:
+            if _EXPECT in head.headers:
+                self._transport.write(CONTINUE_RESPONSE)
+            self._head = head
+            self._schedule_aiohttp_fallback()
 
     def _receive_body(self, head: RequestHead, size: int) -> None:
         """Stream a large body. Wait briefly for a small one, because the fast path needs a complete request."""
