@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from contextlib import nullcontext
 from typing import Final, NamedTuple
 
 from raftfs import errors, paths
@@ -11,7 +12,7 @@ from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.pending_read import PendingWrite
 from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.errors import RaftfsError
-from raftfs.limits import BUFFERED_BODIES_BYTES_MAX, BUFFERED_BODY_BYTES_MAX, CHUNK_BYTES
+from raftfs.limits import BUFFERED_BODIES_BYTES_MAX, BUFFERED_BODY_BYTES_MAX, CHUNK_BYTES, PLAIN_BODY_BYTES_MAX
 from raftfs.models.transactions import (
     ComposeOperation,
     MetadataOperation,
@@ -23,7 +24,7 @@ from raftfs.models.transactions import (
     TransactionResult,
     WriteOperation,
 )
-from raftfs.net.semaphore import WeightedSemaphore
+from raftfs.net.memory_budget import MemoryBudget
 from raftfs.net.tokens import make_upload_name
 from raftfs.s3.body import VerifiedBody
 from raftfs.s3.call import S3Call, translate_write_errors
@@ -32,7 +33,7 @@ from raftfs.s3.protocol import attributes
 from raftfs.s3.protocol.attributes import Checksums
 from raftfs.s3.protocol.errors import S3Error
 
-_chunk_buffers: Final = WeightedSemaphore(BUFFERED_BODIES_BYTES_MAX)  # for bodies above BUFFERED_BODY_BYTES_MAX
+_body_memory: Final = MemoryBudget(BUFFERED_BODIES_BYTES_MAX)
 
 
 class BufferedObject(NamedTuple):
@@ -53,13 +54,10 @@ async def put_body(
     """Store the request body as an object. A body of one chunk is buffered if memory allows: its checksums are then
     known in advance, so one request can create the object."""
     size = content.size
-    if size is not None and size <= BUFFERED_BODY_BYTES_MAX:
-        return await put_buffered(call, await read_object(content, content_type, metadata), condition)
-    if size is not None and size <= CHUNK_BYTES and _chunk_buffers.try_acquire(size):
-        try:
-            return await put_buffered(call, await read_object(content, content_type, metadata), condition)
-        finally:
-            _chunk_buffers.release(size)
+    if size is not None and size <= CHUNK_BYTES:
+        async with nullcontext(True) if size <= PLAIN_BODY_BYTES_MAX else _body_memory.try_reserve(size) as is_reserved:
+            if is_reserved or size <= BUFFERED_BODY_BYTES_MAX:  # staging would buffer as much, for its retries
+                return await put_buffered(call, await read_object(content, content_type, metadata), condition)
     return await write_object_from_stream(
         call, content.pieces(), size,
         lambda: (attributes.build_checksums(content.md5, content.checksum), content.length), content_type, metadata,
