@@ -13,8 +13,9 @@ from msgspec.structs import replace
 from raftfs import errors, limits
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
+from raftfs.server.service.authorization import Caller
 from raftfs.server.state import Command, CommitChunk, CommitFile, SetPlacement, SetQuota, UploadBegin, UploadChunk
-from raftfs.server.state.commands import decode_envelope
+from raftfs.server.state.commands import ChunkRef, Grant, decode_envelope
 from tests.support.three_services import FakeCluster, fake_cluster, until
 
 DATA = os.urandom(100_000)
@@ -61,6 +62,12 @@ async def test_a_quota_costs_no_log_entry_and_rejects_before_the_chunk_is_stored
     with pytest.raises(errors.QuotaExceeded):
         await three.put("/d/too much", DATA[::-1])
     assert three.digests("n1") == {hash_chunk(DATA)}
+
+
+async def test_the_command_requires_the_writer_role_for_its_path(three: FakeCluster) -> None:
+    command = CommitChunk(CommitFile("/theirs", 1), ChunkRef(bytes(32), 1))
+    with three.leader.access.acting_as(Caller("mine", [Grant("writer", "/mine")])), pytest.raises(errors.Forbidden):
+        await three.leader.proposer.propose(command)
 
 
 async def test_an_interrupted_body_of_a_named_upload_can_be_resumed(three: FakeCluster) -> None:

@@ -93,8 +93,11 @@ def commits(data: bytes | None, upload: int | None, size: int, **fields: Any) ->
     return CommitFile(size=size if data is None else len(data), data=data, upload=upload, **fields)
 
 
-def chunk_commits(ref: ChunkRef, **fields: Any) -> CommitChunk:
-    return CommitChunk(CommitFile(size=ref.length, **fields), ref)
+@st.composite
+def chunk_commits(draw: st.DrawFn, *, is_simple: bool) -> CommitChunk:
+    ref = draw(chunks)
+    fields = {"path": paths, "parents": st.just(True)} if is_simple else commit_fields | {"sources": st.just([])}
+    return CommitChunk(CommitFile(size=ref.length, **draw(st.fixed_dictionaries(fields))), ref)
 
 
 def appends(data: bytes | None, upload: int | None, size: int, **fields: Any) -> Append:
@@ -130,7 +133,7 @@ commands: st.SearchStrategy[Command] = st.one_of(
     st.builds(MakeDirectory, paths_or_root, parents=st.booleans(), exist_ok=st.booleans()),
     st.builds(commits, data=st.binary(max_size=8), upload=st.none(), size=st.none(), **commit_fields),
     st.builds(commits, data=st.none(), upload=upload_ids, size=sizes, **commit_fields),
-    st.builds(chunk_commits, chunks, **(commit_fields | {"sources": st.just([])})),
+    chunk_commits(is_simple=False),
     st.builds(appends, data=st.binary(max_size=8), upload=st.none(), size=st.none(), **append_fields),
     st.builds(appends, data=st.none(), upload=upload_ids, size=sizes, **append_fields),
     st.builds(
@@ -167,7 +170,7 @@ simple_commands: st.SearchStrategy[Command] = st.one_of(
     st.builds(MakeDirectory, paths, parents=st.just(True), exist_ok=st.just(True)),
     st.builds(lambda path, data: CommitFile(path, len(data), data=data, parents=True), paths, st.binary(max_size=8)),
     st.builds(lambda path, data: Append(path, len(data), data=data, parents=True), paths, st.binary(max_size=8)),
-    st.builds(chunk_commits, chunks, path=paths, parents=st.just(True)),
+    chunk_commits(is_simple=True),
     st.builds(Rename, paths, paths, replace=st.just(True), parents=st.just(True)),
     st.builds(Copy, paths, paths, replace=st.just(True), parents=st.just(True)),
     st.builds(Remove, paths, recursive=st.just(True)),
