@@ -8,6 +8,7 @@ cluster identity before it is used, because on the client's network its address 
 from __future__ import annotations
 
 import asyncio
+import re
 import time
 from collections.abc import Awaitable, Callable
 from typing import Final, Literal, TypeAlias
@@ -61,6 +62,7 @@ async def check_endpoint_path(endpoint: str, probe: Callable[[str], Awaitable[Ur
             raise ConfigError(f"use {candidate} as the endpoint, not {endpoint}, which is a path within that server")
 
 
+_CLOSED_RANGE: Final = re.compile(r"bytes=([0-9]{1,19})-([0-9]{1,19})")
 _DIRECT_READS: Final = "/v1/files/"
 _DIRECT_WRITES: Final = ("/v1/files/", "/v1/dirs/", "/v1/transactions", "/v1/compose")
 
@@ -128,14 +130,14 @@ class DirectRouter:
         return asyncio.get_running_loop().time() - self._discovered_s > limits.CLIENT_SHORTCUT_REST_S_MAX
 
     def _should_discover_members(self, request: Request) -> bool:
-        """Return True if looking up the members' URLs pays off: for a large upload, or after several requests. Routes
+        """Return True if looking up the members' URLs pays off: for a large transfer, or after several requests. Routes
         are also refreshed, because reads do not reveal that the leader has changed or that a member has recovered."""
         if self._is_discovering:
             return False
         is_busy = self._requests >= limits.CLIENT_SHORTCUT_REQUESTS
         if self._leader_url is not None:
             return (is_busy or self._leader_reads) and self._routes_are_stale()
-        return (is_busy or request.upload is not None) and not self._backoff.is_active
+        return (is_busy or _is_large_transfer(request)) and not self._backoff.is_active
 
     async def _discover_members(self, endpoint: str) -> None:
         self._is_discovering, self._requests = True, 0
@@ -205,6 +207,12 @@ def _can_route_directly(request: Request) -> bool:
     is_entry = request.method == "HEAD" and request.target.startswith("/v1/dirs/")
     is_key_listing = request.query.get("order") == "keys"  # other listings may scan far more entries than they return
     return is_entry or is_key_listing or request.target.startswith(_DIRECT_READS)
+
+
+def _is_large_transfer(request: Request) -> bool:
+    """Return True for a large upload, or a read of a range that is at least as long as a chunk."""
+    span = _CLOSED_RANGE.fullmatch(request.headers.get("Range", ""))
+    return request.upload is not None or (span is not None and int(span[2]) - int(span[1]) + 1 >= limits.CHUNK_BYTES)
 
 
 def _accepts_stale_data(request: Request) -> bool:

@@ -115,6 +115,13 @@ async def test_large_upload_goes_to_the_leader_immediately(site: ScriptedCluster
     assert site.leader.seen[0].body == BIG
 
 
+async def test_large_range_is_read_from_a_member_immediately(site: ScriptedCluster, fs: AsyncClient) -> None:
+    site.play(content(b"x"))
+    await fs.read("/f", stop=limits.CHUNK_BYTES - 1)
+    await fs.read("/f", stop=limits.CHUNK_BYTES)
+    assert (len(site.frontend.seen), len(site.leader.seen + site.follower.seen)) == (1, 1)
+
+
 async def test_streamed_writes_stay_with_the_endpoint(site: ScriptedCluster, fs: AsyncClient) -> None:
     await site.write_until_routed(fs)
     site.play(entry(201))
