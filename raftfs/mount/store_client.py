@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Mapping
 from contextlib import aclosing
 from dataclasses import replace
 from functools import cached_property
-from typing import Final, NamedTuple, TypeAlias, TypeVar, cast
+from typing import Final, NamedTuple, TypeAlias
 
 from raftfs import limits
 from raftfs.client import AsyncClient
@@ -15,13 +15,14 @@ from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.staging import ContentStager
 from raftfs.client.http import encoding, responses
 from raftfs.client.http.body import BufferBody
-from raftfs.client.http.download import open_download
+from raftfs.client.http.download import open_download_with_entry
 from raftfs.client.http.multiplexed_transport import MultiplexedTransport
+from raftfs.client.http.pending_read import PendingRead
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import read_response
-from raftfs.client.http.retry import CallDeadline
 from raftfs.client.http.transport import Transport
-from raftfs.errors import Conflict, DeadlineExceeded, RaftfsError, Unavailable, UnknownOutcome
+from raftfs.errors import BadAnswer, Conflict, DeadlineExceeded, RaftfsError, Unavailable, UnknownOutcome
+from raftfs.http.connections.multiplexed_connection import FramedResponse
 from raftfs.models import (
     DelegatedLock,
     DelegationEntry,
@@ -40,14 +41,13 @@ from raftfs.mount.lock_table import LockTarget, RangeLock
 from raftfs.net.tokens import make_key
 from raftfs.outgoing.sessions import NodeResponse
 
-T = TypeVar("T")
-
 MetadataChanges: TypeAlias = dict[str, str | None]
 """Key -> new value, or None to remove the key."""
 
 
 _REVISION_HEADER: Final = "Raftfs-Revision"
 _MULTIPLEXED_READ_BYTES_MAX: Final = 256 * 1024  # a longer response would delay the other requests on the connection
+_LEADER_WAIT_S: Final = 0.1  # then the transport takes over the request, with its timeouts and retries
 
 TRANSIENT_ERRORS: Final = (Unavailable, DeadlineExceeded, UnknownOutcome)
 """Errors after which the same request may succeed later. All other errors are caused by the request itself."""
@@ -74,19 +74,6 @@ class PreparedAppend(NamedTuple):
     changes: MetadataChanges
 
 
-class MountTransport(MultiplexedTransport):
-    """Reads file data from the leader without a read barrier, because the data at a given revision never changes. Reads
-    through the endpoints keep the barrier: they may reach a follower that has not applied that revision yet."""
-
-    async def _attempt(
-        self, request: Request, headers: Mapping[str, str], endpoint: str, deadline: CallDeadline,
-        consume: Callable[[NodeResponse], Awaitable[T]], *, direct: bool = False,
-    ) -> T:  # fmt: skip
-        if direct and "revision" in request.query and "Range" in request.headers:
-            request = replace(request, query={**request.query, "consistency": "bounded"})
-        return await super()._attempt(request, headers, endpoint, deadline, consume, direct=direct)
-
-
 class MountClient(AsyncClient):
     """A client whose results include the store's revision."""
 
@@ -94,8 +81,8 @@ class MountClient(AsyncClient):
     """The revision that a point-in-time mount reads; None for the current state."""
 
     @cached_property
-    def _transport(self) -> Transport:
-        return MountTransport(self.options)  # a program is blocked on each request, so latency matters most
+    def _transport(self) -> MultiplexedTransport:
+        return MultiplexedTransport(self.options)  # a program is blocked on each request, so latency matters most
 
     @cached_property
     def _download_transport(self) -> Transport:
@@ -147,14 +134,45 @@ class MountClient(AsyncClient):
     async def read_version(self, observed: EntryAtRevision, start: int, stop: int) -> bytes:
         """Read a range of the observed version, whatever is at its path now. Raise Pruned if the store no longer has
         that version, and Conflict if the path had a different one at that revision."""
-        query = {"revision": str(observed.revision)}
-        transport = self._transport if stop - start <= _MULTIPLEXED_READ_BYTES_MAX else self._download_transport
-        download = await open_download(transport, observed.entry.path, query, None, start, stop)
+        path, query, byte_range = observed.entry.path, {"revision": str(observed.revision)}, f"bytes={start}-{stop - 1}"
+        transport, pending = self._download_transport, None
+        if stop - start <= _MULTIPLEXED_READ_BYTES_MAX:
+            transport, (pending, response) = self._transport, await self._request_from_leader(observed, byte_range)
+            if isinstance(response, FramedResponse) and (entry := response.entry) is not None:
+                received = entry.revision, entry.start, len(response.body)
+                if received == (observed.entry.revision, start, stop - start):
+                    return response.body
+        _, download = await open_download_with_entry(transport, path, query, byte_range, pending)
         async with aclosing(download):
             if download.pinned.etag != f'"r{observed.entry.revision}"':
-                raise Conflict(f"{observed.entry.path} had a different version at revision {observed.revision}")
-            data = download.as_bytes_or_stream(takes_sockets=False)
-            return data if isinstance(data, bytes) else b"".join([cast(bytes, piece) async for piece in data])
+                raise Conflict(f"{path} had a different version at revision {observed.revision}")
+            if (download.start, download.stop) != (start, stop):
+                raise BadAnswer(f"the response for {path} has a different byte range than requested")
+            return b"".join([piece async for piece in download.chunks()])
+
+    async def _request_from_leader(
+        self, observed: EntryAtRevision, byte_range: str
+    ) -> tuple[PendingRead | None, FramedResponse | Exception | None]:
+        """Request a range on the multiplexed connection to the leader, if any, and wait briefly for the result.
+
+        The data at a revision never changes, so this needs no read barrier. Retries use one, because they may reach a
+        follower that has not applied that revision yet.
+        """
+        loop = asyncio.get_running_loop()
+        result: asyncio.Future[FramedResponse | Exception | None] = loop.create_future()
+
+        def deliver(response: FramedResponse | Exception | None) -> None:
+            if not result.done():
+                result.set_result(response)
+
+        target = f"{encoding.file_url_path(observed.entry.path)}?revision={observed.revision}&consistency=bounded"
+        if (pending := self._transport.start_read("GET", target, byte_range, deliver)) is None:
+            return None, None
+        timer = loop.call_later(_LEADER_WAIT_S, deliver, None)
+        try:
+            return pending, await result
+        finally:
+            timer.cancel()
 
     async def upload_part(self, path: str, data: bytes | bytearray) -> str:
         """Upload data for the file at ``path``, and return the upload's name. The data must not change meanwhile."""

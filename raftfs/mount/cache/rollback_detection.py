@@ -17,13 +17,14 @@ from functools import cached_property
 from typing import Any, Final, TypeVar
 
 from raftfs.client.http.endpoints import LEADER_REQUEST
+from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.request import Request
 from raftfs.client.http.retry import CallDeadline
 from raftfs.client.http.transport import Transport
 from raftfs.errors import DeadlineExceeded, Diverged, UpgradeUnfinished
 from raftfs.http.header_names import REVISION
 from raftfs.models import Bookmark, WatchEvent
-from raftfs.mount.store_client import MountClient, MountTransport
+from raftfs.mount.store_client import EntryAtRevision, MountClient
 from raftfs.outgoing.sessions import NodeResponse
 from raftfs.paths import StorePath
 
@@ -57,7 +58,7 @@ class RollbackGuardedClient(MountClient):
         self._verify_task: asyncio.Task[None] | None = None
 
     @cached_property
-    def _transport(self) -> Transport:
+    def _transport(self) -> MultiplexedTransport:
         return _GuardedMultiplexedTransport(self)  # a program is blocked on each request, so latency matters most
 
     @cached_property
@@ -68,6 +69,10 @@ class RollbackGuardedClient(MountClient):
         if self._verify_task is not None:
             self._verify_task.cancel()
         await super().close()
+
+    async def read_version(self, observed: EntryAtRevision, start: int, stop: int) -> bytes:
+        await self.verify_no_rollback()  # the first attempt bypasses the transport's check
+        return await super().read_version(observed, start, stop)
 
     async def verify_no_rollback(self, within_s: float | None = None) -> None:
         """Raise Diverged if a recent check shows that the store has lost revisions that this client has observed. Raise
@@ -154,5 +159,5 @@ class _RollbackGuardedTransport(Transport):
         return await super()._attempt(request, headers, endpoint, deadline, consume, direct=direct)
 
 
-class _GuardedMultiplexedTransport(_RollbackGuardedTransport, MountTransport):
+class _GuardedMultiplexedTransport(_RollbackGuardedTransport, MultiplexedTransport):
     pass

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import os
 import random
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
 
-from raftfs import limits
-from raftfs.models import Entry
+from raftfs import errors, limits
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.mount.store_client import EntryAtRevision, MountClient
 from tests.mount.conftest import MountProcess, SharedDirectory
-from tests.support.scripted_server import ENTRY, ScriptedServer, content
 
 MIB = 1 << 20
 PAGE_BYTES = 4096
@@ -56,14 +56,38 @@ def test_reads_from_cached_blocks_see_the_end_of_the_file_and_unsaved_writes(pla
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
-async def test_short_reads_skip_the_read_barrier_only_at_the_leader() -> None:
-    observed = EntryAtRevision(Entry.model_validate(ENTRY), 9)
-    async with ScriptedServer() as frontend, ScriptedServer() as leader, MountClient(frontend.url) as store:
-        member = {"id": "n1", "url": leader.url}
-        for server in (frontend, leader):
-            server.leader_info = {"cluster_id": "c", "leader": member, "term": 1, "members": [member], "node": "n1"}
-            server.play(content(b"x", etag='"r7"'))
-        for _ in range(limits.CLIENT_SHORTCUT_REQUESTS):
-            assert await store.read_version(observed, 0, 1) == b"x"
-    assert {seen.target for seen in frontend.seen} == {"/v1/files/f?revision=9"}
-    assert {seen.target for seen in leader.seen} == {"/v1/files/f?revision=9&consistency=bounded"}
+@pytest.fixture
+async def connected(tmp_path: Path) -> AsyncIterator[tuple[InProcessCluster, MountClient, EntryAtRevision]]:
+    """A client with a multiplexed connection to the leader, and a version of a file that has since been replaced."""
+    async with InProcessCluster(tmp_path) as cluster, MountClient(cluster.urls, deadline_s=2.0) as store:
+        await store.write("/a file", b"old data" * 10_000, ack="all")
+        for _ in range(2 * limits.CLIENT_SHORTCUT_REQUESTS):
+            observed = await store.read_entry("/a file")
+        await store.write("/a file", b"new data")
+        assert await store.read_version(observed, 1, 3) == b"ld"
+        yield cluster, store, observed
+
+
+async def test_short_reads_from_the_leader_need_no_read_barrier(
+    connected: tuple[InProcessCluster, MountClient, EntryAtRevision],
+) -> None:
+    cluster, store, observed = connected
+    cluster.network.down |= {"n2", "n3"}
+    assert await store.read_version(observed, 0, 3) == b"old"
+
+
+async def test_short_reads_continue_after_the_leader_stops(
+    connected: tuple[InProcessCluster, MountClient, EntryAtRevision],
+) -> None:
+    cluster, store, observed = connected
+    await cluster.nodes["n1"].stop()
+    cluster.log.set_leader("n2")
+    assert await store.read_version(observed, 0, 3) == b"old"
+
+
+async def test_short_read_of_another_version_is_rejected(
+    connected: tuple[InProcessCluster, MountClient, EntryAtRevision],
+) -> None:
+    _, store, observed = connected
+    with pytest.raises(errors.Conflict):
+        await store.read_version(observed._replace(revision=await store.revision()), 0, 3)
