@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -22,9 +23,9 @@ def is_available() -> bool:
 
 
 @contextmanager
-def mounted_volume(directory: Path) -> Iterator[Path]:
-    """Yield the mount point. All state is in ``directory``, so an installed GlusterFS is not affected."""
-    for name in ("state", "run", "mount"):
+def running_volume(directory: Path) -> Iterator[None]:
+    """Run the volume. All state is in ``directory``, so an installed GlusterFS is not affected."""
+    for name in ("state", "run"):
         (directory / name).mkdir()
     settings = {
         "working-directory": directory / "state",
@@ -38,7 +39,7 @@ def mounted_volume(directory: Path) -> Iterator[Path]:
     }
     options = "".join(f"option {name} {value}\n" for name, value in settings.items())
     (directory / "volfile").write_text(f"volume management\ntype mgmt/glusterd\n{options}end-volume\n")
-    log, mount_point = f"--log-file={directory / 'log'}", directory / "mount"
+    log = f"--log-file={directory / 'log'}"
 
     def gluster(*arguments: object) -> str:
         return processes.output(
@@ -52,10 +53,17 @@ def mounted_volume(directory: Path) -> Iterator[Path]:
         gluster("volume", "create", _VOLUME, "replica", 3, *bricks, "force")
         gluster("volume", "start", _VOLUME)
         try:
-            processes.output(["glusterfs", f"--volfile-server={_HOST}", f"--volfile-id={_VOLUME}", log, mount_point])
-            try:
-                yield mount_point
-            finally:
-                processes.output(["umount", mount_point])
+            yield
         finally:
             gluster("volume", "stop", _VOLUME, "force")
+
+
+@contextmanager
+def mounted(mount_point: Path) -> Iterator[None]:
+    log = f"--log-file={mount_point.parent / 'glusterfs.log'}"
+    processes.output(["glusterfs", f"--volfile-server={_HOST}", f"--volfile-id={_VOLUME}", log, mount_point])
+    try:
+        os.listdir(mount_point)  # waits until the client has connected to the bricks
+        yield
+    finally:
+        processes.output(["umount", mount_point])

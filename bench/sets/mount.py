@@ -8,7 +8,8 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -20,28 +21,28 @@ from raftfs.testing import LocalCluster
 
 _BLOCK_BYTES: Final = 4096
 _GLUSTERFS: Final = "GlusterFS"
+_LARGE_OBJECTS: Final = 5  # the large file's size in large objects; by default it exceeds the mount's read cache
 
 
 def measure(run: Run) -> None:
     with ExitStack() as stack:
         cluster = stack.enter_context(LocalCluster(nodes=3, dir=run.directory / "raftfs"))
-        mount_point, volume = run.subdirectory("mount"), None
+        mounts: dict[str, Callable[[Path], AbstractContextManager[None]]] = {RAFTFS: partial(_mounted, cluster)}
         if gluster.is_available():
             run.result.peers = [_GLUSTERFS]
             run.result.versions[_GLUSTERFS] = processes.version("glusterfs")
-            volume = stack.enter_context(gluster.mounted_volume(run.subdirectory("gluster")))
+            stack.enter_context(gluster.running_volume(run.subdirectory("gluster")))
+            mounts[_GLUSTERFS] = gluster.mounted
+        mount_point = run.subdirectory("mount")
         for number in run.rounds():
             programs = _Programs(run, f"round{number}")
-            with _mounted(cluster, mount_point):
-                programs.write(RAFTFS, mount_point)
-            for read in (programs.read_sequentially, programs.access_randomly):
-                with _mounted(cluster, mount_point):  # a new mount has nothing cached
-                    read(RAFTFS, mount_point)
+            for step in (programs.write, programs.warm_servers, programs.read_sequentially, programs.access_randomly):
+                for system, mounted in mounts.items():
+                    os.sync()  # otherwise one system would wait for the disk writes of the other
+                    with mounted(mount_point):  # a new mount has nothing cached
+                        step(system, mount_point)
             with _mounted(cluster, mount_point, "-o", "writeback"):
                 programs.extract("raftfs, `-o writeback`", mount_point / f"writeback{number}")
-            if volume:
-                for step in (programs.write, programs.read_sequentially, programs.access_randomly):
-                    step(_GLUSTERFS, volume)
 
 
 @contextmanager
@@ -51,6 +52,7 @@ def _mounted(cluster: LocalCluster, mount_point: Path, *options: str) -> Iterato
         try:
             processes.wait_for(lambda: process.poll() is not None or os.path.ismount(mount_point), "the mount")
             verify(os.path.ismount(mount_point), "raftfs mount failed")
+            os.listdir(mount_point)
             yield
         finally:
             process.terminate()
@@ -63,13 +65,15 @@ class _Programs:
         self._run, self._name, self._local = run, name, run.subdirectory(name)
         self._tree = trees.create(self._local / "tree", trees.small_sizes(run.options.tree_files))
         processes.output(["tar", "--create", "--file", self._local / "tree.tar", "--directory", self._tree, "."])
-        self._large = os.urandom(run.options.large_mib * MIB)
-        (self._local / "large").write_bytes(self._large)
+        self._large = os.urandom(_LARGE_OBJECTS * run.options.large_mib * MIB)
 
     def extract(self, system: str, target: Path) -> None:
         target.mkdir(parents=True)
         files = self._run.options.tree_files
-        seconds = _time_command("tar", "--extract", "--file", self._local / "tree.tar", "--directory", target)
+        started = time.perf_counter()
+        processes.output(["tar", "--extract", "--file", self._local / "tree.tar", "--directory", target])
+        _fsync_directory(target)  # saves what ``-o writeback`` has deferred
+        seconds = time.perf_counter() - started
         self._run.record(f"`tar x` of {files:,} small files", "files/s", system, Sample(files / seconds))
         verify(trees.digests(target) == trees.digests(self._tree), "tar extracted a different tree")
 
@@ -80,12 +84,19 @@ class _Programs:
         processes.output([*git, "init", "--quiet"])
         processes.output([*git, "add", "."])
         self._run.record("`git status` of them", "s", system, Sample(_time_command(*git, "status", "--short")))
-        seconds = _time_command("dd", f"if={self._local / 'large'}", f"of={directory / 'large'}", "bs=1M", "conv=fsync")
-        self._record_transfer("Sequential write", system, seconds)
+        started = time.perf_counter()
+        with (directory / "large").open("wb") as file:
+            for start in range(0, len(self._large), MIB):
+                file.write(self._large[start : start + MIB])
+            os.fsync(file.fileno())
+        self._record_transfer("Sequential write", system, time.perf_counter() - started)
+
+    def warm_servers(self, system: str, mount_point: Path) -> None:
+        """Read the large file once, so that the servers of both systems have it in their page cache."""
+        verify((mount_point / self._name / "large").read_bytes() == self._large, f"{system} stored different content")
 
     def read_sequentially(self, system: str, mount_point: Path) -> None:
         path = mount_point / self._name / "large"
-        _drop_cached_pages(path)
         started = time.perf_counter()
         subprocess.run(["cat", path], stdout=subprocess.DEVNULL, check=True)
         self._record_transfer("Sequential read", system, time.perf_counter() - started)
@@ -93,7 +104,6 @@ class _Programs:
 
     def access_randomly(self, system: str, mount_point: Path) -> None:
         path = mount_point / self._name / "large"
-        _drop_cached_pages(path)
         with path.open("rb", buffering=0) as file:
 
             def read(offset: int) -> None:
@@ -101,16 +111,21 @@ class _Programs:
                 verify(data == self._large[offset : offset + _BLOCK_BYTES], "a block has different content")
 
             self._record_blocks("Random 4 KiB reads", system, read)
+        written: dict[int, bytes] = {}
         with path.open("r+b", buffering=0) as file:
 
             def write(offset: int) -> None:
-                os.pwrite(file.fileno(), os.urandom(_BLOCK_BYTES), offset)
+                written[offset] = os.urandom(_BLOCK_BYTES)
+                os.pwrite(file.fileno(), written[offset], offset)
                 os.fsync(file.fileno())
 
             self._record_blocks("Random 4 KiB writes with fsync", system, write)
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+            for offset, data in written.items():
+                verify(os.pread(file.fileno(), _BLOCK_BYTES, offset) == data, "a written block has different content")
 
     def _record_transfer(self, workload: str, system: str, seconds: float) -> None:
-        name = f"{workload} of {self._run.options.large_mib} MiB"
+        name = f"{workload} of {len(self._large) // MIB} MiB"
         self._run.record(name, "MB/s", system, Sample(len(self._large) / 1e6 / seconds))
 
     def _record_blocks(self, workload: str, system: str, access: Callable[[int], None]) -> None:
@@ -129,6 +144,9 @@ def _time_command(*command: object) -> float:
     return time.perf_counter() - started
 
 
-def _drop_cached_pages(path: Path) -> None:
-    with path.open("rb") as file:
-        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+def _fsync_directory(path: Path) -> None:
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
