@@ -1,8 +1,8 @@
 """GET and HEAD on the fast path of a node.
 
-Requests that arrive in the same event loop iteration share one read barrier. Their chunks are then read together, in
-one worker thread. A chunk that is not in the page cache, or is missing or corrupt, is left to the slow path, which
-continues with the version that was opened here.
+Requests that arrive at about the same time share one read barrier. Their chunks are then read together, in one worker
+thread. A chunk that is not in the page cache, or is missing or corrupt, is left to the slow path, which continues with
+the version that was opened here.
 """
 
 from __future__ import annotations
@@ -50,7 +50,9 @@ class FastPathReads:
 
     def __init__(self, service: Service) -> None:
         self._service = service
-        self._queued: dict[Consistency, list[_QueuedRead]] = {}  # in this event loop iteration
+        self._queued: dict[Consistency, list[_QueuedRead]] = {}  # for the next barrier
+        self._latest_batch: asyncio.Task[None] | None = None
+        self._chunk_reads: list[_ChunkRead] = []  # the first ones are in a worker thread
 
     def __repr__(self) -> str:
         return f"<FastPathReads, {sum(map(len, self._queued.values()))} waiting>"
@@ -59,10 +61,15 @@ class FastPathReads:
         consistency: Consistency = "bounded" if call.request.query_contains("consistency=bounded") else "linearizable"
         if consistency not in self._queued:
             self._queued[consistency] = []
-            self._service.context.background.spawn(self._serve_queued(consistency), "fast-path reads")
+            previous = self._latest_batch if consistency == "linearizable" else None
+            batch = self._service.context.background.spawn(self._serve_queued(consistency, previous), "fast-path reads")
+            if consistency == "linearizable":
+                self._latest_batch = batch
         self._queued[consistency].append((call, caller))
 
-    async def _serve_queued(self, consistency: Consistency) -> None:
+    async def _serve_queued(self, consistency: Consistency, previous: asyncio.Task[None] | None) -> None:
+        if previous is not None and not previous.done():  # no new round would start sooner, so let the batch grow
+            await asyncio.wait((previous,), timeout=limits.PIPELINE_INTERVAL_S)
         queued = self._queued.pop(consistency)
         try:
             reads = [read async for some in _in_slices(queued) for read in self._reject_oversized(some)]
@@ -72,15 +79,16 @@ class FastPathReads:
             timeout_s = min(limits.READ_TRY_S, *(call.request.timeout_s / 2 for call, _ in reads))
             options = ReadOptions(consistency, timeout_s=timeout_s)
             age_ms = await self._service.read_gate.authorize_and_wait(None, options)
-            await self._read_chunks(
-                [read async for some in _in_slices(reads) for read in self._look_up(some, consistency, age_ms)]
-            )
+            async for some in _in_slices(reads):
+                self._queue_chunk_reads(self._look_up(some, consistency, age_ms))
         except Exception:  # the slow path will hit the same error
             for call, _ in queued:
                 call.fall_back_to_slow_path()  # does nothing if the call already has its response
 
     def _reject_oversized(self, reads: Sequence[_QueuedRead]) -> list[_QueuedRead]:
         """Have the senders retry over HTTP if a response will not fit into its frame. Return the other reads."""
+        if all(call.request.is_head or call.request.frame_bytes_max is None for call, _ in reads):
+            return list(reads)
         reader, remaining = self._service.reader, []
         with reader.transaction():
             for call, caller in reads:
@@ -125,22 +133,28 @@ class FastPathReads:
         else:
             _send(call, head_response(stat, info, call.request), b"")
 
-    async def _read_chunks(self, reads: list[_ChunkRead]) -> None:
-        if not reads:
-            return
+    def _queue_chunk_reads(self, reads: list[_ChunkRead]) -> None:
+        if reads and not self._chunk_reads:
+            self._service.context.background.spawn(self._read_chunks(), "fast-path chunk reads")
+        self._chunk_reads += reads
+
+    async def _read_chunks(self) -> None:
+        """Serve the queued chunk reads in one thread at a time. More threads would only compete for the GIL."""
+        queue = self._chunk_reads
         try:
-            async with asyncio.timeout(limits.SLOW_S):  # the disk may have stalled
-                while reads:
-                    some = reads[:_CHUNK_READS_AT_ONCE]
-                    for read, data in zip(some, await self._service.context.workers.run(_read_all, some), strict=True):
-                        if data is None:
-                            _continue_on_slow_path(read.call, read.opened)
-                        else:
-                            read.send(data)
-                    del reads[:_CHUNK_READS_AT_ONCE]
+            while reads := queue[:_CHUNK_READS_AT_ONCE]:
+                async with asyncio.timeout(limits.SLOW_S):  # if the disk has stalled, the slow path enforces deadlines
+                    found = await self._service.context.workers.run(_read_all, reads)
+                for read, data in zip(reads, found, strict=True):
+                    if data is None:
+                        _continue_on_slow_path(read.call, read.opened)
+                    else:
+                        read.send(data)
+                del queue[: len(reads)]
         finally:
-            for read in reads:
+            for read in queue:
                 _continue_on_slow_path(read.call, read.opened)
+            queue.clear()
 
 
 async def _in_slices(reads: Sequence[_QueuedRead]) -> AsyncIterator[Sequence[_QueuedRead]]:
