@@ -42,20 +42,20 @@ def read_verified_range(
     return data[start - offset : stop - offset]
 
 
-def store(path: str, digest: bytes, data: bytes) -> None:
+def store(file: str | int, digest: bytes, data: bytes | memoryview) -> None:
     """Try to store the checksums of a whole chunk. The caller must have verified ``data`` against ``digest``."""
     if sys.platform == "linux" and len(data) > BLOCK_BYTES:
         with suppress(OSError):
-            os.setxattr(path, ATTRIBUTE, _compute_block_checksums(digest, 0, data))
+            os.setxattr(file, ATTRIBUTE, _compute_block_checksums(digest, 0, data))
 
 
-def _compute_block_checksums(digest: bytes, offset: int, data: bytes) -> bytes:
+def _compute_block_checksums(digest: bytes, offset: int, data: bytes | memoryview) -> bytes:
     """Return the checksums of the blocks in ``data``, which starts at ``offset`` in its chunk. Each one also covers the
     digest and the block's offset, so that another chunk's file does not pass with its own checksums."""
     checksums = []
     for start in range(0, len(data), BLOCK_BYTES):
         seed = google_crc32c.value(digest + (offset + start).to_bytes(4, "little"))
-        checksums.append(_CHECKSUM.pack(google_crc32c.extend(seed, data[start : start + BLOCK_BYTES])))
+        checksums.append(_CHECKSUM.pack(google_crc32c.extend(seed, bytes(data[start : start + BLOCK_BYTES]))))
     return b"".join(checksums)
 
 

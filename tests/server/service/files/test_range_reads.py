@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from raftfs import limits
 from raftfs.disk.space import Space
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.chunks.block_checksums import ATTRIBUTE, BLOCK_BYTES
@@ -84,6 +85,14 @@ async def test_first_range_read_stores_the_checksums_and_a_whole_read_does_not(t
     assert ATTRIBUTE not in os.listxattr(file)
     assert await read_range(three) == DATA[START:STOP]
     assert three.stores["n2"].read_range(DIGEST, 0, 10) == DATA[:10]
+
+
+async def test_only_the_leader_stores_checksums_with_a_large_chunk(three: FakeCluster) -> None:
+    data = os.urandom(limits.READ_BLOCKS_BYTES_MAX + 1)
+    await three.put("/f", data)
+    await until(lambda: all(three.digests(name) for name in three.names))
+    found = [three.stores[name].read_range(hash_chunk(data), START, len(data)) for name in ("n1", "n2")]
+    assert found == [data[START:], None]
 
 
 async def test_corruption_in_another_block_is_repaired_when_that_block_is_read(three: FakeCluster, file: Path) -> None:
