@@ -1,8 +1,8 @@
 """GET and HEAD on the fast path of a node.
 
 Requests that arrive at about the same time share one read barrier. Their chunks are then read together, in one worker
-thread. A chunk that is not in the page cache, or is missing or corrupt, is left to the slow path, which continues with
-the version that was opened here.
+thread. A read that has to wait for the disk gets a thread of its own. A missing or corrupt chunk is left to the slow
+path, which continues with the version that was opened here.
 """
 
 from __future__ import annotations
@@ -37,11 +37,11 @@ _QueuedRead = tuple[FastPathCall, "Caller | None"]
 
 
 class _ChunkRead(NamedTuple):
-    """A GET whose content is in chunks. ``read`` blocks, and ``send`` responds with its result."""
+    """A GET whose content is in chunks. ``read``: see ``prepare_local_read``. ``send`` responds with its result."""
 
     call: FastPathCall
     opened: OpenFile
-    read: Callable[[], bytes | None]
+    read: Callable[[bool], bytes | None]
     send: Callable[[bytes], None]
 
 
@@ -144,10 +144,10 @@ class FastPathReads:
         try:
             while reads := queue[:_CHUNK_READS_AT_ONCE]:
                 async with asyncio.timeout(limits.SLOW_S):  # if the disk has stalled, the slow path enforces deadlines
-                    found = await self._service.context.workers.run(_read_all, reads)
+                    found = await self._service.context.workers.run(_read_cached, reads)
                 for read, data in zip(reads, found, strict=True):
                     if data is None:
-                        _continue_on_slow_path(read.call, read.opened)
+                        self._service.context.background.spawn(self._read_from_disk(read), "fast-path disk read")
                     else:
                         read.send(data)
                 del queue[: len(reads)]
@@ -155,6 +155,15 @@ class FastPathReads:
             for read in queue:
                 _continue_on_slow_path(read.call, read.opened)
             queue.clear()
+
+    async def _read_from_disk(self, read: _ChunkRead) -> None:
+        try:
+            async with asyncio.timeout(limits.SLOW_S):
+                data = await self._service.context.workers.run(read.read, False)
+            if data is not None:
+                read.send(data)
+        finally:
+            _continue_on_slow_path(read.call, read.opened)  # does nothing if the call already has its response
 
 
 async def _in_slices(reads: Sequence[_QueuedRead]) -> AsyncIterator[Sequence[_QueuedRead]]:
@@ -185,7 +194,7 @@ def _start_get(call: FastPathCall, opened: OpenFile) -> _ChunkRead | None:
             send(data)
             return None
         if call.try_reserve_memory(stop - start):
-            return _ChunkRead(call, opened, opened.prepare_cached_read(start, stop), send)
+            return _ChunkRead(call, opened, opened.prepare_local_read(start, stop), send)
     _continue_on_slow_path(call, opened)
     return None
 
@@ -207,8 +216,8 @@ def _send(call: FastPathCall, response: Response, body: bytes) -> None:
     call.respond(response, encode_response(response))
 
 
-def _read_all(reads: Sequence[_ChunkRead]) -> list[bytes | None]:
-    return [one.read() for one in reads]
+def _read_cached(reads: Sequence[_ChunkRead]) -> list[bytes | None]:
+    return [one.read(True) for one in reads]
 
 
 def _continue_on_slow_path(call: FastPathCall, opened: OpenFile) -> None:

@@ -16,6 +16,7 @@ import pytest
 
 from raftfs import AsyncClient, limits
 from raftfs.client.gateway_client import GatewayClient
+from raftfs.disk.portability import drop_page_cache
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.http import HttpServer
 from raftfs.http.connections.multiplexed_connection import (
@@ -122,6 +123,16 @@ async def test_chunks_are_sent_with_an_entry_unless_there_are_conditions(cluster
         assert (found.status, found.body, found.entry.size, found.entry.metadata) == (200, MEDIUM, 200_000, {"a": "ö"})
         assert (await sender.get("medium", **{"If-None-Match": "*"})).status == 304
         assert ("Content-Range", "bytes */200000") in (await sender.get("medium", Range="bytes=200000-")).headers
+
+
+async def test_chunk_that_is_not_in_the_page_cache_stays_on_the_fast_path(
+    cluster: InProcessCluster, tmp_path: Path
+) -> None:
+    with chunk_path(tmp_path / "n1" / "chunks", hash_chunk(MEDIUM)).open("rb") as file:
+        drop_page_cache(file.fileno(), 65536)
+    async with frame_sender(cluster.urls[0]) as sender:
+        found = await sender.get("medium")
+    assert (found.body, found.entry is not None) == (MEDIUM, True)
 
 
 async def test_range_across_chunks_stays_on_the_fast_path_once_they_are_verified(tmp_path: Path) -> None:

@@ -267,7 +267,7 @@ def test_chunk_that_failed_verification_is_never_returned_later(tmp_path: Path, 
         assert chunk_file(tmp_path, DIGEST).exists()
         assert store.open_if_known_intact(DIGEST) is None
         assert store.read_range(DIGEST, 0, 10) is None
-        assert store.read_cached(DIGEST, len(DATA), 0, len(DATA)) is None
+        assert store.try_read(DIGEST, len(DATA), 0, len(DATA), cached_only=False) is None
 
 
 def test_put_replaces_a_corrupt_file(store: ChunkStore, tmp_path: Path) -> None:

@@ -95,11 +95,11 @@ class _PieceRange(msgspec.Struct, frozen=True):
         return apply_patches(data, self.piece.offset + self.start, self.piece.patches)
 
 
-def _read_cached_pieces(store: ChunkStore, parts: list[_PieceRange]) -> bytes | None:
+def _read_local_pieces(store: ChunkStore, parts: list[_PieceRange], cached_only: bool) -> bytes | None:
     found = []
     for part in parts:
         piece = part.piece
-        data = piece.data or store.read_cached(piece.chunk.digest, piece.length, part.start, part.stop)
+        data = piece.data or store.try_read(piece.chunk.digest, piece.length, part.start, part.stop, cached_only)
         if data is None:
             return None
         patched = part.extract_patched_bytes(data)
@@ -170,11 +170,11 @@ class OpenFile:
         """Return bytes [start, stop), which must be in range, if the file is stored inline; otherwise None."""
         return None if self._version.data is None else self._version.data[start:stop]
 
-    def prepare_cached_read(self, start: int, stop: int) -> Callable[[], bytes | None]:
+    def prepare_local_read(self, start: int, stop: int) -> Callable[[bool], bytes | None]:
         """Look up the non-empty range [start, stop), and return a blocking function that reads and verifies it. That
-        function returns None unless all of it is intact in this node's page cache; ``read`` handles every other case,
-        including a chunk that was deleted meanwhile. Raises Pruned, CorruptContent."""
-        return partial(_read_cached_pieces, self._replicas.store, self._look_up_piece_ranges(start, stop))
+        function returns None unless all of it is intact on this node (in the page cache, if its argument is True).
+        ``read`` handles every other case, including a chunk deleted meanwhile. Raises Pruned, CorruptContent."""
+        return partial(_read_local_pieces, self._replicas.store, self._look_up_piece_ranges(start, stop))
 
     async def _stream_bytes(self, start: int, stop: int) -> AsyncGenerator[bytes, None]:
         if (data := self.read_inline(start, stop)) is not None:
