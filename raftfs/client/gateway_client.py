@@ -16,7 +16,8 @@ from raftfs.client.async_client import AsyncClient
 from raftfs.client.http import encoding
 from raftfs.client.http.download import Download, open_download_with_entry
 from raftfs.client.http.multiplexed_transport import MultiplexedTransport
-from raftfs.client.http.pending_read import PendingRead, PendingWrite, ResponseCallback
+from raftfs.client.http.pending_read import PendingRead, ResponseCallback
+from raftfs.client.http.pending_write import PendingWrite
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import parse_entry, read_response, read_response_as_model
 from raftfs.client.http.upload_relay import relay_upload

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Final, TypeAlias, TypeVar
 
 from raftfs import http, limits
-from raftfs.client.http.pending_read import PendingWrite
+from raftfs.client.http.pending_write import PendingWrite
 from raftfs.errors import RaftfsError
 from raftfs.http import Response, header_names
 from raftfs.http.connections.multiplexed_connection import FramedResponse

@@ -19,7 +19,8 @@ from yarl import URL
 
 from raftfs import limits
 from raftfs.client.http.body import BytesBody
-from raftfs.client.http.pending_read import PendingRead, PendingWrite, ResponseCallback
+from raftfs.client.http.pending_read import PendingRead, ResponseCallback
+from raftfs.client.http.pending_write import PendingWrite
 from raftfs.client.http.request import Request
 from raftfs.client.http.retry import CallDeadline
 from raftfs.client.http.send_watchdog import BodySender

@@ -3,20 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import TypeAlias
 
 import msgspec
 from msgspec.structs import replace
 
-from raftfs.client.http.body import BytesBody
 from raftfs.client.http.encoding import content_headers
-from raftfs.client.http.request import Request
 from raftfs.http import header_names
-from raftfs.http.connections.multiplexed_connection import FramedResponse, encode_headers
+from raftfs.http.connections.multiplexed_connection import FramedResponse
 from raftfs.http.fast_path import FramedEntry
 from raftfs.net.headers import ENTRY_HEADERS
-from raftfs.net.tokens import make_key
 from raftfs.outgoing.buffered_response import BufferedResponse
 from raftfs.outgoing.multiplexing import MultiplexedConnection, ResponseDeadline
 
@@ -89,25 +86,3 @@ def _entry_headers(entry: FramedEntry, response: FramedResponse) -> list[tuple[s
     if response.status == 206:
         headers["Content-Range"] = f"bytes {entry.start}-{entry.start + len(response.body) - 1}/{entry.size}"
     return list(headers.items())
-
-
-class PendingWrite(PendingRead):
-    """A PUT of ``data`` or, if that is None, a DELETE in flight to the leader. ``headers`` describe the file, and
-    ``common_headers`` are the transport's."""
-
-    __slots__ = ("_data", "_file_target", "_headers", "_key")
-
-    def __init__(
-        self, connection: MultiplexedConnection, target: str, headers: Mapping[str, str], data: bytes | None,
-        common_headers: list[tuple[str, str]], on_response: ResponseCallback,
-    ) -> None:  # fmt: skip
-        self._file_target, self._headers, self._data, self._key = target, headers, data, make_key()
-        method, lines = "DELETE" if data is None else "PUT", encode_headers([*common_headers, *headers.items()])
-        super().__init__(connection, method, f"{target}?forward=never", lines, on_response, data or b"", self._key)
-
-    def as_request(self) -> Request:
-        """Return a request whose first attempt is this write, and whose retries carry the same idempotency key."""
-        return Request(
-            self._method, self._file_target, headers={**self._headers, "Idempotency-Key": self._key},
-            body=None if self._data is None else BytesBody(self._data), mutation=True, pending_read=self,
-        )  # fmt: skip

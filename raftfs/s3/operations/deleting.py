@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from raftfs import errors, limits, paths
 from raftfs.client.api.transactions import Transaction
-from raftfs.client.http.pending_read import PendingWrite
+from raftfs.client.http.pending_write import PendingWrite
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.limits import REVISIONS_MAX, TRANSACTION_OPERATIONS_MAX

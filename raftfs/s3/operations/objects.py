@@ -6,7 +6,7 @@ import re
 from typing import Final, NamedTuple
 
 from raftfs import errors, limits
-from raftfs.client.http.pending_read import PendingWrite
+from raftfs.client.http.pending_write import PendingWrite
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.http.request import is_digits

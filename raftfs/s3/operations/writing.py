@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from raftfs import errors, paths
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.gateway_client import GatewayClient
-from raftfs.client.http.pending_read import PendingWrite
+from raftfs.client.http.pending_write import PendingWrite
 from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.errors import RaftfsError
 from raftfs.limits import BUFFERED_BODIES_BYTES_MAX, BUFFERED_BODY_BYTES_MAX, CHUNK_BYTES, PLAIN_BODY_BYTES_MAX
