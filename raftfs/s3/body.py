@@ -105,10 +105,12 @@ class VerifiedBody:
                 )
 
     async def _decode_aws_chunked(self) -> AsyncIterator[bytes]:
-        """Yield the data of an ``aws-chunked`` body. Each chunk is a line ``SIZE[;chunk-signature=...]`` and data."""
+        """Yield the data of an ``aws-chunked`` body. Each chunk is a line ``SIZE[;chunk-signature=...]`` and data.
+        Chunks that arrived together are yielded together, because each piece costs a write to the node."""
         assert self._streaming_mode is not None
         signed, has_trailer = self._streaming_mode
         source, previous = _BufferedReader(self._body), self._signer.seed_signature
+        decoded: list[memoryview] = []
         while True:
             size, signature = _parse_chunk_header(await source.read_line())
             digest = hashlib.sha256() if signed else None
@@ -118,13 +120,18 @@ class VerifiedBody:
                 remaining -= len(piece)
                 if digest is not None:
                     digest.update(piece)
-                yield piece
+                if decoded and decoded[-1].obj is not piece.obj:
+                    yield b"".join(decoded)
+                    decoded.clear()
+                decoded.append(piece)
             if digest is not None:
                 previous = self._verify_signature(signature, "PAYLOAD", previous, EMPTY_SHA256, digest.hexdigest())
             if not size:
                 break
             if await source.read_line():
                 raise S3Error("IncompleteBody", "A chunk of the request body is longer than its declared size")
+        if decoded:
+            yield b"".join(decoded)
         await self._read_and_verify_trailer(source, previous if signed and has_trailer else None)
 
     def _verify_signature(self, signature: str, kind: str, *lines: str) -> str:
@@ -167,11 +174,12 @@ class _BufferedReader:
 
     def __init__(self, body: RequestBody) -> None:
         self._pieces, self._buffer = aiter(body), b""
+        self._start = 0  # of the unread bytes in the buffer
 
     async def _try_fill_buffer(self) -> bool:
         """Append the next piece to the buffer. Return False at the end of the body."""
         piece = await anext(self._pieces, b"")
-        self._buffer += piece
+        self._buffer, self._start = self._buffer[self._start :] + piece, 0
         return bool(piece)
 
     async def read_line(self) -> bytes:
@@ -182,21 +190,22 @@ class _BufferedReader:
 
     async def read_line_or_none(self) -> bytes | None:
         """Return the next line without its line break, or None at the end of the body."""
-        while (end := self._buffer.find(b"\n")) < 0:
-            if len(self._buffer) > _LINE_BYTES_MAX:
+        while (end := self._buffer.find(b"\n", self._start)) < 0:
+            if len(self._buffer) - self._start > _LINE_BYTES_MAX:
                 raise S3Error("InvalidRequest", "the body is not encoded as aws-chunked")
             if not await self._try_fill_buffer():
                 if not self._buffer:
                     return None
                 raise S3Error("IncompleteBody")
-        line, self._buffer = self._buffer[:end], self._buffer[end + 1 :]
+        line, self._start = self._buffer[self._start : end], end + 1
         return line.removesuffix(b"\r")
 
-    async def read_some(self, limit: int) -> bytes:
+    async def read_some(self, limit: int) -> memoryview:
         """Return between 1 and ``limit`` bytes."""
-        if not self._buffer and not await self._try_fill_buffer():
+        if self._start == len(self._buffer) and not await self._try_fill_buffer():
             raise S3Error("IncompleteBody")
-        piece, self._buffer = self._buffer[:limit], self._buffer[limit:]
+        piece = memoryview(self._buffer)[self._start : self._start + limit]
+        self._start += len(piece)
         return piece
 
 
