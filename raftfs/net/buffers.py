@@ -1,8 +1,9 @@
-"""Memory buffers for whole chunks."""
+"""Memory buffers for whole chunks and files."""
 
 from __future__ import annotations
 
 import ctypes
+import io
 import mmap
 import sys
 import weakref
@@ -43,6 +44,20 @@ def new_buffer(size: int) -> memoryview:
 def free_idle_buffers() -> None:
     """Return the memory that awaits reuse to the operating system."""
     _idle_mappings.clear()
+
+
+def new_bytes_writer(size: int) -> io.BytesIO:
+    """Return a file to which exactly ``size`` bytes must be written. Its ``getvalue`` then returns them without a copy,
+    which takes half the memory of joining pieces. Uses huge pages if available."""
+    writer = io.BytesIO(bytes(size))
+    if sys.platform == "linux" and size >= 2 * _HUGE_PAGE_BYTES:
+        with writer.getbuffer() as view:
+            address = ctypes.addressof(ctypes.c_char.from_buffer(view))
+        skipped = -address % mmap.PAGESIZE
+        ctypes.CDLL(None).madvise(
+            ctypes.c_void_p(address + skipped), ctypes.c_size_t(size - skipped), mmap.MADV_HUGEPAGE
+        )
+    return writer
 
 
 def _map_memory(size: int, *, huge_from: int) -> mmap.mmap:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import tracemalloc
+
 from raftfs.limits import CHUNK_BYTES
-from raftfs.net.buffers import free_idle_buffers, new_buffer
+from raftfs.net.buffers import free_idle_buffers, new_buffer, new_bytes_writer
 
 
 def test_memory_is_reused_only_after_its_last_slice_is_dropped() -> None:
@@ -16,3 +18,17 @@ def test_memory_is_reused_only_after_its_last_slice_is_dropped() -> None:
     assert new_buffer(CHUNK_BYTES)[-4:] == b"used"
     free_idle_buffers()
     assert new_buffer(CHUNK_BYTES)[-4:] == bytes(4)
+
+
+def test_written_bytes_are_returned_without_a_copy() -> None:
+    piece = b"0123456789" * 100_000
+    tracemalloc.start()
+    try:
+        with new_bytes_writer(10 * len(piece)) as writer:
+            writer.writelines([piece] * 10)
+            data = writer.getvalue()
+        peak_bytes = tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+    assert data == piece * 10
+    assert peak_bytes < 11 * len(piece)

@@ -27,6 +27,7 @@ from raftfs.client.options import check_duration
 from raftfs.disk.file_attributes import MODE, is_executable
 from raftfs.errors import BadAnswer, Conflict, DeadlineExceeded, IsADirectory, RangeNotSatisfiable, Unavailable
 from raftfs.models import Entry
+from raftfs.net.buffers import new_bytes_writer
 from raftfs.net.file_parts import SocketPart
 from raftfs.outgoing.sessions import NodeResponse, detach_socket, read_next_body_bytes, response_url
 from raftfs.paths import StorePath
@@ -124,8 +125,12 @@ class Download:
                 self._disconnect()
 
     async def read_all(self) -> bytes:
-        data = self._take_if_complete()
-        return b"".join([chunk async for chunk in self.chunks()]) if data is None else data
+        if (data := self._take_if_complete()) is not None:
+            return data
+        with new_bytes_writer(self.stop - self.start) as result:
+            async for chunk in self.chunks():
+                result.write(chunk)
+            return result.getvalue()
 
     def as_bytes_or_stream(self, *, takes_sockets: bool) -> bytes | AsyncGenerator[bytes | SocketPart, None]:
         """Return the data as the body of a server's response: as bytes if all of it has arrived, otherwise as an
