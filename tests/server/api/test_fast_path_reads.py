@@ -205,12 +205,12 @@ async def test_responses_that_nobody_reads_hold_bounded_memory(cluster: InProces
     async with HttpServer(app, "127.0.0.1:0", grace_s=0.1, fast_path=app.fast_path) as server:
         memory = server.dispatcher.response_memory
         if is_multiplexed:
-            async with frame_sender(server.url) as sender:
-                for _ in range(200):  # far more than the kernel buffers
-                    sender.send("mebibyte", MIB)
+            async with frame_sender(server.url) as sender, frame_sender(server.url) as second:
+                while not memory.is_full or app.metrics.in_flight:
+                    if not memory.is_full:
+                        sender.send("mebibyte", MIB)
                     await asyncio.sleep(0.002)
-                await until(lambda: not app.metrics.in_flight or memory.is_full)
-                assert memory.is_full
+                assert (await second.get("medium")).status == 0
         else:
             with socket.create_connection(("127.0.0.1", int(server.url.rpartition(":")[2]))) as client:
                 client.sendall(request("GET", "/v1/files/mebibyte") * 50)
