@@ -28,6 +28,7 @@ from raftfs.server.state import (
     CommitFile,
     Copy,
     Envelope,
+    Grant,
     MakeDirectory,
     Operation,
     Reader,
@@ -35,6 +36,8 @@ from raftfs.server.state import (
     Rename,
     SetMetadata,
     StateMachine,
+    TokenCreate,
+    TokenRevoke,
     Transaction,
     UploadBegin,
     UploadChunk,
@@ -495,11 +498,15 @@ def test_grouping_of_entries_into_transactions_changes_nothing(
 
 
 def test_full_disk_keeps_the_entries_before_the_one_that_does_not_fit(driver: Driver) -> None:
+    """The failed transaction has seen the token revoked, which must not affect the retry of the earlier entry."""
     driver.put("/f", b"1")
+    driver.do(TokenCreate("ci", [Grant("writer", "/")], bytes(32)))
     db, first = driver.machine._db, driver.machine.applied_index + 1
     db.execute(f"PRAGMA max_page_count = {db.execute('PRAGMA page_count').fetchone()[0]}")
     big = [encode(Envelope(CommitFile(f"/big{number}", 200, data=bytes(200)), 1)) for number in range(100)]
-    entries = [CommittedEntry(first, 1, [encode(Envelope(MakeDirectory("/d"), 1))]), CommittedEntry(first + 1, 1, big)]
+    revoked = [encode(Envelope(TokenRevoke("ci"), 1)), encode(Envelope(Remove("/f"), 1, token=1))]
+    fitting = [encode(Envelope(MakeDirectory("/d"), 1, token=1))]
+    entries = [CommittedEntry(first, 1, fitting), CommittedEntry(first + 1, 1, revoked + big)]
     assert [results[0].code for results in StateApplier(driver.machine).apply(entries)] == [Code.CREATED]
     assert driver.machine.applied_index == first
     assert driver.list_paths("/") == ["/d", "/f"]

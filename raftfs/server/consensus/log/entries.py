@@ -15,7 +15,7 @@ from raftfs.server.consensus.log.segments import ENTRY_DATA_BYTES_MAX
 
 NO_OP: Final = b"\x01"  # the entry that PySyncObj appends at the start of a term
 COMMANDS_TYPE: Final = 0x10  # first byte of a command batch; PySyncObj does not know this type and ignores it
-_APPLY_ENTRIES_MAX: Final = 64  # per transaction; the byte limit below is approximate
+_APPLY_ENTRIES_MAX: Final = 64  # per call of the applier; the byte limit below is approximate
 _APPLY_BYTES_MAX: Final = 4 * 1024 * 1024
 
 _COMMANDS_PREFIX: Final = bytes([COMMANDS_TYPE])
@@ -41,7 +41,7 @@ def decode_entry(journal: Journal, index: int) -> CommittedEntry:
 
 
 def decode_entries(journal: Journal, first: int, last: int) -> list[CommittedEntry]:
-    """Return the entries from ``first`` to ``last``, or a prefix of them if they are too many for one transaction."""
+    """Return the entries from ``first`` to ``last``, or a prefix of them if they are too many to apply at once."""
     entries, size = list[CommittedEntry](), 0
     for index in range(first, min(last, first + _APPLY_ENTRIES_MAX - 1) + 1):
         entry = decode_entry(journal, index)
