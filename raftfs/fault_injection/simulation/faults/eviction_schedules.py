@@ -21,7 +21,7 @@ from raftfs.fault_injection.simulation.environment.network import SimNetwork
 from raftfs.fault_injection.simulation.environment.node import SimNode
 from raftfs.fault_injection.simulation.workloads.placement import propose_placement, request_member_removal
 from raftfs.server.chunks import FOLDERS, GarbageCollectionReport, hash_chunk
-from raftfs.server.service.chunk_replication.push import PushResult
+from raftfs.server.service.chunk_replication.push import ChunksByDigest, PushResult
 from raftfs.server.service.context import PeerRequestHandler
 from raftfs.server.service.files.body import UploadBody
 from raftfs.server.service.options import WriteOptions
@@ -166,6 +166,21 @@ class EvictionScenarios:
         for node in (a, b):
             await self._leader().call(partial(request_member_removal, node.name))
         await self._leader().call(lambda service: service.proposer.propose(SetSettings({})))
+
+    async def confirm_late(self, *_: SimNode) -> None:
+        """Delay the news that a new chunk is stored for several grace periods, during which the peers collect it."""
+        service = self._leader().service
+        pusher = service.replicas.pusher
+
+        async def put_late(chunks: ChunksByDigest, **options: Any) -> PushResult:
+            pushed = await pusher.put(chunks, **options)
+            if _DIGEST in chunks:
+                override(service.replicas, pusher=pusher)
+                await asyncio.sleep(5 * service.context.config.chunk_grace_s)
+            return pushed
+
+        override(service.replicas, pusher=OverridingProxy(pusher, put=put_late))
+        await self._write_file()
 
     async def _set_up_pending_eviction(self, a: SimNode, b: SimNode, c: SimNode, d: SimNode) -> None:
         """Move a file's chunk from c and d to a and b, and pause c and d just before they evict their replicas."""

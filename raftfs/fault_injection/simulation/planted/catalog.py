@@ -465,7 +465,9 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
         _scripted_bug("remove_replicas", service=chunk_faults.assume_members_have_all_chunks, changes=("end_removed",)),
         3,
     ),
-    "chunks: old copies count": PlantedBugCase(_gc_bug(service=chunk_faults.skip_resending_old_chunks), 150),
+    "chunks: old copies count": PlantedBugCase(
+        _scripted_bug("confirm_late", service=chunk_faults.skip_resending_old_chunks, grace_s=1.0), 3
+    ),
     "chunks: a late commit is not expected": PlantedBugCase(
         _scripted_bug("commit_late", service=chunk_faults.collect_undecided_chunks, grace_s=1.0), 3
     ),
