@@ -9,6 +9,7 @@ from typing import Final
 
 from raftfs import errors, limits
 from raftfs.server.service.chunk_replication.push import ChunkPusher, PushResult
+from raftfs.server.service.cluster.status import ClusterView
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.chunk_writer import ChunkSender
 from raftfs.server.service.options import WriteOptions
@@ -26,12 +27,16 @@ class SingleChunkWriter:
     therefore spares the ``undecided_digests`` on every member, however long ago the chunks were stored.
     """
 
-    def __init__(self, context: ServiceContext, proposer: Proposer, sender: ChunkSender, pusher: ChunkPusher) -> None:
+    def __init__(
+        self, context: ServiceContext, proposer: Proposer, sender: ChunkSender, pusher: ChunkPusher,
+        cluster: ClusterView,
+    ) -> None:  # fmt: skip
         self._proposer, self._sender, self._pusher = proposer, sender, pusher
         self._consensus, self._reader, self._background = context.consensus, context.reader, context.background
         self._proposed = Counter[bytes]()  # digest → proposals that a request is waiting for
         self._abandoned: list[bytes] = []  # digests of proposals that ended without a result, oldest first
         self._is_supported = False
+        cluster.undecided_chunks = self.undecided_digests
 
     @property
     def is_supported(self) -> bool:
