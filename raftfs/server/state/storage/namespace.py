@@ -113,7 +113,8 @@ def find(db: sqlite3.Connection, path: str, revision: int | None = None) -> Vers
     names = paths.components(path)
     if revision is None and 0 < len(names) <= _JOINED_NAMES_MAX:
         row = db.execute(_find_sql(len(names)), names).fetchone()
-        return None if row is None else _to_version_row(row)
+        if row is None or row[0] is not None:  # a name without a version is corruption, and must not look absent
+            return None if row is None else _to_version_row(row)
     inode: int | None = ROOT_INODE
     for name in names:
         assert inode is not None
@@ -128,10 +129,10 @@ def find(db: sqlite3.Connection, path: str, revision: int | None = None) -> Vers
 def _find_sql(depth: int) -> str:
     """Return a query for the current version at a path of ``depth`` names. It takes half the time of one per name."""
     columns = ", ".join(f"v.{column}" for column in VERSION_COLUMNS.split(", "))
-    tables = "".join(f"dirent d{n} CROSS JOIN " for n in range(depth))
+    tables = " CROSS JOIN ".join(f"dirent d{n}" for n in range(depth))
     parents = [ROOT_INODE, *(f"d{n}.inode" for n in range(depth))]
-    steps = "".join(f"d{n}.parent = {parents[n]} AND d{n}.name = ? AND " for n in range(depth))
-    return f"SELECT {columns} FROM {tables}version v WHERE {steps}v.inode = {parents[-1]}"
+    steps = " AND ".join(f"d{n}.parent = {parents[n]} AND d{n}.name = ?" for n in range(depth))
+    return f"SELECT {columns} FROM {tables} LEFT JOIN version v ON v.inode = {parents[-1]} WHERE {steps}"
 
 
 def add_dirent(db: sqlite3.Connection, parent: int, name: str, inode: int, revision: int) -> None:
