@@ -16,7 +16,7 @@ from multidict import CIMultiDict, istr
 from raftfs.http.interned_headers import InternedHeaders
 from raftfs.http.request import is_digits
 from raftfs.http.response import Response, http_date
-from raftfs.limits import HEADERS_MAX
+from raftfs.limits import HEADERS_MAX, PLAIN_HEAD_BYTES_MAX
 
 _REQUEST_LINE: Final = re.compile(rb"(GET|HEAD|PUT|POST|PATCH|DELETE) (/[!-~]*) HTTP/1\.1\r\n")
 _HEADER_LINES: Final = re.compile(rb"(?:[\w!#$%&'*+.^`|~-]+:[ \t]*(?:[!-~][ -~\t]*)?\r\n)*", re.ASCII)
@@ -43,11 +43,11 @@ class RequestHead(NamedTuple):
 
 
 def parse_request_head(data: bytes) -> RequestHead | None:
-    """Parse the request head at the start of ``data``. Return None if it is incomplete or unusual."""
+    """Parse the request head at the start of ``data``. Return None if it is incomplete, long or unusual."""
     request = _REQUEST_LINE.match(data)
     if request is None:
         return None
-    end = data.find(b"\r\n\r\n", request.end())
+    end = data.find(b"\r\n\r\n", request.end(), PLAIN_HEAD_BYTES_MAX)
     fields = None if end < 0 else _parse_headers(data[request.end() : end + 2])
     if fields is None:
         return None

@@ -63,6 +63,18 @@ async def test_body_follows_a_single_100_continue(connection: Connection) -> Non
         assert await reader.readexactly(len(body)) == body
 
 
+async def test_slow_chunked_body_follows_a_single_100_continue(connection: Connection) -> None:
+    reader, writer = connection
+    headers = {"Transfer_Encoding": "chunked", "X_Amz_Decoded_Content_Length": "4", "Expect": "100-continue"}
+    for _ in range(2):  # aiohttp takes over during the first request, and parses the second
+        writer.write(request("PUT", "/v1/files/a", None, **headers))
+        assert await reader.readuntil(b"\r\n\r\n") == b"HTTP/1.1 100 Continue\r\n\r\n"
+        await asyncio.sleep(2 * PLAIN_WAIT_S_MAX)
+        writer.write(b"4\r\nslow\r\n0\r\n\r\n")
+        assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 200")
+        assert await reader.readexactly(4) == b"slow"
+
+
 async def test_connection_is_closed_if_an_unread_body_does_not_end(connection: Connection) -> None:
     reader, writer = connection
     writer.write(request("PUT", "/v1/files/unread", BODY)[:-1])

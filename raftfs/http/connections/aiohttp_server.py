@@ -69,7 +69,7 @@ class AiohttpServer(web.Server):
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         handler = request.protocol
         assert isinstance(handler, AiohttpHandler)
-        writer = AiohttpExchange(request, handler.peer, has_bad_version=handler.has_bad_version)
+        writer = AiohttpExchange(request, handler)
         handler.cancellable_task = asyncio.current_task() if request.method in READ_METHODS else None
         handler.probe_half_closed_client()
         try:
@@ -109,13 +109,14 @@ class AiohttpExchange:
 
     can_stream = True
 
-    def __init__(self, request: web.BaseRequest, peer: ConnectionPeer, *, has_bad_version: bool) -> None:
-        self._request, self.peer, self._has_bad_version = request, peer, has_bad_version
+    def __init__(self, request: web.BaseRequest, handler: AiohttpHandler) -> None:
+        self._request, self._has_bad_version = request, handler.has_bad_version
+        self.peer: ConnectionPeer = handler.peer
         self.method, self.target = request.method, request.raw_path
         self.headers: CIMultiDictProxy[str] = request.headers
         length = self.headers.get("Content-Length")
         size = int(length) if length is not None else None if request.body_exists else 0
-        self.body = RequestBody(size, self, expects_continue="Expect" in self.headers)
+        self.body = RequestBody(size, self, expects_continue="Expect" in self.headers and not handler.is_body_requested)
         self.sent_response: web.StreamResponse | None = None
 
     @property
@@ -185,6 +186,7 @@ class AiohttpHandler(web.RequestHandler):
         self.current_body: StreamReader | None = None  # of the request in progress
         self.last_body: StreamReader | None = None  # of the last request that was started
         self.cancellable_task: asyncio.Task[Any] | None = None  # a read whose response has not started
+        self.is_body_requested = False  # the owner has sent any "100 Continue" that the current request expects
         self.has_bad_version = False
         """True if the current request is neither HTTP/1.0 nor HTTP/1.1."""
 
@@ -196,6 +198,7 @@ class AiohttpHandler(web.RequestHandler):
     def finish_request(self) -> None:
         """Mark the current request as finished; its body will not be read any further."""
         self.current_body = self.cancellable_task = None
+        self.is_body_requested = False
         if self._owner is not None:
             self._owner.idle_since_s = time.monotonic()
 

@@ -326,9 +326,10 @@ class HttpConnection(asyncio.Protocol):
         """Hand the connection and its buffered bytes to aiohttp. ``request_bytes`` is the length of the next request,
         including its head, or None if unknown."""
         assert self._transport is not None
-        self._clear_partial_request()
         data, self._buffer = self._buffer, b""
         handler = self._aiohttp_handler = self.server.aiohttp_server.create_handler(self, request_bytes)
+        handler.is_body_requested = self._head is not None
+        self._clear_partial_request()
         self._transport.set_protocol(handler)
         handler.connection_made(self._transport)
         handler.data_received(data)
@@ -338,6 +339,7 @@ class HttpConnection(asyncio.Protocol):
 
     def _upgrade_to_multiplexed(self, protocol: str) -> None:
         assert self._transport is not None
+        self._clear_partial_request()
         self.peer = self.peer._replace(supports_zero_copy=False)  # a frame holds a whole response
         self._buffer = b""  # the remote server sends no frame before it receives this response
         self._transport.write(multiplexed_connection.encode_upgrade_response(protocol))
