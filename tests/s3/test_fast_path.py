@@ -260,6 +260,12 @@ def test_other_requests_get_the_same_response_on_both_paths(ways: GatewayPair, f
         same_response(ways, data)
 
 
+@pytest.mark.parametrize("method", ["GET", "PUT", "DELETE"])
+def test_signature_that_is_not_ascii_does_not_match(ways: GatewayPair, filled: str, method: str) -> None:
+    request = signed(ways.endpoint, f"/{filled}/plain", method=method, url=True)
+    assert b"SignatureDoesNotMatch" in same_response(ways, request.replace(b"Signature=", b"Signature=%E2%80%9D"))
+
+
 @pytest.mark.parametrize("method", ["GET", "HEAD"])
 @pytest.mark.parametrize("key", ["plain", "long", "missing", "a"])
 def test_fallback_to_the_slow_path_sends_no_second_request_to_the_node(

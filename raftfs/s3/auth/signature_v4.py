@@ -269,7 +269,12 @@ def _canonical_request(request: S3Request, path: str, signed: str, payload: str)
 
 
 def _is_signed_by(signer: Signer, canonical: str) -> bool:
-    return hmac.compare_digest(_sign(signer.signing_key, _string_to_sign(signer, canonical)), signer.seed_signature)
+    return _is_signature_of(signer, _string_to_sign(signer, canonical))
+
+
+def _is_signature_of(signer: Signer, text: str) -> bool:
+    given = signer.seed_signature  # ``compare_digest`` raises TypeError unless it is ASCII
+    return given.isascii() and hmac.compare_digest(_sign(signer.signing_key, text), given)
 
 
 def _string_to_sign(signer: Signer, canonical: str) -> str:
@@ -292,7 +297,7 @@ async def authenticate_form(fields: Mapping[str, str], get_secret: SecretLookup)
     credential = _parse_credential(fields.get("x-amz-credential", ""), "InvalidArgument")
     secret = await get_secret(credential.access_key)
     signer = _make_signer(credential, fields.get("x-amz-date", ""), fields["x-amz-signature"], secret)
-    if not hmac.compare_digest(_sign(signer.signing_key, fields["policy"]), signer.seed_signature):
+    if not _is_signature_of(signer, fields["policy"]):
         raise S3Error(
             "SignatureDoesNotMatch", AWSAccessKeyId=signer.access_key, SignatureProvided=signer.seed_signature
         )
