@@ -9,6 +9,7 @@ from typing import Final
 from raftfs.s3.protocol.checksums import Hasher
 
 _BATCH_BYTES: Final = 1024 * 1024  # less is not worth a thread switch
+_SHORT_PIECE_BYTES_MAX: Final = 64 * 1024
 
 
 class ParallelHasher:
@@ -21,6 +22,10 @@ class ParallelHasher:
         self._running: list[asyncio.Future[None]] = []
 
     async def update(self, piece: bytes) -> None:
+        if len(piece) <= _SHORT_PIECE_BYTES_MAX and not self._batch and all(each.done() for each in self._running):
+            # The client is slower than the hashers. Thousands of such uploads must not each hold a batch in memory.
+            self._hash_now([piece])
+            return
         self._batch.append(piece)
         self._batch_bytes += len(piece)
         if self._batch_bytes >= _BATCH_BYTES:
@@ -29,7 +34,9 @@ class ParallelHasher:
 
     async def finish(self) -> None:
         """Return once the hashers have processed all data."""
-        batch = await self._take_batch()
+        self._hash_now(await self._take_batch())
+
+    def _hash_now(self, batch: list[bytes]) -> None:
         for hasher in self._hashers:
             _feed(hasher, batch)
 
