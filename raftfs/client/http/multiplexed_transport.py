@@ -127,6 +127,8 @@ class MultiplexedTransport(Transport):
         limiter, response = self._limiters[False], None
         if pending is None:  # a request that was already sent must not fail as if it had not been
             await limiter.acquire(deadline)
+            if connection is not None and connection.connection.closed:  # it was lost during the wait
+                connection = None
         sent = dict(headers)
         # Without the key, the node finds most headers in its cache. A frontend would replace the key of a frame.
         key = sent.pop("Idempotency-Key", "") if direct and connection is not None and connection.supports_raw else ""

@@ -28,8 +28,12 @@ class Member:
         if request.target == "/v1/cluster/leader":
             node = {"id": "n1", "url": self.url}
             return json_response({"cluster_id": "c", "leader": node, "term": 1, "node": "n1", "members": [node]})
+        if request.target == "/readyz":
+            return Response(b"ok")
         self.multiplexed.append("Host" not in request.headers)
         self.keys.append(request.headers.get("Idempotency-Key") or request.spare_key)
+        if request.target.endswith("/held") and self.multiplexed[-1]:
+            await asyncio.Event().wait()
         if self.will_disconnect:
             self.will_disconnect = False
             raise ConnectionResetError
@@ -73,6 +77,15 @@ async def test_multiplexed_write_is_retried_over_http_with_its_key(member: Membe
     *earlier, first, second = member.keys
     assert first == second
     assert first not in (None, *earlier)
+
+
+async def test_queued_read_does_not_wait_on_a_connection_that_broke_meanwhile(member: Member, fs: AsyncClient) -> None:
+    reads = [asyncio.create_task(fs.read("/held")) for _ in range(limits.CLIENT_CONNECTIONS_MAX - 1)]
+    async with asyncio.timeout(10):
+        while len(member.multiplexed) < len(reads):
+            await asyncio.sleep(0.01)
+        member.will_disconnect = True
+        assert set(await asyncio.gather(*reads, fs.read("/last-permit"), fs.read("/queued"))) == {b"x"}
 
 
 async def test_only_the_first_of_several_long_files_is_requested_twice(member: Member, fs: AsyncClient) -> None:
