@@ -11,15 +11,14 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from typing import ClassVar, Final, Protocol, TypeAlias, cast
-
-import msgspec
+from typing import Final, Protocol, TypeAlias, cast
 
 from raftfs.errors import RaftfsError
 from raftfs.http.dispatcher import RequestDispatcher
 from raftfs.http.request import Request
 from raftfs.http.response import Response
 from raftfs.limits import SLOW_S
+from raftfs.net.multiplexing_protocol import FramedEntry
 
 FAST_PATH_VARIABLE: Final = "RAFTFS_LANE"
 """The environment variable that disables the fast path when set to ``off``."""
@@ -28,23 +27,6 @@ _WAIT_S_MAX: Final = 2 * SLOW_S
 """The longest wait on the fast path. Requests with a shorter timeout take the slow path, which enforces it exactly."""
 Continuation: TypeAlias = Callable[[], Awaitable[Response]]
 """Completes a request on the slow path, from the point that the fast path has reached."""
-
-
-class FramedEntry(msgspec.Struct, array_like=True, frozen=True):
-    """The attributes of a file, which replace the response headers for a gateway: it would only parse them to produce
-    its own. ``start``: the offset of the response's body in the file. ``read_revision``: the store's revision."""
-
-    type: ClassVar[str] = "file"
-    size: int
-    revision: int
-    contents_revision: int
-    created_ms: int
-    modified_ms: int
-    inode: int
-    content_type: str
-    metadata: dict[str, str]
-    start: int
-    read_revision: int
 
 
 class FastPathHandler(Protocol):

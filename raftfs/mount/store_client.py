@@ -22,7 +22,6 @@ from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import read_response
 from raftfs.client.http.transport import Transport
 from raftfs.errors import BadAnswer, Conflict, DeadlineExceeded, RaftfsError, Unavailable, UnknownOutcome
-from raftfs.http.connections.multiplexed_connection import FramedResponse
 from raftfs.models import (
     DelegatedLock,
     DelegationEntry,
@@ -38,6 +37,7 @@ from raftfs.models import (
 )
 from raftfs.models.transactions import AppendOperation, MetadataOperation, TransactionRequest, TransactionResult
 from raftfs.mount.lock_table import LockTarget, RangeLock
+from raftfs.net.multiplexing_protocol import FramedResponse
 from raftfs.net.tokens import make_key
 from raftfs.outgoing.sessions import NodeResponse
 

@@ -8,7 +8,7 @@ from typing import Final, Self
 from multidict import CIMultiDict
 from yarl import URL
 
-from raftfs.http.connections.multiplexed_connection import FramedResponse
+from raftfs.net.multiplexing_protocol import FramedResponse
 
 _HEADER_FIELD: Final = re.compile(r"\r\n([^:\r]+): ([^\r]*)")
 

@@ -1,4 +1,4 @@
-"""The client side of multiplexed connections (``raftfs.http.connections.multiplexed_connection``), one per node.
+"""The client side of multiplexed connections (``raftfs.net.multiplexing_protocol``), one per node.
 
 A connection is opened in the background once a node has responded over HTTP. Requests use HTTP until it is established,
 and also if they are large or the node is too old to support multiplexing.
@@ -18,7 +18,9 @@ from multidict import CIMultiDict
 from yarl import URL
 
 from raftfs import limits
-from raftfs.http.connections.multiplexed_connection import (
+from raftfs.net.decoding import UNDECODABLE
+from raftfs.net.frames import Connection
+from raftfs.net.multiplexing_protocol import (
     CANCEL_METHOD,
     PROTOCOLS,
     UPGRADE_TARGET,
@@ -27,8 +29,6 @@ from raftfs.http.connections.multiplexed_connection import (
     encode_headers,
     encode_upgrade_response,
 )
-from raftfs.net.decoding import UNDECODABLE
-from raftfs.net.frames import Connection
 from raftfs.net.resolver import RESOLVER
 from raftfs.net.sockets import SupportsSetsockopt
 from raftfs.outgoing.buffered_response import BufferedResponse

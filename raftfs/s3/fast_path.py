@@ -17,10 +17,10 @@ from raftfs import http, limits
 from raftfs.client.http.encoding import file_url_path
 from raftfs.client.http.pending_read import PendingRead
 from raftfs.http import Response
-from raftfs.http.connections.multiplexed_connection import FramedResponse
-from raftfs.http.fast_path import Continuation, FastPathCall, FramedEntry
+from raftfs.http.fast_path import Continuation, FastPathCall
 from raftfs.http.http11 import encode_response_head
 from raftfs.http.slow_call_timer import SlowCallTimer
+from raftfs.net.multiplexing_protocol import FramedEntry, FramedResponse
 from raftfs.net.overload import AdaptiveTimeout
 from raftfs.s3.auth import signature_v4
 from raftfs.s3.auth.access_keys import AccessKeyCache

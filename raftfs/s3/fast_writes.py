@@ -16,10 +16,10 @@ from raftfs import http, limits
 from raftfs.client.http.pending_write import PendingWrite
 from raftfs.errors import RaftfsError
 from raftfs.http import Response, header_names
-from raftfs.http.connections.multiplexed_connection import FramedResponse
 from raftfs.http.fast_path import Continuation, FastPathCall
 from raftfs.http.http11 import encode_response
 from raftfs.http.slow_call_timer import SlowCallTimer
+from raftfs.net.multiplexing_protocol import FramedResponse
 from raftfs.net.overload import AdaptiveTimeout
 from raftfs.s3.auth import signature_v4
 from raftfs.s3.auth.access_keys import AccessKeyCache

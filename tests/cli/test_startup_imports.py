@@ -23,7 +23,7 @@ SLOW_IMPORTS = {
 """Dependencies, raftfs packages and slow standard modules. Each test lists the ones that its process needs."""
 
 CLIENT_IMPORTS = {
-    "aiohttp", "asyncio", "dataclasses", "inspect", "multidict", "pydantic", "raftfs.models", "ssl", "yarl",
+    "aiohttp", "asyncio", "dataclasses", "inspect", "msgspec", "multidict", "pydantic", "raftfs.models", "ssl", "yarl",
 }  # fmt: skip
 
 
@@ -83,6 +83,5 @@ def test_node_starts_without_unneeded_imports(tmp_path: Path) -> None:
 def test_frontend_imports_only_what_it_needs(tmp_path: Path) -> None:
     config = {"listen": f"127.0.0.1:{free_ports(1)[0]}", "nodes": ["http://127.0.0.1:1"]}
     assert slow_imports_of_server(tmp_path, "frontend", config) == {
-        *CLIENT_IMPORTS, "msgspec", "prometheus_client", "raftfs.config", "raftfs.http", "raftfs.server.frontend",
-        "uvloop",
+        *CLIENT_IMPORTS, "prometheus_client", "raftfs.config", "raftfs.http", "raftfs.server.frontend", "uvloop",
     }  # fmt: skip

@@ -7,7 +7,9 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from raftfs.http.connections.multiplexed_connection import (
+from raftfs.limits import HEADER_LINE_BYTES_MAX, PLAIN_WAIT_S_MAX
+from raftfs.net.frames import Connection
+from raftfs.net.multiplexing_protocol import (
     PROTOCOLS,
     UPGRADE_TARGET,
     FramedRequest,
@@ -15,8 +17,6 @@ from raftfs.http.connections.multiplexed_connection import (
     encode_headers,
     encode_upgrade_response,
 )
-from raftfs.limits import HEADER_LINE_BYTES_MAX, PLAIN_WAIT_S_MAX
-from raftfs.net.frames import Connection
 from tests.http.test_streamed_bodies import url
 from tests.support.raw_http import request, send_raw
 

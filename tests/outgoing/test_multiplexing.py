@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftfs.http.connections.multiplexed_connection import FramedResponse
+from raftfs.net.multiplexing_protocol import FramedResponse
 from raftfs.outgoing.buffered_response import BufferedResponse
 
 

@@ -31,7 +31,7 @@ from raftfs.client.http.transport import (
     orphaned_connections,
 )
 from raftfs.errors import RaftfsError
-from raftfs.http.connections.multiplexed_connection import encode_headers
+from raftfs.net.multiplexing_protocol import encode_headers
 from raftfs.net.sockets import end_when_unacked
 from raftfs.outgoing.liveness import PROBE_TARGET
 from raftfs.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool, ResponseDeadline

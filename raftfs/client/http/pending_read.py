@@ -10,10 +10,8 @@ import msgspec
 from msgspec.structs import replace
 
 from raftfs.client.http.encoding import content_headers
-from raftfs.http import header_names
-from raftfs.http.connections.multiplexed_connection import FramedResponse
-from raftfs.http.fast_path import FramedEntry
 from raftfs.net.headers import ENTRY_HEADERS
+from raftfs.net.multiplexing_protocol import FramedEntry, FramedResponse
 from raftfs.outgoing.buffered_response import BufferedResponse
 from raftfs.outgoing.multiplexing import MultiplexedConnection, ResponseDeadline
 
@@ -79,8 +77,8 @@ def _entry_headers(entry: FramedEntry, response: FramedResponse) -> list[tuple[s
     headers = content_headers(None, entry.metadata) | {
         "Content-Type": entry.content_type,
         "Content-Length": str(len(response.body) or entry.size),  # a HEAD has no body
-        "ETag": header_names.etag(entry.revision),
-        header_names.REVISION: str(entry.read_revision),
+        "ETag": f'"r{entry.revision}"',
+        "Raftfs-Revision": str(entry.read_revision),
         **{name: str(getattr(entry, field)) for field, name in ENTRY_HEADERS.items()},
     }
     if response.status == 206:

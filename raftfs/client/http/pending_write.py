@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from raftfs.client.http.body import BytesBody
 from raftfs.client.http.pending_read import PendingRead, ResponseCallback
 from raftfs.client.http.request import Request
-from raftfs.http.connections.multiplexed_connection import encode_headers
+from raftfs.net.multiplexing_protocol import encode_headers
 from raftfs.net.tokens import make_key
 from raftfs.outgoing.multiplexing import MultiplexedConnection
 

@@ -18,7 +18,6 @@ from multidict import istr
 from raftfs.errors import Unavailable
 from raftfs.http import chunked_body
 from raftfs.http.body import RequestBody
-from raftfs.http.connections import multiplexed_connection
 from raftfs.http.connections.aiohttp_server import AiohttpHandler, AiohttpServer
 from raftfs.http.connections.half_closed import READ_METHODS, wrap_with_disconnect_probe
 from raftfs.http.connections.incoming_body import IncomingBody
@@ -37,6 +36,7 @@ from raftfs.limits import (
     PLAIN_WAIT_S_MAX,
     WRITE_SLICE_BYTES,
 )
+from raftfs.net import multiplexing_protocol
 from raftfs.net.file_parts import LocalPart, SocketPart
 
 _EXPECT: Final = istr("Expect")
@@ -207,8 +207,8 @@ class HttpConnection(asyncio.Protocol):
             else:
                 self._schedule_aiohttp_fallback()
         elif (
-            head.target == multiplexed_connection.UPGRADE_TARGET
-            and head.headers.get("Upgrade") in multiplexed_connection.PROTOCOLS
+            head.target == multiplexing_protocol.UPGRADE_TARGET
+            and head.headers.get("Upgrade") in multiplexing_protocol.PROTOCOLS
         ):
             self._upgrade_to_multiplexed(head.headers["Upgrade"])
         elif head.body_end is None and chunked_body.announces_small_body(head):
@@ -342,7 +342,7 @@ class HttpConnection(asyncio.Protocol):
         self._clear_partial_request()
         self.peer = self.peer._replace(supports_zero_copy=False)  # a frame holds a whole response
         self._buffer = b""  # the remote server sends no frame before it receives this response
-        self._transport.write(multiplexed_connection.encode_upgrade_response(protocol))
+        self._transport.write(multiplexing_protocol.encode_upgrade_response(protocol))
         self._multiplexed = MultiplexedHandler(self.server, self)
         self._transport.set_protocol(self._multiplexed.connection)
         self._multiplexed.connection.connection_made(self._transport)

@@ -1,14 +1,6 @@
 """The server side of multiplexed connections, on which another server or a client sends many small requests at once.
 
-The sender opens one with ``GET /v1/frames`` and ``Upgrade: raftfs-frames``. Both sides then exchange MessagePack frames
-in any order. Semantics, permissions and errors are the same as over HTTP. If a response does not fit into a frame, the
-request must be retried over HTTP.
-
-``PROTOCOLS`` lists the protocol versions, newest first. Version 2 added raw HTTP responses, for ``fast_path``. Version
-3 added *long* request bodies, of up to FRAMED_BODY_BYTES_MAX; a server that is short of memory asks for HTTP instead.
-
-A ``CANCEL_METHOD`` request cancels the read with the same number. Older nodes reject that method, and the sender
-ignores their response. Losing the connection cancels all of its reads.
+``raftfs.net.multiplexing_protocol`` defines the messages.
 """
 
 from __future__ import annotations
@@ -19,7 +11,7 @@ import re
 import time
 from collections.abc import Callable
 from functools import lru_cache
-from typing import Annotated, Final
+from typing import Final
 
 import msgspec
 from multidict import CIMultiDict
@@ -27,7 +19,7 @@ from multidict import CIMultiDict
 from raftfs.http.body import RequestBody
 from raftfs.http.connections.half_closed import READ_METHODS
 from raftfs.http.connections.interfaces import ConnectionOwner, RequestServer
-from raftfs.http.fast_path import FastPathCall, FramedEntry
+from raftfs.http.fast_path import FastPathCall
 from raftfs.http.interned_headers import InternedHeaders
 from raftfs.http.request import Request
 from raftfs.http.response import Response
@@ -37,62 +29,18 @@ from raftfs.limits import (
     FRAMED_BODY_BYTES_MIN,
     FRAMED_REQUEST_BYTES_MAX,
     FRAMED_REQUESTS_MAX,
-    IDEMPOTENCY_KEY_BYTES_MAX,
 )
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.net.frames import Connection
+from raftfs.net.multiplexing_protocol import CANCEL_METHOD, FramedEntry, FramedRequest, FramedResponse
 
 log = logging.getLogger(__name__)
-
-UPGRADE_TARGET: Final = "/v1/frames"
-PROTOCOLS: Final = ("raftfs-frames-3", "raftfs-frames-2", "raftfs-frames")
-CANCEL_METHOD: Final = "CANCEL"
-
-
-def encode_upgrade_response(protocol: str) -> bytes:
-    return f"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: {protocol}\r\n\r\n".encode()
-
-
-class FramedRequest(msgspec.Struct, array_like=True, frozen=True):
-    """One request on a multiplexed connection. Its response has the same ``number``. ``headers`` is the result of
-    ``encode_headers``. With ``accepts_raw``, the response may be serialized HTTP. ``key`` is the idempotency key of a
-    write whose headers have none; only nodes with protocol version 2 understand it. ``body_bytes_max`` is the most file
-    content that the response may carry; with ``accepts_entry``, a ``FramedEntry`` may replace its headers.
-    Older nodes ignore both."""
-
-    number: int
-    method: str
-    target: str
-    headers: msgspec.Raw
-    body: bytes = b""
-    accepts_raw: bool = False
-    key: Annotated[str, msgspec.Meta(max_length=IDEMPOTENCY_KEY_BYTES_MAX, pattern="^[!-~]*$")] = ""
-    body_bytes_max: int = FRAMED_BODY_BYTES_MIN
-    accepts_entry: bool = False
-
-
-class FramedResponse(msgspec.Struct, array_like=True, frozen=True):
-    """The response to a ``FramedRequest``. Status 0 means that the request or its response does not fit, so it must be
-    retried over HTTP. ``is_raw``: ``body`` is a serialized HTTP response, including its head."""
-
-    number: int
-    status: int
-    headers: list[tuple[str, str]] = []
-    body: bytes = b""
-    is_raw: bool = False
-    entry: FramedEntry | None = None
-
 
 _FORBIDDEN_IN_HEADER: Final = re.compile(r"[\r\n\0]")
 _decode_request: Final = msgspec.msgpack.Decoder(FramedRequest).decode
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode_header_pairs: Final = msgspec.msgpack.Decoder(list[tuple[str, str]]).decode
 _HEADER_CACHE_SIZE: Final = 256
-
-
-def encode_headers(lines: list[tuple[str, str]]) -> msgspec.Raw:
-    """Encode headers for a ``FramedRequest``. Raises UnicodeEncodeError if one is not valid UTF-8."""
-    return msgspec.Raw(_encode(lines))
 
 
 @lru_cache(_HEADER_CACHE_SIZE)

@@ -14,13 +14,13 @@ import msgspec
 
 from raftfs.errors import TooManyRequests
 from raftfs.http import header_names
-from raftfs.http.connections.multiplexed_connection import encode_headers
 from raftfs.http.fast_path import Continuation, FastPathCall, return_or_raise
 from raftfs.http.host_names import AllowedHosts
 from raftfs.http.interned_headers import InternedHeaders
 from raftfs.http.rate_limits import AddressRateLimiter
 from raftfs.http.request import ClientInfo, parse_hop_count
 from raftfs.http.slow_call_timer import SlowCallTimer
+from raftfs.net.multiplexing_protocol import encode_headers
 from raftfs.net.tokens import make_key
 from raftfs.outgoing.multiplexing import resolve_future
 from raftfs.server.frontend.forward import Forwarder
@@ -29,7 +29,7 @@ from raftfs.server.frontend.write_forwarding import PendingFastPathAttempt
 
 if TYPE_CHECKING:
     from raftfs.http import Response
-    from raftfs.http.connections.multiplexed_connection import FramedResponse
+    from raftfs.net.multiplexing_protocol import FramedResponse
     from raftfs.outgoing.multiplexing import MultiplexedConnection
 
 _FORWARDED_PREFIXES: Final = tuple(

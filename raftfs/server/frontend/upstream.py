@@ -18,8 +18,8 @@ from yarl import URL
 from raftfs import limits
 from raftfs.errors import Overloaded, Unavailable
 from raftfs.http import Request, Response, header_names
-from raftfs.http.connections.multiplexed_connection import FramedResponse
 from raftfs.http.request import ClientInfo
+from raftfs.net.multiplexing_protocol import FramedResponse
 from raftfs.net.overload import LoadShedder
 from raftfs.net.semaphore import WeightedSemaphore
 from raftfs.net.tls import Contexts, explain

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from raftfs import errors, limits
 from raftfs.http import Request, Response, header_names
-from raftfs.http.connections.multiplexed_connection import FramedResponse
+from raftfs.net.multiplexing_protocol import FramedResponse
 from raftfs.net.tokens import make_key
 from raftfs.outgoing.liveness import LivenessWatch, ProbeResult
 from raftfs.outgoing.retry_rule import (

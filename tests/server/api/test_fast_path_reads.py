@@ -19,14 +19,14 @@ from raftfs.client.gateway_client import GatewayClient
 from raftfs.disk.portability import drop_page_cache
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.http import HttpServer
-from raftfs.http.connections.multiplexed_connection import (
+from raftfs.net.frames import LENGTH
+from raftfs.net.multiplexing_protocol import (
     PROTOCOLS,
     UPGRADE_TARGET,
     FramedRequest,
     FramedResponse,
     encode_headers,
 )
-from raftfs.net.frames import LENGTH
 from raftfs.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.chunks.store import chunk_path

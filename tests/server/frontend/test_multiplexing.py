@@ -13,7 +13,7 @@ from multidict import CIMultiDict
 from raftfs import errors, limits
 from raftfs.http import HttpMetrics, HttpServer, Request, Response, json_response
 from raftfs.http.body import RequestBody
-from raftfs.http.connections.multiplexed_connection import PROTOCOLS, UPGRADE_TARGET, encode_upgrade_response
+from raftfs.net.multiplexing_protocol import PROTOCOLS, UPGRADE_TARGET, encode_upgrade_response
 from raftfs.outgoing.buffered_response import BufferedResponse
 from raftfs.outgoing.sessions import read_body
 from raftfs.server.frontend.upstream import Upstream
