@@ -23,6 +23,7 @@ class Member:
         self.metrics, self.url, self.will_disconnect = HttpMetrics(), "", False
         self.multiplexed: list[bool] = []
         self.keys: list[str | None] = []
+        self.held = asyncio.Semaphore(0)  # counts the requests that get no response
 
     async def respond(self, request: Request) -> Response:
         if request.target == "/v1/cluster/leader":
@@ -33,6 +34,7 @@ class Member:
         self.multiplexed.append("Host" not in request.headers)
         self.keys.append(request.headers.get("Idempotency-Key") or request.spare_key)
         if request.target.endswith("/held") and self.multiplexed[-1]:
+            self.held.release()
             await asyncio.Event().wait()
         if self.will_disconnect:
             self.will_disconnect = False
@@ -82,8 +84,8 @@ async def test_multiplexed_write_is_retried_over_http_with_its_key(member: Membe
 async def test_queued_read_does_not_wait_on_a_connection_that_broke_meanwhile(member: Member, fs: AsyncClient) -> None:
     reads = [asyncio.create_task(fs.read("/held")) for _ in range(limits.CLIENT_CONNECTIONS_MAX - 1)]
     async with asyncio.timeout(10):
-        while len(member.multiplexed) < len(reads):
-            await asyncio.sleep(0.01)
+        for _ in reads:
+            await member.held.acquire()
         member.will_disconnect = True
         assert set(await asyncio.gather(*reads, fs.read("/last-permit"), fs.read("/queued"))) == {b"x"}
 
