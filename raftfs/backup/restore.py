@@ -261,7 +261,7 @@ class _RestoreRun:
             if isinstance(error, (Unavailable, DeadlineExceeded)) or error.outcome == "unknown":
                 raise
             return False
-        self._batch_limit.adapt(time.monotonic() - started_s)
+        self._batch_limit.adapt(sum(_entry_bytes(*entry) for entry in batch), time.monotonic() - started_s)
         return True
 
     def _build_transaction(self, batch: _Batch) -> Transaction:
@@ -352,11 +352,10 @@ async def _iter_batches(pairs: AsyncIterator[BackupClusterPair], limit: BatchLim
     async for pair in pairs:
         if (item := pair.in_backup) is None:
             continue
-        size = item.size if isinstance(item, FileLine) else 0
-        if size > limits.INLINE_BYTES_MAX:
+        if isinstance(item, FileLine) and item.size > limits.INLINE_BYTES_MAX:
             yield [(pair, item)]
             continue
-        size += len(pair.path) + sum(len(name) + len(value) for name, value in item.metadata.items())
+        size = _entry_bytes(pair, item)
         if batch and (len(batch) == _BATCH_ENTRIES_MAX or batch_bytes + size > limit.bytes_max):
             yield batch
             batch, batch_bytes = [], 0
@@ -364,6 +363,12 @@ async def _iter_batches(pairs: AsyncIterator[BackupClusterPair], limit: BatchLim
         batch_bytes += size
     if batch:
         yield batch
+
+
+def _entry_bytes(pair: BackupClusterPair, item: EntryLine) -> int:
+    """Return about how much an entry adds to a transaction."""
+    metadata_bytes = sum(len(name) + len(value) for name, value in item.metadata.items())
+    return len(pair.path) + metadata_bytes + (item.size if isinstance(item, FileLine) else 0)
 
 
 def _directory_metadata_changes(item: DirectoryLine, existing: TreeEntry | None) -> dict[str, str | None]:

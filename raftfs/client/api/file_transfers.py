@@ -126,7 +126,7 @@ class FileTransferMixin(StoreCalls):
                 started_s = time_s()
                 for name, result in (await self._upload_batch(files, tally, keep, conditions)).items():
                     record_sent(name, result)
-                batcher.limit.adapt(time_s() - started_s)
+                batcher.limit.adapt(sum(size for _, _, size in files), time_s() - started_s)
             for file in files:
                 if file[1] not in sent:
                     await send(file)

@@ -250,10 +250,10 @@ class BatchLimit:
     def __init__(self) -> None:
         self.bytes_max = limits.CLIENT_BUNDLE_BYTES_MIN
 
-    def adapt(self, seconds: float) -> None:
-        """Adjust the limit to the duration of the last batch."""
+    def adapt(self, batch_bytes: int, seconds: float) -> None:
+        """Adjust the limit to the duration of a batch. A fast batch vouches only for twice its own size."""
         if seconds < limits.CLIENT_BUNDLE_S_MIN:
-            self.bytes_max = min(2 * self.bytes_max, limits.CLIENT_BUNDLE_BYTES_MAX)
+            self.bytes_max = max(self.bytes_max, min(2 * batch_bytes, limits.CLIENT_BUNDLE_BYTES_MAX))
         elif seconds > limits.CLIENT_BUNDLE_S_MAX:
             self.bytes_max = max(self.bytes_max // 2, limits.CLIENT_BUNDLE_BYTES_MIN)
 
