@@ -55,7 +55,7 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     erasure: ErasureReport | None = None  # None if the data format does not support erasure
     reserve_critical: bool = False  # see Space.is_reserve_critical
     cannot_connect: dict[str, str] | None = None  # member → reason why the connection to it fails
-    undecided_chunks: tuple[bytes, ...] = ()  # digests that its proposals may yet reference; see SingleChunkWriter
+    undecided_chunks: tuple[bytes, ...] = ()  # digests that its proposals may yet reference; see UndecidedChunks
 
 
 _encoder = msgspec.msgpack.Encoder()

@@ -133,9 +133,11 @@ async def test_body_with_a_wrong_offset_or_size_is_rejected(three: FakeCluster) 
 
 async def test_upload_is_committed_once_and_its_result_is_remembered(three: FakeCluster) -> None:
     await create(three, 5, if_absent=True)
-    three.log.responses_to_drop = 2  # the results of the last chunk and of the commit
+    three.log.responses_to_drop = 1  # the result of the last chunk
     with pytest.raises(errors.Unavailable):
         await append(three, b"12345", 0)
+    await until(lambda: not three.leader.cluster.undecided_chunks())
+    three.log.responses_to_drop = 1  # the result of the commit
     with pytest.raises(errors.UnknownOutcome):
         await three.leader.uploads.interrupt_and_get_progress(NAME, WRITE)
     three.log.set_leader("n2")
