@@ -5,13 +5,12 @@ from __future__ import annotations
 import base64
 import binascii
 import hashlib
-import zlib
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final, Protocol
 
-import google_crc32c
+import anycrc
 
-from raftfs.s3.protocol import crc
 from raftfs.s3.protocol.errors import S3Error, not_implemented_error
 
 HEADER_PREFIX: Final = "x-amz-checksum-"
@@ -25,14 +24,24 @@ class Hasher(Protocol):
     def digest(self) -> bytes: ...
 
 
-class _CrcHasher:
-    """A running CRC that is ``size`` bytes wide. ``extend(crc, data)`` returns the CRC after ``data``."""
+_CRCS: Final = {
+    "crc32": (anycrc.Model("CRC32"), 4),
+    "crc32c": (anycrc.Model("CRC32C"), 4),
+    "crc64nvme": (anycrc.Model("CRC64-NVME"), 8),
+}
+"""Each CRC algorithm's model, and the size of its digest in bytes."""
 
-    def __init__(self, extend: Callable[[int, bytes], int], size: int) -> None:
-        self._extend, self._size, self._value = extend, size, 0
+
+class _CrcHasher:
+    def __init__(self, algorithm: str) -> None:
+        (self._model, self._size), self._value = _CRCS[algorithm], 0
 
     def update(self, data: bytes) -> None:
-        self._value = self._extend(self._value, data)
+        self._value = self._model.calc(data, self._value)
+
+    def update_with_digest(self, digest: bytes, length: int) -> None:
+        """Like ``update``, for ``length`` bytes of which only the CRC is known."""
+        self._value = self._model.combine(self._value, int.from_bytes(digest, "big"), length)
 
     def digest(self) -> bytes:
         return self._value.to_bytes(self._size, "big")
@@ -43,16 +52,13 @@ def _hashlib_factory(name: str) -> Callable[[], Hasher]:
 
 
 _HASHERS: Final[dict[str, Callable[[], Hasher]]] = {
-    "crc32": lambda: _CrcHasher(lambda value, data: zlib.crc32(data, value), 4),
-    "crc32c": lambda: _CrcHasher(lambda value, data: google_crc32c.extend(value, data), 4),
-    "crc64nvme": lambda: _CrcHasher(lambda value, data: crc.crc64nvme(data, value), 8),
+    **{algorithm: partial(_CrcHasher, algorithm) for algorithm in _CRCS},
     "sha1": _hashlib_factory("sha1"),
     "sha256": _hashlib_factory("sha256"),
     "sha512": _hashlib_factory("sha512"),
     "md5": _hashlib_factory("md5"),
 }
 ALGORITHMS: Final = tuple(_HASHERS)
-_POLYNOMIALS: Final = {"crc32": crc.CRC32, "crc32c": crc.CRC32C, "crc64nvme": crc.CRC64NVME}
 
 
 def xml_element_name(algorithm: str) -> str:
@@ -108,7 +114,7 @@ def decode(algorithm: str, text: str) -> bytes:
 def check_multipart_checksum_type(algorithm: str, kind: str) -> None:
     """Raise S3Error if a multipart object cannot have this checksum type. FULL_OBJECT requires a CRC, which can be
     combined from those of the parts."""
-    supported = {"FULL_OBJECT": algorithm in _POLYNOMIALS, "COMPOSITE": algorithm != "crc64nvme"}
+    supported = {"FULL_OBJECT": algorithm in _CRCS, "COMPOSITE": algorithm != "crc64nvme"}
     if not supported.get(kind, False):
         raise S3Error("InvalidRequest", f"The {kind} checksum type cannot be used with the {algorithm} algorithm.")
 
@@ -122,10 +128,10 @@ def combine_part_checksums(algorithm: str, kind: str, parts: Sequence[tuple[byte
     """Return an object's checksum, computed from the (digest, length in bytes) of each part."""
     check_multipart_checksum_type(algorithm, kind)
     if kind == "FULL_OBJECT":
-        polynomial, value = _POLYNOMIALS[algorithm], 0
+        crc = _CrcHasher(algorithm)
         for digest, length in parts:
-            value = polynomial.combine_crcs(value, int.from_bytes(digest, "big"), length)
-        return encode(value.to_bytes(polynomial.bits // 8, "big"))
+            crc.update_with_digest(digest, length)
+        return encode(crc.digest())
     hasher = new_hasher(algorithm)
     for digest, _ in parts:
         hasher.update(digest)

@@ -36,10 +36,12 @@ def test_incremental_and_combined_crcs_equal_the_crc_of_the_whole(seed: int, fir
         assert joined == checksums.encode(whole)
 
 
-def test_folded_crc64nvme_equals_the_bytewise_result() -> None:
-    """Only long inputs are folded."""
-    data = bytes(range(256)) * 200
-    assert digest("crc64nvme", data) == digest("crc64nvme", *(data[at : at + 1] for at in range(len(data))))
+def test_combined_crc_of_a_5_gib_part_equals_that_of_its_halves() -> None:
+    def combine(*parts: tuple[bytes, int]) -> bytes:
+        return checksums.decode("crc64nvme", checksums.combine_part_checksums("crc64nvme", "FULL_OBJECT", parts))
+
+    first, half = (digest("crc64nvme", b"first"), 5), (bytes(range(8)), 5 * 2**29)
+    assert combine(first, (combine(half, half), 5 * 2**30)) == combine(first, half, half)
 
 
 def test_unknown_checksum_algorithm_is_rejected() -> None:
