@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from raftfs.disk.direct_io import try_write_direct
 from raftfs.fault_injection.powercut.disk import PowerCutDisk
 from tests.system.powercut.requirements import NEEDS_ROOT
 
@@ -64,6 +65,20 @@ def test_unsynced_writes_are_lost_or_torn(disk: PowerCutDisk) -> None:
     kinds = {frozenset(path.read_bytes()) for path in paths}
     assert kinds == {frozenset(b"0"), frozenset(b"1"), frozenset(b"01")}, "lost, kept and torn"
     assert disk.last_stats["unsynced_files"] == 40
+
+
+def test_direct_writes_are_durable_only_after_a_sync(disk: PowerCutDisk) -> None:
+    paths, data = [disk.mountpoint / f"{number:02}" for number in range(20)], b"1" * 16384
+    with mmap.mmap(-1, len(data)) as aligned:
+        aligned.write(data)
+        for path in paths:
+            with path.open("wb") as file:
+                assert try_write_direct(file.fileno(), memoryview(aligned))
+    sync(paths[0])
+    sync(disk.mountpoint)
+    power_cycle(disk)
+    assert paths[0].read_bytes() == data
+    assert any(path.read_bytes() != data for path in paths)
 
 
 def test_rename_without_a_directory_sync_may_be_lost(disk: PowerCutDisk) -> None:
