@@ -43,8 +43,8 @@ def read_at(file: int, size: int, start: int) -> bytes:
 
 
 def read_from_page_cache(file: int, size: int, start: int) -> bytes:
-    """Like ``read_at``, but return fewer bytes or raise BlockingIOError instead of waiting for the disk, if the
-    platform and the file system support that."""
+    """Like ``read_at``, but return fewer bytes or raise BlockingIOError instead of waiting for the disk. Always
+    raises it if the platform or the file system cannot tell what is cached."""
     if sys.platform == "linux" and hasattr(os, "RWF_NOWAIT"):
         if len(getattr(_thread_state, "buffer", b"")) < size:  # reusing memory is much faster than allocating it
             _thread_state.buffer = memoryview(bytearray(size))
@@ -56,7 +56,7 @@ def read_from_page_cache(file: int, size: int, start: int) -> bytes:
         except OSError as error:
             if error.errno != errno.ENOTSUP:
                 raise
-    return read_at(file, size, start)
+    raise BlockingIOError(errno.EAGAIN, "non-blocking reads are not supported here")
 
 
 def set_mode(file: int, mode: int) -> None:
