@@ -20,6 +20,7 @@ class MemberRanking:
     def __init__(self, round_trips_s: Mapping[str, float], preferred: str | None = None) -> None:
         self._preferred = preferred
         self._samples_s = {url: deque([seconds], _SAMPLES) for url, seconds in round_trips_s.items()}
+        self._unmeasured = set(round_trips_s)
         self._spent_s = 0.0  # the sum of all measured latencies
         # The value of ``_spent_s`` at which each member is tried again.
         self._retrial_s = {url: _RETRIAL_FACTOR * seconds for url, seconds in round_trips_s.items()}
@@ -36,6 +37,9 @@ class MemberRanking:
 
     def record(self, url: str, latency_s: float) -> None:
         if (samples_s := self._samples_s.get(url)) is not None:
+            if url in self._unmeasured:  # the estimate omits the round trip between a follower and the leader
+                self._unmeasured.remove(url)
+                samples_s.clear()
             samples_s.append(latency_s)
             self._spent_s += latency_s
             self._postpone_retrial(url)

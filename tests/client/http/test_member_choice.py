@@ -141,3 +141,8 @@ def test_neither_one_slow_read_nor_a_slightly_faster_follower_displaces_the_lead
     assert _simulate_reads(ranking, {"leader": 0.0012, "follower": 0.001}, 1000)["leader"] > 990
     ranking.record("leader", 1.0)
     assert _simulate_reads(ranking, {"leader": 0.0012, "follower": 0.001}, 10)["leader"] >= 9
+
+
+def test_near_followers_of_a_distant_leader_get_one_read_each() -> None:
+    ranking = MemberRanking({"leader": 0.001, "a": 0.001, "b": 0.001}, "leader")
+    assert _simulate_reads(ranking, {"leader": 0.15, "a": 0.3, "b": 0.3}, 20) == {"leader": 18, "a": 1, "b": 1}
