@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
+import signal
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -55,7 +56,10 @@ def running_volume(directory: Path) -> Iterator[None]:
         try:
             yield
         finally:
-            gluster("volume", "stop", _VOLUME, "force")
+            # Bricks detach from the daemon, which cannot stop them if Ctrl-C has already ended it.
+            for pid_file in (directory / "run").rglob("*.pid"):
+                with suppress(ProcessLookupError, ValueError):
+                    os.kill(int(pid_file.read_text()), signal.SIGKILL)
 
 
 @contextmanager
