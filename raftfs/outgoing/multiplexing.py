@@ -141,9 +141,18 @@ class MultiplexedPool:
             buffered = await multiplexed.request(method, target, headers, body, on_reached)
         if buffered is not None:
             return buffered
+        sent_s = asyncio.get_running_loop().time()
         response = await send_http()
+        self.record_http_transfer(node, response, sent_s)
         self.connect_in_background(node, tls)
         return response
+
+    def record_http_transfer(self, node: str, response: NodeResponse, sent_s: float) -> None:
+        """Let a request that was sent over HTTP at ``sent_s`` (event loop time) count towards the node's frame windows.
+        Otherwise they would never grow for a sender whose bodies all exceed their initial size."""
+        multiplexed = self._connections.get(node)
+        if multiplexed is not None and isinstance(response, aiohttp.ClientResponse) and response.status < 300:
+            multiplexed.record_http_transfer(response, sent_s)
 
     def connect_in_background(self, node: str, tls: TlsSetting) -> None:
         """Start connecting to a node, unless a connection exists, is being opened, or has failed recently."""
@@ -283,6 +292,17 @@ class MultiplexedConnection:
             return False
         window = max(limits.FRAMED_WINDOW_BYTES_MIN, self._delivered.total(self._clock()))
         return size + sum(self._long_bodies.values()) <= window
+
+    def record_http_transfer(self, response: aiohttp.ClientResponse, sent_s: float) -> None:
+        """Count the bodies of a successful HTTP request and of its response, as soon as each has arrived."""
+
+        def count(recent: _RecentBytes, size: int) -> None:
+            if (now_s := self._clock()) - sent_s <= limits.FRAMED_WINDOW_S:  # a slower transfer proves no such rate
+                recent.add(size, now_s)
+
+        count(self._delivered, int(response.request_info.headers.get("Content-Length", 0)))
+        if response.method == "GET" and response.content_length:
+            response.content.on_eof(partial(count, self._received, response.content_length))
 
     def response_future(
         self, number: int, sent_s: float, deadline: ResponseDeadline | None = None

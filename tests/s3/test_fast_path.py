@@ -21,7 +21,7 @@ from botocore.credentials import Credentials
 from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.options import Options
 from raftfs.http.fast_path import FAST_PATH_VARIABLE, Continuation, FastPathCall
-from raftfs.limits import FRAMED_BODY_BYTES_MAX
+from raftfs.limits import FRAMED_BODY_BYTES_MAX, FRAMED_WINDOW_S
 from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.gateway import S3Gateway
 from raftfs.s3.server import S3Config, S3Server
@@ -283,6 +283,12 @@ def test_fallback_to_the_slow_path_sends_no_second_request_to_the_node(
     assert counts[0] == counts[1] > 0
     if (method, key) == ("HEAD", "missing"):
         assert counts[0] == 1
+
+
+def test_gateway_that_reads_only_long_ranges_reaches_the_fast_path(ways: GatewayPair, filled: str) -> None:
+    time.sleep(2 * FRAMED_WINDOW_S)  # until earlier responses no longer count towards the frame window
+    get = partial(signed, ways.endpoint, f"/{filled}/long", Range=f"bytes=1-{FRAMED_BODY_BYTES_MAX}")
+    assert ways.via_fast_path(get) == exchange(ways.slow.url, get())
 
 
 def test_large_range_inside_an_object_is_not_requested_in_a_frame(ways: GatewayPair, filled: str) -> None:

@@ -159,6 +159,14 @@ class MultiplexedTransport(Transport):
             request.body.on_progress(len(data))
         return result
 
+    async def _send_http(
+        self, endpoint: str, method: str, url: URL, headers: Mapping[str, str], data: bytes | BodySender | None
+    ) -> NodeResponse:
+        sent_s = asyncio.get_running_loop().time()
+        response = await super()._send_http(endpoint, method, url, headers, data)
+        self._pool.record_http_transfer(endpoint, response, sent_s)
+        return response
+
     async def _probe_liveness(self, endpoint: str) -> NodeResponse:
         connection = self._pool.get(endpoint, self._tls_context(endpoint))
         response = None if connection is None else await connection.request("GET", PROBE_TARGET, {}, b"")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import AsyncIterator
+from functools import partial
 
 import aiohttp
 import pytest
@@ -93,6 +94,61 @@ async def test_long_bodies_are_multiplexed_only_as_fast_as_the_link_has_delivere
         assert await asyncio.gather(*(is_framed(upstream, server.url) for _ in range(2))) == [True, False]
         while not all(await asyncio.gather(*(is_framed(upstream, server.url) for _ in range(2)))):
             pass  # until the window has grown
+
+
+class SizedNode:
+    """Accepts and returns bodies that exceed the initial frame window, over a link that takes ``delay_s`` for each."""
+
+    has_audit_log, deadline_s = False, 60.0
+    content = bytes(2 * limits.FRAMED_WINDOW_BYTES_MIN)
+
+    def __init__(self, delay_s: float) -> None:
+        self.metrics, self._delay_s = HttpMetrics(), delay_s
+
+    async def respond(self, request: Request) -> Response:
+        if not request.query_contains("sized"):
+            return Response(b"")
+        if request.write:
+            await request.body.read_all(len(self.content))
+            await asyncio.sleep(self._delay_s)
+            return Response(b"")
+        if request.frame_bytes_max is None:
+            return Response(self._pieces(), headers={"Content-Length": str(len(self.content))})
+        return Response(self.content) if len(self.content) <= request.frame_bytes_max else Response(status=0)
+
+    async def _pieces(self) -> AsyncIterator[bytes]:
+        yield self.content[:1]
+        await asyncio.sleep(self._delay_s)
+        yield self.content[1:]
+
+
+async def is_sized_transfer_framed(upstream: Upstream, url: str, method: str) -> bool:
+    body = SizedNode.content if method == "PUT" else b""
+    response = await upstream.send_prefer_multiplexed(url, method, "/v1/files/a?sized", CIMultiDict(), body)
+    assert body + await read_body(response, len(SizedNode.content), errors.Unavailable) == SizedNode.content
+    response.close()
+    return isinstance(response, BufferedResponse)
+
+
+@pytest.mark.parametrize("method", ["GET", "PUT"])
+@pytest.mark.parametrize("clients", [1, 32])
+async def test_transfers_over_a_fast_link_move_from_http_to_frames(
+    upstream: Upstream, method: str, clients: int
+) -> None:
+    async with HttpServer(SizedNode(0), "127.0.0.1:0", grace_s=0.1) as server:
+        await wait_until_multiplexed(upstream, server.url)
+        transfer = partial(is_sized_transfer_framed, upstream, server.url, method)
+        assert not await transfer()
+        async with asyncio.timeout(20):
+            while sum(await asyncio.gather(*(transfer() for _ in range(clients)))) <= clients // 2:
+                pass
+
+
+@pytest.mark.parametrize("method", ["GET", "PUT"])
+async def test_transfers_over_a_slow_link_stay_on_http(upstream: Upstream, method: str) -> None:
+    async with HttpServer(SizedNode(1.1 * limits.FRAMED_WINDOW_S), "127.0.0.1:0", grace_s=0.1) as server:
+        await wait_until_multiplexed(upstream, server.url)
+        assert [await is_sized_transfer_framed(upstream, server.url, method) for _ in range(2)] == [False, False]
 
 
 async def test_server_that_is_short_of_memory_receives_long_bodies_over_http(upstream: Upstream) -> None:
