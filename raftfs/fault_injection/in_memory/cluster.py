@@ -44,6 +44,7 @@ class InProcessNode:
             open_reader=lambda: Reader(config.data_dir / "state.db"),
             clock=SystemClock(),
             space=Space(config.data_dir, volume=self.volume),
+            tokens_version=lambda: self._machine.tokens_version,
         )
         stack.push_async_callback(self.service.stop)
         upstream = Upstream()

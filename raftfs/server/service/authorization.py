@@ -164,12 +164,14 @@ def _path_may_have_existed(reader: Reader, path: str, revision: int) -> bool:
 
 
 class AccessControl:
-    def __init__(self, context: ServiceContext) -> None:
+    """``tokens_version`` returns a number that changes after each commit that may have changed a token."""
+
+    def __init__(self, context: ServiceContext, tokens_version: Callable[[], int]) -> None:
         self._reader, self._consensus, self._clock = context.reader, context.consensus, context.clock
         self._rates = RateLimiter(limits.TOKENS_MAX)
-        # cache of tokens by digest, valid for the state at log index ``_tokens_index``
+        # cache of tokens by digest, valid while ``tokens_version`` returns ``_cached_version``
         self._tokens: dict[bytes, Token] = {}
-        self._tokens_index = 0
+        self._tokens_version, self._cached_version = tokens_version, 0
 
     @contextmanager
     def acting_as(self, caller: Caller, *, counted: bool = True) -> Iterator[None]:
@@ -275,9 +277,9 @@ class AccessControl:
         return found
 
     def _cached_token(self, digest: bytes) -> Token | None:
-        index = self._consensus.applied_index
-        if index != self._tokens_index or len(self._tokens) >= _TOKENS_CACHED_MAX:
-            self._tokens, self._tokens_index = {}, index
+        version = self._tokens_version()
+        if version != self._cached_version or len(self._tokens) >= _TOKENS_CACHED_MAX:
+            self._tokens, self._cached_version = {}, version
         found = self._tokens.get(digest) or self._reader.token(digest=digest)
         if found is not None:
             self._tokens[digest] = found

@@ -181,6 +181,19 @@ async def test_revocation_takes_effect_on_a_lagging_node(cluster: InProcessClust
     assert (await send(leader, "GET", "/v1/files/mine/g", ROOT)).status == 404
 
 
+async def test_cached_token_survives_writes_but_not_its_revocation(cluster: InProcessCluster) -> None:
+    leader, statements = cluster.urls[0], list[str]()
+    token = await new_token(leader, "ci", "writer:/mine")
+    cluster.nodes["n1"].service.reader._db.set_trace_callback(statements.append)
+    for method, body in [("PUT", b"x"), ("DELETE", None)] * 3:
+        assert (await send(leader, method, "/v1/files/mine/g", token, body)).status in (201, 204)
+    assert sum("FROM token" in statement for statement in statements) == 1
+    assert (await send(leader, "DELETE", "/v1/tokens/ci", ROOT)).status == 204
+    entries = len(cluster.log.entries)
+    assert (await send(leader, "PUT", "/v1/files/mine/g", token, b"x")).status == 401
+    assert len(cluster.log.entries) == entries, "the write was rejected before it was proposed"
+
+
 async def test_new_token_works_on_every_node_immediately(cluster: InProcessCluster) -> None:
     leader, follower, _ = cluster.urls
     cluster.log.slow.add("n2")

@@ -341,7 +341,7 @@ class SimNode:
         self.service = Service(
             config=config, consensus=self.consensus, transport=transport, chunks=chunks,
             open_reader=lambda: self._open_reader(root), clock=SimClock(self.machine, process),
-            space=space, hashes=lambda: state.recent_state_hashes,
+            space=space, hashes=lambda: state.recent_state_hashes, tokens_version=lambda: state.tokens_version,
         )  # fmt: skip
         for user in (self.service.snapshot_fetcher, self.service.snapshot_fetcher._eviction):
             override(user, _space=RealSizeSpaceProxy(space, self.machine.disk))
