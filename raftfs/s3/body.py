@@ -9,11 +9,13 @@ import base64
 import binascii
 import hashlib
 import hmac
+import re
 from collections.abc import AsyncIterator
 from typing import Final
 
 from raftfs.errors import IncompleteBody
 from raftfs.http import RequestBody
+from raftfs.limits import PLAIN_BODY_BYTES_MAX
 from raftfs.s3.auth.signature_v4 import EMPTY_SHA256, UNSIGNED_PAYLOAD, Signer
 from raftfs.s3.hashing import ParallelHasher
 from raftfs.s3.protocol import checksums
@@ -26,6 +28,7 @@ _STREAMING_MODES: Final = {
     "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER": (True, True),
 }
 """``x-amz-content-sha256`` of an ``aws-chunked`` body → (whether chunks are signed, whether there is a trailer)."""
+_SHA256_HEX: Final = re.compile("[0-9a-f]{64}")
 _LINE_BYTES_MAX: Final = 16 * 1024
 _TRAILER_LINES_MAX: Final = 64
 _TRAILER_SIGNATURE: Final = "x-amz-trailer-signature"
@@ -45,7 +48,7 @@ class VerifiedBody:
     ) -> None:  # fmt: skip
         self._body, self._source, self._signer, self._payload = request.body, source, signer, payload
         self._streaming_mode = _STREAMING_MODES.get(payload)
-        if self._streaming_mode is None and payload != UNSIGNED_PAYLOAD and not _is_sha256_hex(payload):
+        if self._streaming_mode is None and payload != UNSIGNED_PAYLOAD and not _SHA256_HEX.fullmatch(payload):
             raise S3Error("InvalidArgument", "x-amz-content-sha256 must be UNSIGNED-PAYLOAD, or a valid sha256 value.")
         self.size = None if source is not None else self._declared_size(request)
         self._md5 = hashlib.md5(usedforsecurity=False)
@@ -68,7 +71,17 @@ class VerifiedBody:
         return int(text)
 
     async def read(self) -> bytes:
-        return b"".join([piece async for piece in self.pieces()])
+        """Return the decoded and verified data. A small body that has already arrived needs no streaming."""
+        is_small_and_plain = self._streaming_mode is None and self._body.read_bytes <= PLAIN_BODY_BYTES_MAX
+        data = self._body.bytes_or_stream() if is_small_and_plain and self.size == self._body.read_bytes else None
+        if not isinstance(data, bytes):
+            return b"".join([piece async for piece in self.pieces()])
+        self.length = len(data)
+        for hasher in (self._md5, self._sha256, self._hasher):
+            if hasher is not None:
+                hasher.update(data)
+        self._finish_and_verify_digests()
+        return data
 
     async def pieces(self) -> AsyncIterator[bytes]:
         """Yield the decoded data. Raise S3Error if it does not match the declared size, checksums or signatures."""
@@ -220,10 +233,6 @@ def _parse_chunk_header(line: bytes) -> tuple[int, str]:
         raise S3Error("InvalidRequest", "the body is not encoded as aws-chunked") from None
 
 
-def _is_sha256_hex(text: str) -> bool:
-    return len(text) == 64 and all(character in "0123456789abcdef" for character in text)
-
-
 def _parse_content_md5(text: str | None) -> bytes | None:
     if text is None:
         return None
@@ -241,7 +250,7 @@ def _declared_checksum(request: S3Request, has_trailer: bool) -> tuple[str | Non
     found = {
         algorithm: checksums.decode(algorithm, value)
         for name, value in request.headers.items()
-        if (algorithm := checksums.algorithm_of_header(name)) is not None
+        if checksums.HEADER_PREFIX in name.lower() and (algorithm := checksums.algorithm_of_header(name)) is not None
     }
     trailing = list[str]()
     for name in filter(None, map(str.strip, request.header("x-amz-trailer").split(","))):

@@ -104,12 +104,17 @@ def content_headers(content_type: str | None, metadata: Mapping[str, str] | None
         headers["Content-Type"] = content_type
     for key, value in check_metadata(metadata).items():
         try:
-            headers["Raftfs-Meta-" + _UNSAFE_KEY_CHARS.sub(_percent_encode, key)] = quote(value, safe="")
+            headers[_metadata_header(key)] = quote(value, safe="")
         except UnicodeEncodeError as error:
             raise InvalidRequest(f"metadata {key!r} is not valid UTF-8: {error.reason}") from None
         if not key:
             raise InvalidRequest("a metadata key is empty")
     return headers
+
+
+@functools.lru_cache(256)
+def _metadata_header(key: str) -> str:
+    return "Raftfs-Meta-" + _UNSAFE_KEY_CHARS.sub(_percent_encode, key)
 
 
 def check_metadata(metadata: Mapping[str, V] | None, *, allow_none: bool = False) -> dict[str, V]:

@@ -47,7 +47,7 @@ _HEADER_CACHE_SIZE: Final = 256
 def _decode_headers(data: bytes) -> InternedHeaders:
     """Decode the headers of a ``FramedRequest``. Raises ValueError or one of UNDECODABLE."""
     lines = _decode_header_pairs(data)
-    if any(_FORBIDDEN_IN_HEADER.search(text) for line in lines for text in line):
+    if _FORBIDDEN_IN_HEADER.search("".join(map("".join, lines))):
         raise ValueError("a header contains characters that are not allowed in HTTP")
     return InternedHeaders(CIMultiDict(lines))
 

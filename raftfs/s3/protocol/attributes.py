@@ -96,7 +96,7 @@ def build_checksums(md5: bytes, checksum: tuple[str, bytes] | None) -> Checksums
 def requested_metadata(request: S3Request) -> dict[str, str]:
     """Return the file metadata that a request's headers specify for an object."""
     found = _parse_user_metadata(request.headers)
-    for name in _STORED_HEADERS:
+    for name in filter(request.headers.__contains__, _STORED_HEADERS):
         value = request.joined_header(name)
         if name == "Content-Encoding":
             value = _AWS_CHUNKED_PATTERN.sub("", value)

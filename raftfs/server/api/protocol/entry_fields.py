@@ -6,6 +6,7 @@ import base64
 import binascii
 import re
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -71,15 +72,22 @@ def parse_metadata(headers: Mapping[str, str]) -> dict[str, str]:
     """Return the metadata in Raftfs-Meta-* headers. Raises InvalidRequest, TooLarge."""
     metadata: dict[str, str] = {}
     for name, value in headers.items():
-        if len(name) < len(_META_PREFIX) or name[: len(_META_PREFIX)].lower() != _META_PREFIX:
+        if (key := _metadata_key(name)) is None:
             continue
-        key = percent_decode(name[len(_META_PREFIX) :].lower(), f"header {name}")
         if key in metadata:
             raise InvalidRequest(f"duplicate header {name}")
         metadata[key] = percent_decode(value, f"header {name}")
     if metadata:
         check_metadata(metadata)
     return metadata
+
+
+@lru_cache(256)
+def _metadata_key(header: str) -> str | None:
+    """Return the metadata key that a header's name specifies, or None for other headers. Raises InvalidRequest."""
+    if header[: len(_META_PREFIX)].lower() != _META_PREFIX:
+        return None
+    return percent_decode(header[len(_META_PREFIX) :].lower(), f"header {header}")
 
 
 def check_metadata(metadata: Mapping[str, str | None]) -> None:
