@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 import sys
 
 from raftfs.disk import fsync
+
+if sys.platform == "linux":
+    import fcntl
 
 
 def try_write_direct(fd: int, data: bytes | bytearray | memoryview) -> bool:
