@@ -10,7 +10,7 @@ A token's permissions never change. Its validity is checked against an up-to-dat
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from typing import Final, TypeVar
 
@@ -207,8 +207,11 @@ class AccessControl:
             lambda: self._share_if_valid(self._reader.share(digest=digest)), timeout_s, "this share link"
         )
 
-    async def caller_with_public_access(self, path: str, caller: Caller | None, timeout_s: float) -> Caller | None:
-        """Return the caller (None: anonymous), with read access to the path added if a public share covers the path."""
+    async def caller_with_public_access(
+        self, path: str, caller: Caller | None, timeout_s: float, *, needs_quorum: bool
+    ) -> Caller | None:
+        """Return the caller (None: anonymous), with read access to the path added if a public share covers the path.
+        With ``needs_quorum``, raise Unavailable or DeadlineExceeded instead of overlooking a share that may be new."""
         try:
             path = paths.normalize(path)
         except InvalidPath:
@@ -218,8 +221,11 @@ class AccessControl:
         share = self._reader.public_share(path, self._consensus.clocks.time_ms())
         if share is None and (caller is None or not caller.has_access_below(path)):
             # The share may be new, so catch up before the request is rejected.
-            with suppress(RaftfsError):
+            try:
                 await self._consensus.barrier(timeout_s=min(timeout_s, limits.TOKEN_ASK_S_MAX))
+            except RaftfsError:
+                if needs_quorum:
+                    raise
             share = self._reader.public_share(path, self._consensus.clocks.time_ms())
         if share is None:
             return caller
@@ -230,7 +236,7 @@ class AccessControl:
 
     async def acting_as_anonymous(self, path: str, timeout_s: float) -> AbstractContextManager[None]:
         """Return a context manager that allows only public reads. Raise Forbidden if the path is not public."""
-        found, requester = await self.caller_with_public_access(path, None, timeout_s), _caller.get()
+        found, requester = await self.caller_with_public_access(path, None, timeout_s, needs_quorum=True), _caller.get()
         if found is None:
             raise Forbidden(f"{path} is not publicly readable")
         if requester is not None:

@@ -88,7 +88,9 @@ class Authenticator:
                 raise
             caller, rejection = None, error  # an unknown certificate may still read public paths
         if is_public:
-            caller = await self._access.caller_with_public_access(request.path, caller, request.remaining_s())
+            caller = await self._access.caller_with_public_access(
+                request.path, caller, request.remaining_s(), needs_quorum=request.has_parameter("public")
+            )
         if caller is None:
             raise rejection
         return caller

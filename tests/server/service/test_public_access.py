@@ -1,0 +1,17 @@
+"""Whether a path is public is decided on the current state, because the S3 gateway enforces private ACLs by it."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftfs.errors import Forbidden, Unavailable
+from tests.support.three_services import FakeCluster
+
+
+async def test_isolated_node_does_not_report_a_path_as_private(three: FakeCluster) -> None:
+    access = three.services["n3"].access
+    with pytest.raises(Forbidden):
+        await access.acting_as_anonymous("/f", 1.0)
+    async with three.member_down("n3"):
+        with pytest.raises(Unavailable):
+            await access.acting_as_anonymous("/f", 1.0)
