@@ -69,7 +69,7 @@ class _AnonymousTransport(MultiplexedTransport):
     def start_read(
         self, method: str, target: str, byte_range: str | None, on_response: ResponseCallback
     ) -> PendingRead | None:
-        return None  # the request would lack the "public" parameter
+        return super().start_read(method, f"{target}?public=true", byte_range, on_response)
 
 
 class _S3KeyTransport(MultiplexedTransport):

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 from typing import Final, TypeAlias, TypeVar
 
 from raftfs import http, limits
+from raftfs.client.http.encoding import file_url_path
 from raftfs.client.http.pending_write import PendingWrite
 from raftfs.errors import RaftfsError
 from raftfs.http import Response, header_names
@@ -24,9 +26,11 @@ from raftfs.net.overload import AdaptiveTimeout
 from raftfs.s3.auth import signature_v4
 from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.auth.signature_v4 import Signer
-from raftfs.s3.call import S3Call
+from raftfs.s3.call import PUBLIC_READ, S3Call
 from raftfs.s3.operations import deleting, objects, writing
+from raftfs.s3.operations.public_access import requested_acl
 from raftfs.s3.operations.table import find_operation
+from raftfs.s3.operations.writing import BufferedObject
 from raftfs.s3.protocol import attributes
 from raftfs.s3.protocol.errors import S3Error
 from raftfs.s3.protocol.request import S3Request, new_request_id
@@ -36,7 +40,7 @@ CallFactory: TypeAlias = Callable[[S3Request, Signer, str], S3Call]
 Resume: TypeAlias = Callable[[http.Request, Continuation], Awaitable[Response]]
 """Completes a request with a continuation, and turns its errors into S3 responses."""
 _SLOW_PATH_HEADERS: Final = (
-    "Origin", "If-Match", "If-None-Match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time", "x-amz-acl",
+    "Origin", "If-Match", "If-None-Match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time",
 )  # fmt: skip
 """Headers that may need further requests to the cluster."""
 _PARENT_NOT_EMPTY: Final = (header_names.PARENT_EMPTY, "false")
@@ -88,7 +92,7 @@ class S3FastWrites:
             return None
         call = self._new_call(request, signer, claim.payload)
         call.reject_unsupported_headers()
-        return call
+        return None if requested_acl(call) == PUBLIC_READ else call
 
     def _start_put(self, call: FastPathCall, s3_call: S3Call) -> Continuation | None:
         request = s3_call.request
@@ -98,7 +102,30 @@ class S3FastWrites:
         )
         if new is None:
             return None
+        return (self._send_private_put if requested_acl(s3_call) else self._send_put)(call, s3_call, new)
 
+    def _send_private_put(self, call: FastPathCall, s3_call: S3Call, new: BufferedObject) -> Continuation | None:
+        """Send a put once the leader has denied anonymous access to its path. rclone declares every object private."""
+        finish_put: Continuation | None = None
+        is_on_slow_path = False
+
+        def on_probe_response(result: FramedResponse | Exception) -> None:
+            nonlocal finish_put
+            if not is_on_slow_path and not isinstance(result, Exception) and result.status in (401, 403):
+                with suppress(RaftfsError):  # nothing was sent, and the slow path reports the error
+                    finish_put = self._send_put(call, s3_call, new)
+            if finish_put is None:
+                self._finish(call, None, None)
+
+        async def finish() -> Response:
+            nonlocal is_on_slow_path
+            is_on_slow_path = True
+            return await (objects.put_private_object(s3_call, new) if finish_put is None else finish_put())
+
+        probe = s3_call.anonymous_store.start_read("HEAD", file_url_path(s3_call.path), None, on_probe_response)
+        return None if probe is None else finish
+
+    def _send_put(self, call: FastPathCall, s3_call: S3Call, new: BufferedObject) -> Continuation | None:
         def on_response(result: FramedResponse | Exception) -> None:
             is_stored = not isinstance(result, Exception) and result.status in (200, 201)
             settings = s3_call.bucket_cache.get_cached(s3_call.bucket_path) if is_stored else None

@@ -71,6 +71,7 @@ def test_fast_path_serves_the_writes_that_sdks_send(ways: GatewayPair, key: tupl
         ("plain", {}), ("with%20space%C3%A4", {}), ("named?x-id=PutObject", {}), ("trailer", trailer),
         ("sum", {"x_amz_checksum_crc32": CRC32, "x_amz_sdk_checksum_algorithm": "CRC32"}),
         ("md5", {"Content_MD5": MD5, "x_amz_content_sha256": "UNSIGNED-PAYLOAD", "x_amz_meta_mtime": "1.5"}),
+        ("private", {"x_amz_acl": "private"}),
         ("described", {"Content_Type": "text/html", "Cache_Control": "no-cache", "x_amz_tagging": "a=b"}),
     ]  # fmt: skip
     fs = ways.endpoint.fs
@@ -174,6 +175,18 @@ def test_fast_path_creates_versions_and_delete_markers(ways: GatewayPair, key: t
     assert len(s3.list_object_versions(Bucket=bucket, Prefix="d/k")["Versions"]) == 2
 
 
+def test_private_put_revokes_public_access(ways: GatewayPair, key: tuple[str, str], bucket: str) -> None:
+    at, fs = f"/{bucket}/d/other", ways.endpoint.fs
+    put = write(key, at, b"secret", x_amz_acl="private")
+    ways.via_fast_path(partial(bytes, put))
+    fs.share(at, public=True)
+    assert exchange(ways.fast.url, put).startswith(b"HTTP/1.1 200 ")
+    assert exchange(ways.fast.url, f"GET {at} HTTP/1.1\r\nHost: {HOST}\r\n\r\n".encode()).startswith(b"HTTP/1.1 403 ")
+    fs.share(f"/{bucket}", public=True)
+    assert b"AccessControlListNotSupported" in exchange(ways.fast.url, write(key, at, x_amz_acl="private"))
+    assert fs.read(at) == b"secret"
+
+
 class ScriptedLeader:
     """A leader that answers writes with the items of ``script``, and then accepts them. None: no response."""
 
@@ -183,6 +196,7 @@ class ScriptedLeader:
         self.metrics, self.url, self.checks_keys, self.secret_reads = HttpMetrics(), "", True, 0
         self.script: list[Exception | Response | None] = []
         self.keys: list[str | None] = []
+        self.probe_barrier = asyncio.Barrier(1)  # delays the responses to anonymous requests
 
     async def respond(self, request: Request) -> Response:
         if request.target.endswith("/s3"):
@@ -192,6 +206,9 @@ class ScriptedLeader:
         if request.target == "/v1/cluster/leader":
             node = {"id": "n1", "url": self.url}
             return json_response({"cluster_id": "c", "leader": node, "term": 1, "node": "n1", "members": [node]})
+        if request.has_parameter("public"):
+            await self.probe_barrier.wait()
+            raise Forbidden("not public")
         if request.is_head:
             times = {"Raftfs-Created-Ms": "1", "Raftfs-Modified-Ms": "2"}
             return Response(headers={"ETag": '"r5"', header_names.ENTRY_TYPE: "directory", **times})
@@ -239,6 +256,17 @@ async def test_slow_path_retries_with_the_same_key_and_reports_an_unknown_outcom
     first, second = leader.keys
     assert first == second
     assert first not in (None, *earlier)
+
+
+async def test_private_put_is_sent_once_if_its_probe_is_slow(scripted: tuple[ScriptedLeader, CountingServer]) -> None:
+    leader, gateway = scripted
+    put, completed = write(("key", SECRET), "/bucket/k", x_amz_acl="private"), gateway.counter.completed
+    async with asyncio.timeout(20):
+        while gateway.counter.completed == completed:
+            await asyncio.to_thread(exchange, gateway.url, put)
+    leader.keys, leader.probe_barrier = [], asyncio.Barrier(2)  # the slow path's probe releases the first one
+    assert (await asyncio.to_thread(exchange, gateway.url, put)).startswith(b"HTTP/1.1 200 ")
+    assert len(leader.keys) == 1
 
 
 async def test_secret_is_read_for_each_write_if_the_nodes_do_not_check_keys() -> None:

@@ -22,7 +22,7 @@ from raftfs.client.http.body import BytesBody
 from raftfs.client.http.pending_read import PendingRead, ResponseCallback
 from raftfs.client.http.pending_write import PendingWrite
 from raftfs.client.http.request import Request
-from raftfs.client.http.retry import CallDeadline
+from raftfs.client.http.retry import AttemptFailure, CallDeadline
 from raftfs.client.http.send_watchdog import BodySender
 from raftfs.client.http.transport import (
     Transport,
@@ -30,7 +30,7 @@ from raftfs.client.http.transport import (
     classify_error_response,
     orphaned_connections,
 )
-from raftfs.errors import RaftfsError
+from raftfs.errors import Forbidden, NotFound, RaftfsError, Unauthorized
 from raftfs.net.multiplexing_protocol import encode_headers
 from raftfs.net.sockets import end_when_unacked
 from raftfs.outgoing.liveness import PROBE_TARGET
@@ -119,10 +119,13 @@ class MultiplexedTransport(Transport):
         if data is None:
             return await super()._attempt(request, headers, endpoint, deadline, consume, direct=direct)
         if connection is None and pending is None:
-            result = await super()._attempt(request, headers, endpoint, deadline, consume, direct=direct)
-            # An endpoint with a path is a proxy, whose root may belong to another server.
-            if not self._closed and URL(endpoint).path == "/":
-                self._pool.connect_in_background(endpoint, self._tls_context(endpoint))
+            try:
+                result = await super()._attempt(request, headers, endpoint, deadline, consume, direct=direct)
+            except AttemptFailure as failure:
+                if isinstance(failure.error, Unauthorized | Forbidden | NotFound):  # the usual responses to a probe
+                    self._start_multiplexing(endpoint)
+                raise
+            self._start_multiplexing(endpoint)
             return result
         limiter, response = self._limiters[False], None
         if pending is None:  # a request that was already sent must not fail as if it had not been
@@ -166,6 +169,11 @@ class MultiplexedTransport(Transport):
         response = await super()._send_http(endpoint, method, url, headers, data)
         self._pool.record_http_transfer(endpoint, response, sent_s)
         return response
+
+    def _start_multiplexing(self, endpoint: str) -> None:
+        # An endpoint with a path is a proxy, whose root may belong to another server.
+        if not self._closed and URL(endpoint).path == "/":
+            self._pool.connect_in_background(endpoint, self._tls_context(endpoint))
 
     async def _probe_liveness(self, endpoint: str) -> NodeResponse:
         connection = self._pool.get(endpoint, self._tls_context(endpoint))

@@ -30,9 +30,7 @@ class AccessKeyCache:
         self._options = options
         self.gateway_store = GatewayClient.from_options(options)
         # For unsigned requests. Ignores the environment, which may contain the gateway's token.
-        self.anonymous_store = create_client_ignoring_env(
-            AnonymousClient, dataclasses.replace(options, token=None, direct=False)
-        )
+        self.anonymous_store = create_client_ignoring_env(AnonymousClient, dataclasses.replace(options, token=None))
         self._secrets: dict[str, tuple[float, str]] = {}  # access key → (time of the read, secret)
         self._reads_in_flight: dict[str, asyncio.Task[str | None]] = {}  # by access key
         self._queued_reads: dict[str, asyncio.Task[str | None]] = {}  # each waits for the key's read in flight

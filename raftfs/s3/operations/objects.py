@@ -62,6 +62,12 @@ async def finish_pending_put(call: S3Call, new: writing.BufferedObject, pending:
     return await _put_response(call, await writing.put_buffered(call, new, WriteCondition(), pending))
 
 
+async def put_private_object(call: S3Call, new: writing.BufferedObject) -> Response:
+    """Complete a PutObject with a private ACL that the fast path has read, but not sent."""
+    await public_access.prepare_acl_before_write(call)
+    return await _put_response(call, await writing.put_buffered(call, new, WriteCondition()))
+
+
 async def _put_response(call: S3Call, written: writing.WriteResult) -> Response:
     return Response(headers=checksum_headers(written.sums) | await call.version_header_after_write(written.revision))
 
