@@ -16,7 +16,7 @@ from raftfs.models import Entry
 from raftfs.s3.call import OWNER_ELEMENT, S3Call, directory_for_key_prefix, xml_response
 from raftfs.s3.protocol import attributes
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
-from raftfs.s3.protocol.xml import ListedKey, RawXml, escape, format_time_ms, render_children
+from raftfs.s3.protocol.xml import ListedKey, RawXml, escape, format_time_ms, needs_escape, render_children
 
 KEYS_MAX: Final = limits.S3_KEYS_MAX
 MAX_CHAR: Final = "\U0010ffff"
@@ -126,20 +126,27 @@ class KeyEncoder:
     def encode(self, text: str) -> str:
         return _RESERVED_CHARS.sub(_percent_encode, text) if self.encoding else self._as_xml_text(text)
 
+    def to_xml(self, keys: list[str]) -> list[str]:
+        """Return encoded and escaped keys. Most pages need neither, which one search over all of them shows."""
+        joined = "".join(keys)
+        if _RESERVED_CHARS.search(joined) if self.encoding else needs_escape(joined):
+            return [escape(self.encode(key)) for key in keys]
+        return keys
+
 
 def _percent_encode(found: re.Match[str]) -> str:
     """Encode only the matched characters. ``urllib.parse.quote`` processes every byte of a key in Python."""
     return "%" + found[0].encode().hex("%").upper()
 
 
-def object_listing_xml(key: str, entry: Entry | KeyListingEntry, with_owner: bool) -> str:
-    """Return the XML elements that describe an object in a listing. ``key`` must come from ``KeyEncoder``. They are
+def object_listing_xml(key_xml: str, entry: Entry | KeyListingEntry, with_owner: bool) -> str:
+    """Return the XML elements that describe an object in a listing. ``key_xml`` must be escaped already. They are
     formatted directly, because a tree of values for each of 1,000 objects costs several times the CPU time."""
     etag, algorithm, _, checksum_type = attributes.stored_checksums(entry)
     return (
-        f"<Key>{escape(key)}</Key><LastModified>{format_time_ms(entry.modified_ms)}</LastModified>"
-        f'<ETag>"{escape(etag)}"</ETag>{_checksum_xml(algorithm, checksum_type)}<Size>{entry.size}</Size>'
-        f"<StorageClass>STANDARD</StorageClass>{_OWNER_XML if with_owner else ''}"
+        f"<Key>{key_xml}</Key><LastModified>{format_time_ms(entry.modified_ms)}</LastModified>"
+        f'<ETag>"{etag if etag.isalnum() else escape(etag)}"</ETag>{_checksum_xml(algorithm, checksum_type)}'
+        f"<Size>{entry.size}</Size><StorageClass>STANDARD</StorageClass>{_OWNER_XML if with_owner else ''}"
     )
 
 
@@ -150,8 +157,9 @@ def _checksum_xml(algorithm: str, checksum_type: str) -> str:
 
 def _page_elements(page: ObjectPage, encoder: KeyEncoder, *, with_owner: bool) -> dict[str, RawXml | None]:
     """Return the repeated elements of a listing. Those of one name are joined here, which is cheaper than a list."""
-    objects = [object_listing_xml(encoder.encode(key), entry, with_owner) for key, entry in page.objects]
-    prefixes = [f"<Prefix>{escape(encoder.encode(each))}</Prefix>" for each in page.prefixes]
+    keys = encoder.to_xml([key for key, _ in page.objects])
+    objects = [object_listing_xml(key, entry, with_owner) for key, (_, entry) in zip(keys, page.objects, strict=True)]
+    prefixes = [f"<Prefix>{each}</Prefix>" for each in encoder.to_xml(page.prefixes)]
     return {
         name: RawXml(f"</{name}><{name}>".join(elements)) if elements else None
         for name, elements in (("Contents", objects), ("CommonPrefixes", prefixes))

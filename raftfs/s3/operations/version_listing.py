@@ -21,7 +21,7 @@ from raftfs.s3.operations.object_versions import (
     parse_version_id,
 )
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
-from raftfs.s3.protocol.xml import RawXml, render_children, time_from_ms
+from raftfs.s3.protocol.xml import RawXml, escape, render_children, time_from_ms
 
 _MARKER_PATTERN: Final = re.compile(r"([0-9]{1,16})(-null)?")
 _HISTORY_PAGES_MAX: Final = 20
@@ -80,7 +80,7 @@ async def list_versions(call: S3Call) -> Response:
         "NextVersionIdMarker": None if page.next_cursor is None else page.next_cursor.version_id_marker,
         "Version": [
             RawXml(
-                object_listing_xml(encoder.encode(one.key), one.entry, True)
+                object_listing_xml(escape(encoder.encode(one.key)), one.entry, True)
                 + render_children({"VersionId": one.id, "IsLatest": one.is_latest})
             )
             for one in page.versions if one.entry is not None

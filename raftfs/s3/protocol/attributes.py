@@ -185,9 +185,10 @@ def stored_checksums(entry: StoredObject | KeyListingEntry) -> Checksums:
     so its ETag has a form that S3 clients do not mistake for an MD5."""
     if entry.type == "directory":
         return EMPTY_OBJECT_SUMS
-    size, *found = entry.metadata.get(CHECKSUMS_KEY, "").split(" ")
-    if size == str(entry.size) and len(found) in (1, 4):
-        return Checksums(*found)
+    found = entry.metadata.get(CHECKSUMS_KEY, "").split(" ")
+    if found.pop(0) == str(entry.size) and len(found) in (1, 4):
+        # Listings call this for every key, and the constructor takes twice as long.
+        return tuple.__new__(Checksums, found if len(found) == 4 else (found[0], "", "", ""))
     return Checksums(f"{entry.contents_revision or entry.revision:032x}-0")
 
 

@@ -23,8 +23,9 @@ _DECLARATION: Final = '<?xml version="1.0" encoding="UTF-8"?>\n'
 _ESCAPES: Final = {"&": "&amp;", "<": "&lt;", ">": "&gt;", "\r": "&#13;"}
 _NEEDS_ESCAPE: Final = re.compile("[&<>\x00-\x08\x0b-\x1f\ufffe\uffff]")
 """Markup, and the characters that XML 1.0 forbids, which clients can request with ``encoding-type=url``."""
-_TWO_DIGITS: Final = tuple(f"{number:02}" for number in range(60))
-_THREE_DIGITS: Final = tuple(f"{number:03}" for number in range(1000))
+_MINUTES: Final = tuple(f"T{hour:02}:{minute:02}" for hour in range(24) for minute in range(60))
+_SECONDS: Final = tuple(f":{number:02}" for number in range(60))
+_MILLISECONDS: Final = tuple(f".{number:03}Z" for number in range(1000))
 _DAY_MS: Final = 86_400_000
 
 Schema: TypeAlias = "Mapping[str, Schema | None]"
@@ -99,6 +100,10 @@ def escape(text: str) -> str:
     return _NEEDS_ESCAPE.sub(lambda found: _ESCAPES.get(found[0], "\ufffd"), text)
 
 
+def needs_escape(text: str) -> bool:
+    return _NEEDS_ESCAPE.search(text) is not None
+
+
 def format_time(when: datetime) -> str:
     """Format a time as ISO 8601 in UTC with milliseconds, as S3 does."""
     return when.astimezone(UTC).replace(tzinfo=None).isoformat(timespec="milliseconds") + "Z"
@@ -106,10 +111,10 @@ def format_time(when: datetime) -> str:
 
 def format_time_ms(ms: int) -> str:
     """Like ``format_time``, for milliseconds since the Unix epoch, and several times faster."""
-    second = ms % _DAY_MS // 1000
+    rest = ms % _DAY_MS
     return (
-        f"{_format_day(ms // _DAY_MS)}T{_TWO_DIGITS[second // 3600]}:{_TWO_DIGITS[second // 60 % 60]}"
-        f":{_TWO_DIGITS[second % 60]}.{_THREE_DIGITS[ms % 1000]}Z"
+        f"{_format_day(ms // _DAY_MS)}{_MINUTES[rest // 60_000]}{_SECONDS[rest // 1000 % 60]}"
+        f"{_MILLISECONDS[rest % 1000]}"
     )
 
 

@@ -13,9 +13,10 @@ from hypothesis import strategies as st
 from raftfs.client.checksums import CHECKSUMS_KEY
 from raftfs.client.gateway_client import KeyListingEntry
 from raftfs.s3.operations.listing import object_listing_xml
-from raftfs.s3.protocol.xml import ListedKey, format_time, format_time_ms
+from raftfs.s3.protocol.xml import ListedKey, escape, format_time, format_time_ms
 from tests.s3.conftest import Endpoint
 from tests.s3.operations.test_objects import error_code
+from tests.s3.test_fast_path import exchange, signed
 
 KEYS = ["a-b", "a/b", "a/b-c", "a/c/d", "a0", "b+c d", "b/1", "b/2", "c", "c/", "ü/\U0001f600", "z&<>"]
 KEYS.remove("c")  # its path is the directory of "c/"
@@ -83,7 +84,7 @@ def test_listing_errors_and_page_size_limits(s3: Any, full: str, endpoint: Endpo
 
 def test_object_xml_escapes_the_key_and_checksums_that_any_client_can_store() -> None:
     entry = KeyListingEntry("/b/k", "file", 3, 7, 1_700_000_000_007, {CHECKSUMS_KEY: "3 <\x01 c&c AAAA >"})
-    assert object_listing_xml(ListedKey("a&\x01\r"), entry, True) == (
+    assert object_listing_xml(escape(ListedKey("a&\x01\r")), entry, True) == (
         "<Key>a&amp;&#x1;&#13;</Key><LastModified>2023-11-14T22:13:20.007Z</LastModified>"
         '<ETag>"&lt;\ufffd"</ETag><ChecksumAlgorithm>C&amp;C</ChecksumAlgorithm><ChecksumType>&gt;</ChecksumType>'
         "<Size>3</Size><StorageClass>STANDARD</StorageClass>"
@@ -94,3 +95,12 @@ def test_object_xml_escapes_the_key_and_checksums_that_any_client_can_store() ->
 @given(st.integers(0, 2**42))
 def test_listed_times_are_formatted_like_other_times(ms: int) -> None:
     assert format_time_ms(ms) == format_time(datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=ms))
+
+
+def test_listings_without_url_encoding_escape_their_keys(s3: Any, bucket: str, endpoint: Endpoint) -> None:
+    for key in ("plain", "x&<y>", "z&/file"):
+        s3.put_object(Bucket=bucket, Key=key)
+    for query in ("delimiter=%2F&list-type=2", "delimiter=%2F&versions="):
+        response = exchange(endpoint.url, signed(endpoint, f"/{bucket}?{query}"))
+        assert b"<Key>x&amp;&lt;y&gt;</Key>" in response
+        assert b"<Prefix>z&amp;/</Prefix>" in response
