@@ -19,7 +19,7 @@ from raftfs.http.fast_path import FastPathCall, return_or_raise
 from raftfs.http.http11 import encode_response
 from raftfs.http.response import Response
 from raftfs.net.multiplexing_protocol import FramedEntry
-from raftfs.server.api.files.reading import exceeds_frame, file_response, head_response
+from raftfs.server.api.files.reading import exceeds_frame, file_response, head_response, may_exceed_frame
 from raftfs.server.api.protocol.ranges import parse_range
 from raftfs.server.service.options import ReadInfo, ReadOptions
 
@@ -88,7 +88,7 @@ class FastPathReads:
 
     def _reject_oversized(self, reads: Sequence[_QueuedRead]) -> list[_QueuedRead]:
         """Have the senders retry over HTTP if a response will not fit into its frame. Return the other reads."""
-        if all(call.request.is_head or call.request.frame_bytes_max is None for call, _ in reads):
+        if not any(may_exceed_frame(call.request) for call, _ in reads):
             return list(reads)
         reader, remaining = self._service.reader, []
         with reader.transaction():
@@ -145,7 +145,7 @@ class FastPathReads:
         try:
             while reads := queue[:_CHUNK_READS_AT_ONCE]:
                 async with asyncio.timeout(limits.SLOW_S):  # if the disk has stalled, the slow path enforces deadlines
-                    found = await self._service.context.workers.run(_read_cached, reads)
+                    found = await self._service.context.workers.run_brief(partial(_read_cached, reads))
                 for read, data in zip(reads, found, strict=True):
                     if data is None:
                         self._service.context.background.spawn(self._read_from_disk(read), "fast-path disk read")

@@ -11,6 +11,7 @@ from collections.abc import Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, ParamSpec, TypeVar
 
+from raftfs.server.consensus.log.worker_thread import WorkerThread
 from raftfs.server.state import Reader
 from raftfs.server.state.storage.cancellation import CANCEL_EVENT
 
@@ -24,15 +25,33 @@ class WorkerPool:
 
     def __init__(self, threads: int, name: str) -> None:
         self._pool = ThreadPoolExecutor(threads, thread_name_prefix=name)
+        self._brief_thread = WorkerThread(f"{name}-brief")
+        self._is_brief_thread_busy = self._is_closed = False
 
     async def run(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Call a blocking function in a thread. Once started, it runs to completion even if the caller is cancelled."""
         call = functools.partial(function, *args, **kwargs)
         return await asyncio.get_running_loop().run_in_executor(self._pool, call)
 
+    async def run_brief(self, function: Callable[[], T]) -> T:
+        """Like ``run``, at a third of the overhead, for a function that rarely blocks. It runs in a dedicated thread,
+        unless that is still busy with an earlier call."""
+        if self._is_brief_thread_busy or self._is_closed:
+            return await self.run(function)
+        self._is_brief_thread_busy = True
+        return await self._brief_thread.call(self._call_in_brief_thread, function)
+
+    def _call_in_brief_thread(self, function: Callable[[], T]) -> T:
+        try:
+            return function()
+        finally:
+            self._is_brief_thread_busy = False
+
     async def close(self) -> None:
         """Wait for the running calls, and drop the queued ones."""
+        self._is_closed = True
         await asyncio.to_thread(self._pool.shutdown, wait=True, cancel_futures=True)
+        await asyncio.to_thread(self._brief_thread.close)
 
 
 class DatabaseReaderThread:

@@ -162,6 +162,7 @@ async def test_bad_replica_is_repaired_without_a_second_request(
 async def test_stalled_disk_blocks_neither_other_reads_nor_the_deadline(
     cluster: InProcessCluster, tmp_path: Path
 ) -> None:
+    await store_file(cluster, "/other", LARGE[:100_000])
     file = chunk_path(tmp_path / "n1" / "chunks", hash_chunk(MEDIUM))
     file.unlink()
     os.mkfifo(file)  # opening it blocks until there is a writer
@@ -170,6 +171,9 @@ async def test_stalled_disk_blocks_neither_other_reads_nor_the_deadline(
             sender.send("medium", MIB, **{"Raftfs-Timeout": "0.7"})
             sender.send("medium", method="HEAD")
             assert [(await sender.receive()).status for _ in range(2)] == [200, 504]
+            async with asyncio.timeout(5):
+                while (await sender.get("other")).entry is None:  # only the fast path sends one
+                    pass
     finally:
         writer = os.open(file, os.O_RDWR)
         file.unlink()

@@ -217,16 +217,25 @@ class ReadRoutes(RouteGroup):
         return await asyncio.to_thread(_export_response, page, info)
 
 
+def may_exceed_frame(request: Request) -> bool:
+    """Return False if the request alone shows that ``exceeds_frame`` is False, whatever the size of the file."""
+    if request.frame_bytes_max is None or request.is_head:
+        return False
+    try:
+        part = parse_range(request.headers.get("Range"), FILE_BYTES_MAX)
+    except errors.RaftfsError:  # the read itself reports it
+        return False
+    return part is None or part[1] - part[0] > request.frame_bytes_max
+
+
 def exceeds_frame(request: Request, path: str, reader: Reader) -> bool:
     """Return True if a GET on a multiplexed connection asks for more than its frame holds, so that the sender has to
     retry over HTTP. Call it before the read barrier, or the read would wait for two. An outdated state does no harm."""
-    if request.frame_bytes_max is None or request.is_head:
+    if request.frame_bytes_max is None or not may_exceed_frame(request):
         return False
     with suppress(errors.RaftfsError):  # the read itself reports it
-        text = request.headers.get("Range")
-        part = parse_range(text, FILE_BYTES_MAX)
-        if (part is None or part[1] - part[0] > request.frame_bytes_max) and (stat := reader.stat(path)) is not None:
-            start, stop = parse_range(text, stat.size) or (0, stat.size)
+        if (stat := reader.stat(path)) is not None:
+            start, stop = parse_range(request.headers.get("Range"), stat.size) or (0, stat.size)
             return stop - start > request.frame_bytes_max and should_send_content(request.headers, stat)
     return False
 
