@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping
+from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
 from functools import cached_property
 from typing import Final, NamedTuple, TypeAlias
@@ -14,8 +14,9 @@ from raftfs.client import AsyncClient
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.staging import ContentStager
 from raftfs.client.http import encoding, responses
+from raftfs.client.http.blocks import receive_blocks
 from raftfs.client.http.body import BufferBody
-from raftfs.client.http.download import open_download_with_entry
+from raftfs.client.http.download import Download, open_download_with_entry
 from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.pending_read import PendingRead
 from raftfs.client.http.request import Request, json_request
@@ -72,6 +73,20 @@ class PreparedAppend(NamedTuple):
     request: Request
     size: int
     changes: MetadataChanges
+
+
+@asynccontextmanager
+async def _download_version(
+    transport: Transport, observed: EntryAtRevision, start: int, stop: int, pending: PendingRead | None = None
+) -> AsyncIterator[Download]:
+    path, query, byte_range = observed.entry.path, {"revision": str(observed.revision)}, f"bytes={start}-{stop - 1}"
+    _, download = await open_download_with_entry(transport, path, query, byte_range, pending)
+    async with aclosing(download):
+        if download.pinned.etag != f'"r{observed.entry.revision}"':
+            raise Conflict(f"{path} had a different version at revision {observed.revision}")
+        if (download.start, download.stop) != (start, stop):
+            raise BadAnswer(f"the response for {path} has a different byte range than requested")
+        yield download
 
 
 class MountClient(AsyncClient):
@@ -134,24 +149,29 @@ class MountClient(AsyncClient):
     async def read_version(self, observed: EntryAtRevision, start: int, stop: int) -> bytes:
         """Read a range of the observed version, whatever is at its path now. Raise Pruned if the store no longer has
         that version, and Conflict if the path had a different one at that revision."""
-        path, query, byte_range = observed.entry.path, {"revision": str(observed.revision)}, f"bytes={start}-{stop - 1}"
         transport, pending = self._download_transport, None
         if stop - start <= _MULTIPLEXED_READ_BYTES_MAX:
-            transport, (pending, response) = self._transport, await self._request_from_leader(observed, byte_range)
+            transport, (pending, response) = self._transport, await self._request_from_leader(observed, start, stop)
             if isinstance(response, FramedResponse) and (entry := response.entry) is not None:
                 received = entry.revision, entry.start, len(response.body)
                 if received == (observed.entry.revision, start, stop - start):
                     return response.body
-        _, download = await open_download_with_entry(transport, path, query, byte_range, pending)
-        async with aclosing(download):
-            if download.pinned.etag != f'"r{observed.entry.revision}"':
-                raise Conflict(f"{path} had a different version at revision {observed.revision}")
-            if (download.start, download.stop) != (start, stop):
-                raise BadAnswer(f"the response for {path} has a different byte range than requested")
+        async with _download_version(transport, observed, start, stop, pending) as download:
             return b"".join([piece async for piece in download.chunks()])
 
+    async def read_blocks(
+        self, observed: EntryAtRevision, start: int, stop: int, block_bytes: int
+    ) -> AsyncGenerator[memoryview, None]:
+        """Like ``read_version``, but yield the range in blocks as they arrive. Use ``aclosing`` to stop early."""
+        async with (
+            _download_version(self._download_transport, observed, start, stop) as download,
+            aclosing(receive_blocks(download, block_bytes)) as blocks,
+        ):
+            async for block in blocks:
+                yield block
+
     async def _request_from_leader(
-        self, observed: EntryAtRevision, byte_range: str
+        self, observed: EntryAtRevision, start: int, stop: int
     ) -> tuple[PendingRead | None, FramedResponse | Exception | None]:
         """Request a range on the multiplexed connection to the leader, if any, and wait briefly for the result.
 
@@ -166,7 +186,7 @@ class MountClient(AsyncClient):
                 result.set_result(response)
 
         target = f"{encoding.file_url_path(observed.entry.path)}?revision={observed.revision}&consistency=bounded"
-        if (pending := self._transport.start_read("GET", target, byte_range, deliver)) is None:
+        if (pending := self._transport.start_read("GET", target, f"bytes={start}-{stop - 1}", deliver)) is None:
             return None, None
         timer = loop.call_later(_LEADER_WAIT_S, deliver, None)
         try:

@@ -6,11 +6,13 @@ import asyncio
 import time
 from collections import OrderedDict
 from collections.abc import Callable, Coroutine
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar, Final, TypeAlias
 
 BLOCK_BYTES: Final = 4 * 1024 * 1024  # the chunk size
 CACHED_BLOCKS_MAX: Final = 64  # for all files together
 _EVICTION_IDLE_S: Final = 2.0  # a block that was used more recently is not evicted for another file
+
+FetchBlock: TypeAlias = Callable[[int], Coroutine[Any, Any, memoryview]]
 
 
 class CachedBlock:
@@ -18,11 +20,11 @@ class CachedBlock:
 
     __slots__ = ("readers", "task", "used_s")
 
-    def __init__(self, task: asyncio.Task[bytes]) -> None:
+    def __init__(self, task: asyncio.Task[memoryview]) -> None:
         self.task, self.readers, self.used_s = task, 0, 0.0
         task.add_done_callback(has_fetch_failed)
 
-    async def wait_for_data(self) -> bytes:
+    async def wait_for_data(self) -> memoryview:
         self.readers += 1
         try:
             return await asyncio.shield(self.task)
@@ -45,12 +47,16 @@ class BlockCache:
     def __contains__(self, number: int) -> bool:
         return number in self._own_blocks
 
-    def data(self, number: int) -> bytes | None:
+    @classmethod
+    def free_slots(cls) -> int:
+        return CACHED_BLOCKS_MAX - len(cls._all_blocks)
+
+    def data(self, number: int) -> memoryview | None:
         """Return a block's data if it has arrived."""
         block = self._own_blocks.get(number)
         return None if block is None or not block.task.done() or has_fetch_failed(block.task) else block.task.result()
 
-    def get(self, number: int, fetch: Callable[[int], Coroutine[Any, Any, bytes]], own_max: int) -> CachedBlock | None:
+    def get(self, number: int, fetch: FetchBlock, own_max: int) -> CachedBlock | None:
         """Return a block, and start fetching it if it is not cached. ``own_max``: the block limit for this file.
 
         Return None if the cache is full of blocks in use: evicting them would make all readers thrash.
@@ -69,7 +75,7 @@ class BlockCache:
         return block
 
     def _try_free_slot(self, own_max: int) -> bool:
-        if len(self._own_blocks) >= own_max:
+        while len(self._own_blocks) >= own_max:
             number, block = next(iter(self._own_blocks.items()))
             if block.readers:
                 return False
@@ -93,6 +99,6 @@ class BlockCache:
             self._evict(number)
 
 
-def has_fetch_failed(task: asyncio.Task[bytes]) -> bool:
+def has_fetch_failed(task: asyncio.Task[Any]) -> bool:
     """Return True if a fetch failed or was cancelled. As a done callback, this keeps asyncio from logging the error."""
     return task.done() and (task.cancelled() or task.exception() is not None)

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import AsyncGenerator
 from itertools import pairwise
 from typing import Final
 
 from raftfs.mount.content.block_cache import BLOCK_BYTES, CACHED_BLOCKS_MAX, BlockCache, CachedBlock, has_fetch_failed
+from raftfs.mount.content.block_span import BlockSpan, fetch_single_block
 from raftfs.mount.store_client import EntryAtRevision, MountClient
 
 _READAHEAD_BLOCKS: Final = 3
 _WINDOW_BLOCKS: Final = _READAHEAD_BLOCKS + 3  # the cache limit for a file that is not cached whole
+_SPAN_BLOCKS_MAX: Final = 8  # fetched in one request during a long run of consecutive reads
 _RANDOM_FETCH_BYTES: Final = 16 * 1024  # the least that is fetched after a seek
 _SHORT_RUN_BYTES: Final = 128 * 1024  # fetched for consecutive reads; only a longer run of them gets whole blocks
 _RANDOM_FETCHES_PER_BLOCK: Final = 8  # these cost about as much as the block; after more, a file that fits is cached
@@ -51,7 +54,7 @@ class FileVersionReader:
         if offset + stop - start > BLOCK_BYTES or (data := self._blocks.data(number)) is None:
             return None
         self._get_block(number, self._record_read(start, stop))
-        return memoryview(data)[offset : offset + stop - start]
+        return data[offset : offset + stop - start]
 
     def _record_read(self, start: int, stop: int) -> int:
         """Return the number of bytes that were read consecutively up to ``start``."""
@@ -60,7 +63,7 @@ class FileVersionReader:
         self._run_stop = stop
         return start - self._run_start
 
-    async def _read_within_one_block(self, start: int, stop: int, run_bytes: int) -> bytes:
+    async def _read_within_one_block(self, start: int, stop: int, run_bytes: int) -> bytes | memoryview:
         number = start // BLOCK_BYTES
         if (block := self._get_block(number, run_bytes)) is None:
             return await self._read_uncached(start, stop, is_sequential=run_bytes > 0)
@@ -77,8 +80,23 @@ class FileVersionReader:
         # A short run after a seek, as in reading backwards, gets no readahead.
         if block is not None and is_sequential and (number == 0 or number - 1 in self._blocks):
             for ahead in range(number + 1, min(number + 1 + _READAHEAD_BLOCKS, count)):
+                if ahead not in self._blocks:
+                    self._start_span(ahead, min(run_bytes // BLOCK_BYTES // 2, count - ahead), own_max)
                 self._blocks.get(ahead, self._fetch_block, own_max)
         return block
+
+    def _start_span(self, first: int, count_max: int, own_max: int) -> None:
+        """Fetch several blocks in one request, unless that would leave less than half of the cache for other files."""
+        count = min(count_max, _SPAN_BLOCKS_MAX, BlockCache.free_slots() - CACHED_BLOCKS_MAX // 2)
+        if count < 2 or any(first + later in self._blocks for later in range(count)):
+            return
+        span = BlockSpan(self._read_blocks, first, count)
+        for number in range(first, first + count):
+            block = self._blocks.get(number, span.fetch, own_max + count)
+            if block is None:
+                span.cancel()
+                return
+            block.task.add_done_callback(lambda task: span.cancel() if task.cancelled() else None)
 
     def cache_whole_file(self, data: bytes) -> None:
         self._last_fetch = 0, data
@@ -104,8 +122,12 @@ class FileVersionReader:
                 self._last_fetch = begin, data
         return data[start - begin : stop - begin]
 
-    async def _fetch_block(self, number: int) -> bytes:
-        return await self._fetch_range(number * BLOCK_BYTES, (number + 1) * BLOCK_BYTES)
+    async def _fetch_block(self, number: int) -> memoryview:
+        return await fetch_single_block(self._read_blocks, number)
+
+    def _read_blocks(self, first: int, count: int) -> AsyncGenerator[memoryview, None]:
+        stop = min((first + count) * BLOCK_BYTES, self.observed.entry.size)
+        return self._store.read_blocks(self.observed, first * BLOCK_BYTES, stop, BLOCK_BYTES)
 
     async def _fetch_range(self, start: int, stop: int) -> bytes:
         return await self._store.read_version(self.observed, start, min(stop, self.observed.entry.size))

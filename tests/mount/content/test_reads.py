@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import os
 import random
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
 from pathlib import Path
 
 import pytest
 
 from raftfs import errors, limits
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.mount.content.block_cache import BLOCK_BYTES, CACHED_BLOCKS_MAX, BlockCache
+from raftfs.mount.content.block_span import BlockSpan
+from raftfs.mount.content.readahead import FileVersionReader
 from raftfs.mount.store_client import EntryAtRevision, MountClient
 from tests.mount.conftest import MountProcess, SharedDirectory
 
@@ -91,3 +94,56 @@ async def test_short_read_of_another_version_is_rejected(
     _, store, observed = connected
     with pytest.raises(errors.Conflict):
         await store.read_version(observed._replace(revision=await store.revision()), 0, 3)
+
+
+@pytest.fixture
+async def long_file(tmp_path: Path) -> AsyncIterator[tuple[InProcessCluster, MountClient, EntryAtRevision, bytes]]:
+    data = random.Random(3).randbytes(16 * BLOCK_BYTES + 5)
+    async with InProcessCluster(tmp_path) as cluster, MountClient(cluster.urls, deadline_s=10.0) as store:
+        await store.write("/long", data, ack="all")
+        yield cluster, store, await store.read_entry("/long"), data
+
+
+async def test_long_sequential_read_fetches_several_blocks_per_request(
+    long_file: tuple[InProcessCluster, MountClient, EntryAtRevision, bytes],
+) -> None:
+    _, store, observed, data = long_file
+    reader, cached_max = FileVersionReader(store, observed), 0
+    try:
+        for start in range(0, len(data), MIB):
+            assert await reader.read(start, start + MIB) == data[start : start + MIB]
+            cached_max = max(cached_max, CACHED_BLOCKS_MAX - BlockCache.free_slots())
+    finally:
+        reader.close()
+    assert 6 < cached_max <= 14, "only a span extends the window of 6 blocks"
+
+
+async def test_blocks_resume_on_another_node(
+    long_file: tuple[InProcessCluster, MountClient, EntryAtRevision, bytes],
+) -> None:
+    cluster, store, observed, data = long_file
+    blocks = store.read_blocks(observed, 0, len(data), BLOCK_BYTES)
+    received = [await anext(blocks), await anext(blocks)]
+    await cluster.nodes["n1"].stop()
+    cluster.log.set_leader("n2")
+    received += [block async for block in blocks]
+    assert [len(block) for block in received] == [BLOCK_BYTES] * 16 + [5]
+    assert b"".join(received) == data
+
+
+async def test_span_falls_back_to_single_blocks_and_reports_errors(
+    long_file: tuple[InProcessCluster, MountClient, EntryAtRevision, bytes],
+) -> None:
+    _, store, observed, data = long_file
+
+    def read_blocks(first: int, count: int) -> AsyncGenerator[memoryview, None]:
+        return store.read_blocks(observed, first * BLOCK_BYTES, (first + count) * BLOCK_BYTES, BLOCK_BYTES)
+
+    span = BlockSpan(read_blocks, 1, 8)
+    assert bytes(await span.fetch(1)) == data[BLOCK_BYTES : 2 * BLOCK_BYTES]
+    span.cancel()
+    assert bytes(await span.fetch(8)) == data[8 * BLOCK_BYTES : 9 * BLOCK_BYTES]
+    await store.write("/long", data[::-1][: 2 * BLOCK_BYTES])
+    observed = observed._replace(revision=await store.revision())
+    with pytest.raises(errors.Conflict):
+        await BlockSpan(read_blocks, 0, 2).fetch(1)
