@@ -40,15 +40,17 @@ async def test_range_reads_return_the_requested_bytes(three: FakeCluster) -> Non
 async def test_small_range_reads_load_a_chunk_once_and_the_cache_is_bounded(tmp_path: Path) -> None:
     async with fake_cluster(tmp_path, store=RecordingStore) as three:
         await three.put("/f", BIG)
-        files = three.leader.files
+        await until(lambda: FIRST in three.digests("n2"))
+        files = three.services["n2"].files  # a follower stores no block checksums when it writes
         opened = await files.open("/f", LINEAR)
         for start in range(0, CHUNK, CHUNK // 16):
             assert b"".join([piece async for piece in opened.read(start, start + 10)]) == BIG[start : start + 10]
-        store = three.stores["n1"]
+        store = three.stores["n2"]
         assert isinstance(store, RecordingStore)
         assert store.read == [FIRST]
         for number in range(limits.READ_RECENT_CHUNKS_MAX + 1):
             await three.put(f"/g{number}", os.urandom(limits.INLINE_BYTES_MAX + 1))
+            await until(lambda: three.digests("n2") == three.digests("n1"))
             opened = await files.open(f"/g{number}", LINEAR)
             assert [piece async for piece in opened.read(0, 1)]
         assert len(files._read_memory.chunk_cache) == limits.READ_RECENT_CHUNKS_MAX
