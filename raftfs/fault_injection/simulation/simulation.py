@@ -11,7 +11,7 @@ import random
 import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, TextIO
@@ -498,6 +498,10 @@ def _virtual_time_loop() -> Iterator[SimLoop]:
     try:
         yield loop
     finally:
+        for task in asyncio.all_tasks(loop):  # the clients of a failed run, whose cleanup still needs the loop
+            task._log_destroy_pending = False  # type: ignore[attr-defined]
+            with suppress(RuntimeError):
+                task.get_coro().close()
         loop.close()
 
 
