@@ -55,14 +55,14 @@ class FullStoreFault:
     async def _delete_and_verify_recovery(self, fs: AsyncClient, names: list[str], nodes: list[str]) -> None:
         retained = names[::_KEEP_EVERY_NTH]
         deleted = sorted(set(names) - set(retained))
-        packed = {node: self._servers.pack_file_usage_bytes(node) for node in nodes}
+        # A node that lags does not have the files yet, so the goal derives from the fullest one.
+        goal = max(map(self._servers.pack_file_usage_bytes, nodes)) - len(deleted) * _FILE_BYTES // 2
         await _retry("a file could not be read", lambda: _verify_file(fs, retained[0]))
         for start in range(0, len(deleted), _DELETE_BATCH_FILES):
             batch = deleted[start : start + _DELETE_BATCH_FILES]
             await _retry("files could not be deleted", partial(_delete_files, fs, batch))
         await _retry("history could not be shortened", lambda: fs.cluster_configure({"history_age_s": 0}))
         for node in nodes:
-            goal = packed[node] - len(deleted) * _FILE_BYTES // 2
             await _retry(f"{node} did not reclaim the space", partial(self._check_pack_files_shrank, node, goal))
         await _retry("the setting could not be restored", lambda: fs.cluster_configure({"history_age_s": None}))
         await _retry("writes did not resume", lambda: _write_files(fs, deleted[:_BATCH_FILES]))
