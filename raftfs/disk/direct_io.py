@@ -8,7 +8,7 @@ import sys
 
 from raftfs.disk import fsync
 
-if sys.platform == "linux":
+if sys.platform != "win32":
     import fcntl
 
 

@@ -14,7 +14,6 @@ from raftfs.client import AsyncClient
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.staging import ContentStager
 from raftfs.client.http import encoding, responses
-from raftfs.client.http.blocks import receive_blocks
 from raftfs.client.http.body import BufferBody
 from raftfs.client.http.download import Download, open_download_with_entry
 from raftfs.client.http.multiplexed_transport import MultiplexedTransport
@@ -37,6 +36,7 @@ from raftfs.models import (
     WatchEvent,
 )
 from raftfs.models.transactions import AppendOperation, MetadataOperation, TransactionRequest, TransactionResult
+from raftfs.mount.block_download import receive_blocks
 from raftfs.mount.lock_table import LockTarget, RangeLock
 from raftfs.net.multiplexing_protocol import FramedResponse
 from raftfs.net.tokens import make_key
