@@ -30,6 +30,10 @@ class _StepFailed(Exception):
     """A step of the ``fill-store`` fault did not succeed in time, or a file had the wrong content."""
 
 
+class _PruningPaused(Exception):
+    """A clock fault has put the cluster's stored time ahead, so by design no history is deleted for some minutes."""
+
+
 class FullStoreFault:
     def __init__(self, servers: ServerProcesses) -> None:
         self._servers = servers
@@ -47,6 +51,8 @@ class FullStoreFault:
             except _StepFailed as stuck:
                 self.complaints.append(f"the disks were full, and {stuck}")
                 return "the cluster did not recover"
+            except _PruningPaused:
+                return "files filled the disks, but a clock step paused the pruning of history"
             finally:
                 for node in nodes:
                     await asyncio.shield(asyncio.to_thread(self._servers.limit_free_space, node, None))
@@ -62,18 +68,22 @@ class FullStoreFault:
             batch = deleted[start : start + _DELETE_BATCH_FILES]
             await _retry("files could not be deleted", partial(_delete_files, fs, batch))
         await _retry("history could not be shortened", lambda: fs.cluster_configure({"history_age_s": 0}))
-        for node in nodes:
-            await _retry(f"{node} did not reclaim the space", partial(self._check_pack_files_shrank, node, goal))
-        await _retry("the setting could not be restored", lambda: fs.cluster_configure({"history_age_s": None}))
+        try:
+            for node in nodes:
+                await _retry(f"{node} did not reclaim the space", partial(self._check_packs_shrank, fs, node, goal))
+        finally:
+            await _retry("the setting could not be restored", lambda: fs.cluster_configure({"history_age_s": None}))
         await _retry("writes did not resume", lambda: _write_files(fs, deleted[:_BATCH_FILES]))
         await _retry("deletions did not resume", lambda: _delete_files(fs, deleted[:_BATCH_FILES]))
         for name in retained:
             await _retry(f"{name} could not be read afterwards", partial(_verify_file, fs, name))
 
-    async def _check_pack_files_shrank(self, node: str, goal: int) -> None:
+    async def _check_packs_shrank(self, fs: AsyncClient, node: str, goal: int) -> None:
         """Raise if the node's packs still occupy more than ``goal`` bytes. Free space would prove nothing: dropping the
         history of other clients' large files also frees space, even if deleting the small files frees none."""
         if (found := self._servers.pack_file_usage_bytes(node)) > goal:
+            if (await fs.cluster_status()).time_ahead_ms:
+                raise _PruningPaused
             raise RaftfsError(f"its packs occupy {found} bytes, more than {goal}")
 
 
