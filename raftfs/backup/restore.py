@@ -24,7 +24,7 @@ from raftfs.backup.pin import pinned_revision
 from raftfs.backup.store import Source
 from raftfs.client import AsyncClient
 from raftfs.client.api.transactions import Transaction
-from raftfs.client.api.transfer import BatchLimit, for_each
+from raftfs.client.api.transfer import BatchLimit, for_each, is_batch_rejection
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.http.body import Body, BytesBody
 from raftfs.client.progress import ProgressCallback, Tally
@@ -33,13 +33,11 @@ from raftfs.errors import (
     AlreadyExists,
     Conflict,
     CorruptData,
-    DeadlineExceeded,
     Forbidden,
     InvalidRequest,
     NotFound,
     PreconditionFailed,
     RaftfsError,
-    Unavailable,
 )
 
 _BATCH_ENTRIES_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 4  # an entry takes up to two operations
@@ -258,7 +256,7 @@ class _RestoreRun:
         try:
             await self._client.commit(tx)
         except RaftfsError as error:
-            if isinstance(error, (Unavailable, DeadlineExceeded)) or error.outcome == "unknown":
+            if not is_batch_rejection(error):
                 raise
             return False
         self._batch_limit.adapt(sum(_entry_bytes(*entry) for entry in batch), time.monotonic() - started_s)

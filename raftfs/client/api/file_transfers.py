@@ -21,7 +21,7 @@ from raftfs.client.http.encoding import Ack
 from raftfs.client.http.upload_records import find_or_create_upload
 from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.disk.file_attributes import metadata_for_mode
-from raftfs.errors import DeadlineExceeded, Forbidden, RaftfsError, Unauthorized, Unavailable
+from raftfs.errors import Forbidden, RaftfsError, Unauthorized
 from raftfs.models import Consistency, Entry
 
 if TYPE_CHECKING:
@@ -163,7 +163,7 @@ class FileTransferMixin(StoreCalls):
         try:
             results = (await self.commit(tx)).results
         except RaftfsError as error:
-            if isinstance(error, (Unavailable, DeadlineExceeded)) or error.outcome == "unknown":
+            if not transfer.is_batch_rejection(error):
                 raise
             return {}
         for name, (data, _) in contents.items():

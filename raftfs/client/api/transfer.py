@@ -23,11 +23,13 @@ from raftfs.disk.file_attributes import is_executable
 from raftfs.errors import (
     AlreadyExists,
     Conflict,
+    DeadlineExceeded,
     InvalidRequest,
     IsADirectory,
     NotADirectory,
     PreconditionFailed,
     RaftfsError,
+    Unavailable,
 )
 
 if TYPE_CHECKING:
@@ -242,6 +244,11 @@ def _first_error(failed: BaseException) -> BaseException:
     while isinstance(failed, BaseExceptionGroup):
         failed = failed.exceptions[0]
     return failed
+
+
+def is_batch_rejection(error: RaftfsError) -> bool:
+    """Return True if the cluster rejected a batch and applied none of it, so its entries can be written one by one."""
+    return not isinstance(error, Unavailable | DeadlineExceeded) and error.outcome != "unknown"
 
 
 class BatchLimit:

@@ -33,7 +33,7 @@ from raftfs.client.synchronization.local_sync import (
     visible_file_paths,
 )
 from raftfs.disk.file_attributes import MTIME, TIMES, time_text, undo_inherited
-from raftfs.errors import Conflict, DeadlineExceeded, RaftfsError, Unavailable
+from raftfs.errors import Conflict, RaftfsError
 from raftfs.models import LeaderStatus
 
 if TYPE_CHECKING:
@@ -209,7 +209,7 @@ class _RemoteSyncRun:
         try:
             await self._target_client.commit(transaction)
         except RaftfsError as error:
-            if isinstance(error, (Unavailable, DeadlineExceeded)) or error.outcome == "unknown":
+            if not transfer.is_batch_rejection(error):
                 raise
             return False
         for entry in entries:
