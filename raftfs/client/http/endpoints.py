@@ -99,7 +99,7 @@ class DirectRouter:
         return None if ranking is None else ranking.choose()
 
     @property
-    def cached_read_member_url(self) -> str | None:
+    def cached_leader_url(self) -> str | None:
         """The leader's URL, or None if ``choose_member_url`` may have to discover it first."""
         if self._leader_url is None or (self._routes_are_stale() and not self._is_discovering):
             return None

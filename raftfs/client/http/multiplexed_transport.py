@@ -87,7 +87,7 @@ class MultiplexedTransport(Transport):
         return write if write.is_sent else None
 
     def _leader_connection(self) -> MultiplexedConnection | None:
-        leader = self._router.cached_read_member_url
+        leader = self._router.cached_leader_url
         connection = None if leader is None else self._pool.get(leader, self._tls_context(leader))
         return connection if connection is not None and connection.supports_raw else None
 
