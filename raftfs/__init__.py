@@ -73,6 +73,10 @@ if TYPE_CHECKING:
     from raftfs.models import VersionList as VersionList
     from raftfs.models import WatchEvent as WatchEvent
     from raftfs.models import Whoami as Whoami
+    from raftfs.models.lifecycle import Lifecycle as Lifecycle
+    from raftfs.models.lifecycle import LifecyclePass as LifecyclePass
+    from raftfs.models.lifecycle import LifecyclePreview as LifecyclePreview
+    from raftfs.models.lifecycle import LifecycleRule as LifecycleRule
     from raftfs.models.transactions import OperationResult as OperationResult
     from raftfs.models.transactions import TransactionResult as TransactionResult
     from raftfs.paths import StorePath as StorePath
@@ -98,6 +102,7 @@ _PUBLIC_NAMES_BY_MODULE = {
     "raftfs.paths": "StorePath",
     "raftfs.server.node": "Node",
     "raftfs.testing": "LocalCluster",
+    "raftfs.models.lifecycle": "Lifecycle LifecyclePass LifecyclePreview LifecycleRule",
     "raftfs.models.transactions": "OperationResult TransactionResult",
 }
 

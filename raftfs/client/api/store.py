@@ -6,12 +6,20 @@ from raftfs.client.api.compose import ComposeMixin
 from raftfs.client.api.files import FileOperationsMixin
 from raftfs.client.api.history import HistoryMixin
 from raftfs.client.api.leases import LeaseMixin
+from raftfs.client.api.lifecycle import LifecycleMixin
 from raftfs.client.api.shares import ShareLinkMixin
 from raftfs.client.api.transactions import TransactionMixin
 from raftfs.client.api.watching import WatchMixin
 
 
 class StoreCalls(
-    FileOperationsMixin, ComposeMixin, TransactionMixin, WatchMixin, LeaseMixin, HistoryMixin, ShareLinkMixin
+    FileOperationsMixin,
+    ComposeMixin,
+    TransactionMixin,
+    WatchMixin,
+    LeaseMixin,
+    HistoryMixin,
+    LifecycleMixin,
+    ShareLinkMixin,
 ):
     """The methods of ``AsyncClient`` that use no local files."""

@@ -298,6 +298,10 @@ class Client(Configured):
     quota = blocking_method(AsyncClient.quota)
     quota_list = blocking_method(AsyncClient.quota_list)
     set_quota = blocking_method(AsyncClient.set_quota)
+    lifecycle = blocking_method(AsyncClient.lifecycle)
+    lifecycle_list = blocking_method(AsyncClient.lifecycle_list)
+    set_lifecycle = blocking_method(AsyncClient.set_lifecycle)
+    lifecycle_preview = blocking_method(AsyncClient.lifecycle_preview)
 
     cluster_status = blocking_method(AsyncClient.cluster_status)
     cluster_settings = blocking_method(AsyncClient.cluster_settings)
