@@ -16,7 +16,7 @@ from raftfs.config import MemberConfig, NodeConfig
 from raftfs.disk import fsync
 from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.node import Node
-from raftfs.server.state.storage.schema import translate_error_or_abort
+from raftfs.server.state.storage.schema import open_reader, translate_error_or_abort
 from raftfs.testing.ports import free_ports
 from tests.support.clusters import SMALL_RESERVE_BYTES
 
@@ -82,6 +82,25 @@ def test_write_or_fsync_failure_in_sqlite_terminates_the_process(code: int, tmp_
     with fsync.simulated(RaisingKernel()), pytest.raises(ProcessExited, match=r"state\.db failed: disk"):
         translate_error_or_abort(tmp_path / "state.db", error)
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize(
+    "code",
+    [sqlite3.SQLITE_IOERR_SHMOPEN, sqlite3.SQLITE_IOERR_TRUNCATE, sqlite3.SQLITE_IOERR_READ, sqlite3.SQLITE_IOERR],
+)
+def test_other_io_error_in_sqlite_is_reported_as_a_disk_failure(code: int, tmp_path: Path) -> None:
+    error = sqlite3.OperationalError("disk I/O error")
+    error.sqlite_errorcode = code
+    translated = translate_error_or_abort(tmp_path / "state.db", error)
+    assert isinstance(translated, OSError)
+    assert (translated.errno, translated.filename) == (errno.EIO, str(tmp_path / "state.db"))
+    assert not list(tmp_path.iterdir())
+
+
+def test_database_that_cannot_be_opened_is_reported_with_the_reason(tmp_path: Path) -> None:
+    (tmp_path / "file").touch()
+    with pytest.raises(NotADirectoryError, match=r"file/state\.db"):
+        open_reader(tmp_path / "file" / "state.db")
 
 
 def test_failed_write_terminates_the_process_but_a_full_disk_does_not() -> None:

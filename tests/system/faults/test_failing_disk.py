@@ -122,8 +122,10 @@ def test_leader_with_a_hanging_or_failing_disk_is_replaced_without_data_loss(dis
             assert "Stopping now, because written data may not have reached the disk" in cluster.log_tail(leader)
             wait_for_writes("without it", 20)
             again = _start_again(cluster, leader)
-            # The node either detects the read-only file system at startup, or fails on its next write.
-            messages = {2: "Read-only file system", FSYNC_FAILED_EXIT: "Stopping now"}
+            # The node detects the read-only file system at startup, fails on its next write, or cannot read its data.
+            messages = {
+                2: "Read-only file system", FSYNC_FAILED_EXIT: "Stopping now", exit_codes.CORRUPT_DATA: "raftfs fsck"
+            }  # fmt: skip
             assert messages.get(again.returncode, "another code") in again.stderr, again
             ballast.unlink()
             _repair_file_system(cluster.data_dir(leader), below / "image")

@@ -7,7 +7,9 @@ together with the revision at which it ended (``rev_to``, exclusive).
 
 from __future__ import annotations
 
+import errno
 import logging
+import os
 import re
 import sqlite3
 from collections.abc import Callable, Mapping
@@ -388,11 +390,11 @@ def close_writer(db: StateConnection, path: Path) -> None:
     SQLite would checkpoint that part when the last connection closes, without updating the checksums. So a read-only
     connection, which never checkpoints, is opened first and closed last.
     """
-    with suppress(StorageFull, CorruptData, *SQLITE_ERRORS):
+    with suppress(OSError, CorruptData, *SQLITE_ERRORS):
         checkpoint_wal(db, path, wait=False)
     try:
         last = open_reader(path)
-    except (RaftfsError, *SQLITE_ERRORS):
+    except (RaftfsError, OSError, *SQLITE_ERRORS):
         db.close()
         return
     db.close()
@@ -497,7 +499,8 @@ def _read_pragma(db: sqlite3.Connection, name: str) -> int:
 
 
 def translate_error_or_abort(path: Path, error: Exception) -> Exception:
-    """Return the exception to raise for a SQLite error: CorruptData, StorageFull, or the error itself if it is a bug.
+    """Return the exception to raise for a SQLite error: CorruptData, StorageFull, OSError for an I/O error, or the
+    error itself if it is a bug.
 
     Terminate the process if a write or fsync failed. SQLite would retry, and the kernel might then report success for
     data that never reached the disk.
@@ -507,27 +510,35 @@ def translate_error_or_abort(path: Path, error: Exception) -> Exception:
     code = getattr(error, "sqlite_errorcode", None)
     if code in (sqlite3.SQLITE_IOERR_FSYNC, sqlite3.SQLITE_IOERR_DIR_FSYNC):
         fsync.exit_on_failure(path, error)
-    if code == sqlite3.SQLITE_IOERR_WRITE:
-        return _diagnose_write_error_or_abort(path, error)
     primary = None if code is None else code & 0xFF
     # SQLite reports a lack of space for the WAL index as an I/O error.
     if primary == sqlite3.SQLITE_FULL or code == sqlite3.SQLITE_IOERR_SHMSIZE:
         return StorageFull(f"no space left for {path}", outcome="unknown")
+    if primary in (sqlite3.SQLITE_IOERR, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_CANTOPEN):
+        reason = _probe_disk(path)
+        if code == sqlite3.SQLITE_IOERR_WRITE and not isinstance(reason, StorageFull):
+            fsync.exit_on_failure(path, reason or error, "writing")
+        if reason is not None:
+            return reason
+        if primary == sqlite3.SQLITE_IOERR:
+            return OSError(errno.EIO, os.strerror(errno.EIO), str(path))
     missing = "no such table" in str(error) or "no such column" in str(error)
     if primary in (None, sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB) or missing:
         return CorruptData(f"{path} is corrupt: {error}")
     return error
 
 
-def _diagnose_write_error_or_abort(path: Path, error: Exception) -> StorageFull:
-    """Write a probe file to find out why a write failed, because SQLite reports an exceeded disk quota as an I/O error.
-    Return StorageFull if the probe fails for lack of space; otherwise terminate the process."""
+def _probe_disk(path: Path) -> Exception | None:
+    """Write a file next to the database and return the reason if that fails, because SQLite does not tell an exceeded
+    disk quota from a failed disk or missing permissions."""
     probe = sidecar_path(path, "-probe")
     try:
-        with fsync.guard_write(path):
-            probe.write_bytes(bytes(PAGE_BYTES))
+        probe.write_bytes(bytes(PAGE_BYTES))
     except OSError as reason:
-        return StorageFull(f"no space left for {path}: {reason.strerror}", outcome="unknown")
+        if is_out_of_space(reason):
+            return StorageFull(f"no space left for {path}: {reason.strerror}", outcome="unknown")
+        return OSError(reason.errno, reason.strerror, str(path))
     finally:
-        probe.unlink(missing_ok=True)
-    fsync.exit_on_failure(path, error, "writing")
+        with suppress(OSError):
+            probe.unlink()
+    return None
