@@ -59,10 +59,13 @@ if TYPE_CHECKING:
     from raftfs.models import Member as Member
     from raftfs.models import MemberPlacement as MemberPlacement
     from raftfs.models import NodeReport as NodeReport
+    from raftfs.models import ObjectLock as ObjectLock
+    from raftfs.models import ObjectLockRequest as ObjectLockRequest
     from raftfs.models import PlacementPlan as PlacementPlan
     from raftfs.models import PlacementReport as PlacementReport
     from raftfs.models import Quota as Quota
     from raftfs.models import Removal as Removal
+    from raftfs.models import RetentionMode as RetentionMode
     from raftfs.models import ScrubReport as ScrubReport
     from raftfs.models import Settings as Settings
     from raftfs.models import ShareEntry as ShareEntry
@@ -77,6 +80,9 @@ if TYPE_CHECKING:
     from raftfs.models.lifecycle import LifecyclePass as LifecyclePass
     from raftfs.models.lifecycle import LifecyclePreview as LifecyclePreview
     from raftfs.models.lifecycle import LifecycleRule as LifecycleRule
+    from raftfs.models.object_lock import LockedVersion as LockedVersion
+    from raftfs.models.object_lock import LockedVersionList as LockedVersionList
+    from raftfs.models.object_lock import ObjectLockConfig as ObjectLockConfig
     from raftfs.models.transactions import OperationResult as OperationResult
     from raftfs.models.transactions import TransactionResult as TransactionResult
     from raftfs.paths import StorePath as StorePath
@@ -97,12 +103,13 @@ _PUBLIC_NAMES_BY_MODULE = {
         Bookmark CertificateReport Change Check ClusterStatus Consistency Damage Entry EntryList EntryType
         ExportEntry ExportPage Forgotten FormatRange Grant LeaderRef LeaseEntry Member MemberPlacement NodeReport
         PlacementPlan PlacementReport Quota Removal ScrubReport Settings ShareEntry SnapshotEntry TokenEntry
-        TrafficReport Version VersionList WatchEvent Whoami
+        TrafficReport Version VersionList WatchEvent Whoami ObjectLock ObjectLockRequest RetentionMode
     """,
     "raftfs.paths": "StorePath",
     "raftfs.server.node": "Node",
     "raftfs.testing": "LocalCluster",
     "raftfs.models.lifecycle": "Lifecycle LifecyclePass LifecyclePreview LifecycleRule",
+    "raftfs.models.object_lock": "LockedVersion LockedVersionList ObjectLockConfig",
     "raftfs.models.transactions": "OperationResult TransactionResult",
 }
 

@@ -79,6 +79,12 @@ class DigestMismatch(InvalidRequest, code="digest_mismatch"):
     title = "The request body does not match the digest that was sent with it"
 
 
+class ObjectLockNotEnabled(InvalidRequest, code="object_lock_not_enabled"):
+    """A retention or a legal hold was requested outside the directories in which object lock is enabled."""
+
+    title = "Object lock is not enabled for this path"
+
+
 class Unauthorized(RaftfsError, PermissionError, code="unauthorized", status=401):
     """The request has no access token or client certificate, or one that is unknown, revoked or expired."""
 
@@ -89,6 +95,13 @@ class Forbidden(RaftfsError, PermissionError, code="forbidden", status=403):
     """The client lacks the required permission, or the request came from a web page of another origin."""
 
     title = "Permission denied"
+
+
+class ObjectLocked(RaftfsError, PermissionError, code="object_locked", status=403):
+    """The request would destroy a version that has a retention or a legal hold, weaken its retention, or move or delete
+    a directory with object lock as a whole."""
+
+    title = "Object lock forbids this change"
 
 
 class NotFound(RaftfsError, FileNotFoundError, code="not_found", status=404):

@@ -24,7 +24,7 @@ from raftfs.client.local import temporary_files
 from raftfs.client.options import Configured, StrPath
 from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
 from raftfs.client.time_parsing import Moment
-from raftfs.models import Consistency, Entry
+from raftfs.models import Consistency, Entry, ObjectLockRequest
 from raftfs.paths import StorePath
 
 
@@ -74,6 +74,7 @@ class AsyncClient(FileTransferMixin):
         parents: bool = False,
         ack: Ack = "quorum",
         checksum: bool = False,
+        object_lock: ObjectLockRequest | None = None,
         lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Entry:
@@ -102,7 +103,7 @@ class AsyncClient(FileTransferMixin):
             return await self._upload_file(
                 name, body, tally, timeout,
                 if_absent=if_absent, if_match=if_match, content_type=content_type, metadata=metadata,
-                parents=parents, ack=ack, checksum=checksum, lease=lease,
+                parents=parents, ack=ack, checksum=checksum, object_lock=object_lock, lease=lease,
             )  # fmt: skip
 
     async def get(

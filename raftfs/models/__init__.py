@@ -18,6 +18,7 @@ from raftfs.net.tokens import HOLD_PREFIX as HOLD_PREFIX
 
 Consistency = Literal["linearizable", "bounded", "stale"]
 EntryType = Literal["file", "directory"]
+RetentionMode = Literal["governance", "compliance"]
 Role = Literal["leader", "follower", "learner"]
 
 REVISION_MAX: Final = limits.REVISIONS_MAX
@@ -38,6 +39,38 @@ class _Request(BaseModel):
     model_config = ConfigDict(extra="forbid", populate_by_name=True, defer_build=True)
 
 
+class ObjectLock(_Response):
+    """The protection of one version of a file against permanent deletion.
+
+    - ``mode``, ``retain_until_ms``: its retention, or null. An administrator can bypass the mode "governance"; nobody
+      can bypass "compliance".
+    - ``legal_hold``: if true, the version is protected until the legal hold is removed, regardless of its retention.
+    """
+
+    mode: RetentionMode | None = None
+    retain_until_ms: int | None = None
+    legal_hold: bool = False
+
+
+class _Retention(_Request):
+    mode: RetentionMode | None = None
+    retain_until_ms: int | None = Field(default=None, ge=0, le=limits.CLOCK_MS_MAX)
+
+    @model_validator(mode="after")
+    def _check_retention(self) -> Self:
+        if (self.mode is None) != (self.retain_until_ms is None):
+            raise ValueError("a retention needs both a mode and the time until which the version is retained")
+        return self
+
+
+class ObjectLockRequest(_Retention):
+    """The object lock of a version that is being written. The fields are the same as in ``ObjectLock``. Without
+    ``mode`` and ``retain_until_ms``, the default retention of the directory applies.
+    """
+
+    legal_hold: bool = False
+
+
 class Entry(_Response):
     """A file or directory.
 
@@ -45,6 +78,8 @@ class Entry(_Response):
     - ``inode``: a unique number that stays the same when the entry is renamed.
     - ``contents_revision``, ``modified_ms``: the revision and the time at which the file's content was last written.
       Metadata changes do not affect them.
+    - ``object_lock``: the version's retention and legal hold, if it has any. It is reported for a single file and in
+      its history, but not in directory listings or in the response to a write.
     """
 
     path: str
@@ -58,6 +93,7 @@ class Entry(_Response):
     metadata: dict[str, str] = Field(default_factory=dict)
     inode: int | None = None  # missing in responses of older servers
     contents_revision: int = 0
+    object_lock: ObjectLock | None = None
 
     def model_post_init(self, context: object, /) -> None:
         if not self.contents_revision:  # missing from older servers, where every change counts as a content change
@@ -866,12 +902,15 @@ class ForgetRequest(_Request):
     - ``if_match``: the revision that the current file must have.
     - ``as_replicator``: permits deleting old versions in the replicated paths of a standby cluster, which are otherwise
       read-only. Requires ``admin:/``.
+    - ``bypass_governance``: permits deleting versions that are retained in governance mode. Requires the admin role for
+      the directory in which object lock is enabled.
     """
 
     path: str
     revisions: list[_Revision] = Field(min_length=1, max_length=limits.TRANSACTION_OPERATIONS_MAX)
     if_match: _Revision | None = None
     as_replicator: bool | None = None
+    bypass_governance: bool | None = None
 
 
 class Forgotten(_Response):

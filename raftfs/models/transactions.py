@@ -7,7 +7,7 @@ from typing import Annotated, Literal, Self
 from pydantic import ConfigDict, Field, model_validator
 
 from raftfs.limits import COMPOSE_PARTS_MAX, FILE_BYTES_MAX, TRANSACTION_OPERATIONS_MAX
-from raftfs.models import EntryType, MetadataPatch, MoveRequest, _Request, _Response, _Revision
+from raftfs.models import EntryType, MetadataPatch, MoveRequest, ObjectLockRequest, _Request, _Response, _Revision
 from raftfs.models.replication import MarkerChange
 
 
@@ -56,6 +56,7 @@ class WriteOperation(_FileContent):
     if_match: _Revision | None = None
     if_absent: bool = False
     parents: bool = False
+    object_lock: ObjectLockRequest | None = None
 
 
 class FilePart(_Request):
@@ -100,6 +101,7 @@ class ComposeRequest(_Request):
     if_match: _Revision | None = None
     if_absent: bool = False
     parents: bool = False
+    object_lock: ObjectLockRequest | None = None
 
 
 class ComposeOperation(ComposeRequest):

@@ -10,4 +10,9 @@ ENTRY_HEADERS: Final = {
 }  # fmt: skip
 """Headers for the entry fields that standard HTTP lacks. All values are integers; older servers omit the last two."""
 
+OBJECT_LOCK_HEADERS: Final = {
+    "mode": "Raftfs-Retention-Mode", "retain_until_ms": "Raftfs-Retain-Until-Ms", "legal_hold": "Raftfs-Legal-Hold",
+}  # fmt: skip
+"""Headers for the fields of an entry's ``object_lock``. A version that has one always has the last header."""
+
 TRANSFERRING: Final = "Raftfs-Transferring"  # set by /readyz while requests wait for chunk transfers

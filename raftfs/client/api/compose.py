@@ -16,7 +16,7 @@ from raftfs.client.http.body import Bytes, BytesBody, SeekableBody
 from raftfs.client.http.encoding import Ack
 from raftfs.client.http.request import json_request
 from raftfs.client.http.responses import adding_hints_to_errors, translate_if_absent_failure
-from raftfs.models import Entry
+from raftfs.models import Entry, ObjectLockRequest
 from raftfs.models.transactions import ComposeRequest, FilePart
 from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
@@ -69,6 +69,7 @@ class ComposeMixin(BaseClientMixin):
         metadata: Mapping[str, str] | None = None,
         parents: bool = False,
         ack: Ack = "quorum",
+        object_lock: ObjectLockRequest | None = None,
         lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Entry:
@@ -110,6 +111,7 @@ class ComposeMixin(BaseClientMixin):
             request = build_model(
                 ComposeRequest, path=target, parts=file_parts, content_type=content_type,
                 metadata=encoding.check_metadata(metadata), if_match=if_match, if_absent=if_absent, parents=parents,
+                object_lock=object_lock,
             )  # fmt: skip
             query = encoding.ack_query_params(ack)
             headers = encoding.condition_headers(None, lease=lease)

@@ -29,7 +29,7 @@ from raftfs.client.http.responses import adding_hints_to_errors, translate_if_ab
 from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.time_parsing import Moment
 from raftfs.errors import AlreadyExists, IsADirectory, NotADirectory, NotFound, RaftfsError
-from raftfs.models import Consistency, Entry, MoveRequest
+from raftfs.models import Consistency, Entry, MoveRequest, ObjectLockRequest
 from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
 
@@ -101,6 +101,7 @@ class FileOperationsMixin(ListingMixin):
         parents: bool = False,
         ack: Ack = "quorum",
         checksum: bool = False,
+        object_lock: ObjectLockRequest | None = None,
         lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Entry:
@@ -114,6 +115,8 @@ class FileOperationsMixin(ListingMixin):
         - ``parents``: create missing parent directories.
         - ``ack``: "all" waits until the file is durable on every member rather than on a majority.
         - ``checksum``: send a SHA-256 checksum for the server to verify. This reads the data twice.
+        - ``object_lock``: the retention and legal hold of the new version, which are set atomically with the write.
+          Raises ObjectLockNotEnabled unless object lock is enabled for the path.
         - ``lease``: write only while this lease is held; otherwise raise LeaseLost.
 
         Raises NotFound if the parent directory does not exist, IsADirectory, NotADirectory, StorageFull, Unavailable,
@@ -122,7 +125,9 @@ class FileOperationsMixin(ListingMixin):
         headers = encoding.content_headers(content_type, metadata)
         headers |= encoding.condition_headers(if_match, if_absent, lease)
         with translate_if_absent_failure(if_absent):
-            return await self._send_write_request("PUT", path, data, headers, parents, ack, checksum, timeout)
+            return await self._send_write_request(
+                "PUT", path, data, headers, parents, ack, checksum, timeout, object_lock
+            )
 
     async def write_text(
         self,
@@ -150,7 +155,7 @@ class FileOperationsMixin(ListingMixin):
 
     async def _send_write_request(
         self, method: str, path: StorePath, data: Source, headers: dict[str, str], parents: bool, ack: Ack,
-        checksum: bool, timeout: float | None,
+        checksum: bool, timeout: float | None, object_lock: ObjectLockRequest | None = None,
     ) -> Entry:  # fmt: skip
         target, body = encoding.file_url_path(path), make_body(data)
         if body.size is None and not parents:
@@ -159,6 +164,7 @@ class FileOperationsMixin(ListingMixin):
         if checksum:
             headers |= await encoding.compute_digest_header(body.chunks())
         query = encoding.flag_query_params(parents=parents) | encoding.ack_query_params(ack)
+        query |= encoding.object_lock_query_params(object_lock)
         large = body.size is None or body.size > limits.BUFFERED_BODY_BYTES_MAX
         resumable = large and method == "PUT" and isinstance(body, SeekableBody)
         request = Request(

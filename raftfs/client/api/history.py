@@ -13,6 +13,7 @@ from raftfs.client.http.encoding import condition_headers, quote_path
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.time_parsing import Moment
+from raftfs.errors import ObjectLocked
 from raftfs.models import (
     Entry,
     ForgetRequest,
@@ -110,10 +111,11 @@ class HistoryMixin(ListingMixin):
         *,
         if_match: int | None = None,
         as_replicator: bool = False,
+        bypass_governance: bool = False,
         lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Forgotten:
-        """Permanently delete individual versions of a file, regardless of the retention settings. Their data is erased
+        """Permanently delete individual versions of a file, regardless of the history settings. Their data is erased
         from all members within 20 minutes; ``cluster_wait_erased`` waits for that. This cannot be undone.
 
         - ``revisions``: the ``revision`` of each version, as returned by ``history``. Versions that no longer exist are
@@ -121,10 +123,13 @@ class HistoryMixin(ListingMixin):
         - ``if_match``: proceed only if the current file has this revision; otherwise raise PreconditionFailed.
         - ``as_replicator``: permit deleting old versions under the read-only paths of a standby cluster. Requires
           ``admin:/``.
+        - ``bypass_governance``: also delete versions that object lock retains in governance mode. If there are any,
+          this requires the admin role for the directory in which object lock is enabled.
 
         If the current version is deleted, the newest remaining version becomes current; if none remains, the file is
         deleted. A version that is part of a snapshot is retained until the snapshot is deleted, and the ``detail`` of
-        the result names that snapshot. Raises IsADirectory.
+        the result names that snapshot. Raises IsADirectory, and ObjectLocked if a version has a retention or a legal
+        hold.
         """
         revision_list = [revisions] if isinstance(revisions, int) else list(revisions)
         body = build_model(
@@ -132,6 +137,13 @@ class HistoryMixin(ListingMixin):
             as_replicator=as_replicator or None,
         )  # fmt: skip
         claim = condition_headers(None, lease=lease)
+        try:
+            return await self._fetch_json(json_request("POST", "/v1/forget", body, timeout, headers=claim), Forgotten)
+        except ObjectLocked:
+            if not bypass_governance:
+                raise
+        # Sent only when needed: many S3 clients always ask for the bypass, which writers and older nodes reject.
+        body.bypass_governance = True
         return await self._fetch_json(json_request("POST", "/v1/forget", body, timeout, headers=claim), Forgotten)
 
     async def snapshot_create(

@@ -7,6 +7,7 @@ from raftfs.client.api.files import FileOperationsMixin
 from raftfs.client.api.history import HistoryMixin
 from raftfs.client.api.leases import LeaseMixin
 from raftfs.client.api.lifecycle import LifecycleMixin
+from raftfs.client.api.object_lock import ObjectLockMixin
 from raftfs.client.api.shares import ShareLinkMixin
 from raftfs.client.api.transactions import TransactionMixin
 from raftfs.client.api.watching import WatchMixin
@@ -20,6 +21,7 @@ class StoreCalls(
     LeaseMixin,
     HistoryMixin,
     LifecycleMixin,
+    ObjectLockMixin,
     ShareLinkMixin,
 ):
     """The methods of ``AsyncClient`` that use no local files."""

@@ -21,7 +21,7 @@ from raftfs.client.http.body import Bytes, SeekableBody, make_body, open_local_b
 from raftfs.client.http.request import json_request
 from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.options import StrPath
-from raftfs.models import EntryType
+from raftfs.models import EntryType, ObjectLockRequest
 from raftfs.models.replication import MarkerChange
 from raftfs.models.transactions import (
     AppendOperation,
@@ -85,12 +85,13 @@ class Transaction:
         content_type: str | None = None,
         metadata: Mapping[str, str] | None = None,
         parents: bool = False,
+        object_lock: ObjectLockRequest | None = None,
     ) -> None:
         """Create or replace a file. The arguments are the same as for the client's ``write``, except that streams are
         not supported. A file object must be seekable and remain open until the block ends."""
         self._add_write(
             _to_seekable_body(data), path=path, if_absent=if_absent, if_match=if_match, content_type=content_type,
-            metadata=metadata, parents=parents,
+            metadata=metadata, parents=parents, object_lock=object_lock,
         )  # fmt: skip
 
     def put(
@@ -103,13 +104,14 @@ class Transaction:
         content_type: str | None = None,
         metadata: Mapping[str, str] | None = None,
         parents: bool = False,
+        object_lock: ObjectLockRequest | None = None,
     ) -> None:
         """Create or replace a file with the contents of the local file ``local``, which is read when the block ends. A
         pipe or device is read until end of file. The other arguments are the same as for ``write``. Raises OSError."""
         os.stat(local)
         self._add_write(
             Path(local), path=remote, if_absent=if_absent, if_match=if_match, content_type=content_type,
-            metadata=metadata, parents=parents,
+            metadata=metadata, parents=parents, object_lock=object_lock,
         )  # fmt: skip
 
     def _add_write(self, body: SeekableBody | Path, *, metadata: Mapping[str, str] | None, **options: Any) -> None:
@@ -179,12 +181,14 @@ class Transaction:
         content_type: str | None = None,
         metadata: Mapping[str, str] | None = None,
         parents: bool = False,
+        object_lock: ObjectLockRequest | None = None,
     ) -> None:
         """Create or replace a file by concatenating ``parts``, like the client's ``compose``. Source files are read as
         they were before the transaction. New bytes are sent inline in the request and must total less than 1 MiB."""
         self._add_operation(
             ComposeOperation, path=path, parts=[to_file_part(part) for part in parts], content_type=content_type,
             metadata=encoding.check_metadata(metadata), if_match=if_match, if_absent=if_absent, parents=parents,
+            object_lock=object_lock,
         )  # fmt: skip
 
     def set_metadata(

@@ -303,6 +303,13 @@ class Client(Configured):
     set_lifecycle = blocking_method(AsyncClient.set_lifecycle)
     lifecycle_preview = blocking_method(AsyncClient.lifecycle_preview)
 
+    set_object_lock_config = blocking_method(AsyncClient.set_object_lock_config)
+    object_lock_config = blocking_method(AsyncClient.object_lock_config)
+    object_lock_configs = blocking_method(AsyncClient.object_lock_configs)
+    set_retention = blocking_method(AsyncClient.set_retention)
+    set_legal_hold = blocking_method(AsyncClient.set_legal_hold)
+    locked_versions = blocking_method(AsyncClient.locked_versions)
+
     cluster_status = blocking_method(AsyncClient.cluster_status)
     cluster_settings = blocking_method(AsyncClient.cluster_settings)
     cluster_configure = blocking_method(AsyncClient.cluster_configure)

@@ -17,7 +17,7 @@ from raftfs.paths import StorePath
 if TYPE_CHECKING:
     from mimetypes import MimeTypes
 
-    from raftfs.models import Consistency
+    from raftfs.models import Consistency, ObjectLockRequest
 
 V = TypeVar("V")
 Ack = Literal["quorum", "all"]
@@ -72,6 +72,14 @@ def ack_query_params(ack: Ack) -> dict[str, str]:
     if ack not in ("quorum", "all"):
         raise InvalidRequest(f"ack must be 'quorum' or 'all', not {ack!r}")
     return {} if ack == "quorum" else {"ack": ack}
+
+
+def object_lock_query_params(lock: ObjectLockRequest | None) -> dict[str, str]:
+    """Return the query of a PUT that locks the new version. An older node would ignore headers, but rejects these."""
+    if lock is None:
+        return {}
+    retention = {"retention_mode": lock.mode, "retain_until_ms": str(lock.retain_until_ms)} if lock.mode else {}
+    return retention | flag_query_params(legal_hold=lock.legal_hold)
 
 
 def condition_headers(

@@ -15,9 +15,9 @@ from pydantic import BaseModel, ValidationError
 from raftfs import errors, paths
 from raftfs.errors import AlreadyExists, BadAnswer, LeaseLost, PreconditionFailed, RaftfsError, RangeNotSatisfiable
 from raftfs.limits import CLIENT_ANSWER_BYTES_MAX
-from raftfs.models import Entry, Problem, wrong_fields
+from raftfs.models import Entry, ObjectLock, Problem, wrong_fields
 from raftfs.models.validation import error_reason
-from raftfs.net.headers import ENTRY_HEADERS
+from raftfs.net.headers import ENTRY_HEADERS, OBJECT_LOCK_HEADERS
 from raftfs.outgoing.sessions import NodeResponse, read_body, response_url
 
 Model = TypeVar("Model", bound=BaseModel)
@@ -25,6 +25,7 @@ Model = TypeVar("Model", bound=BaseModel)
 _ETAG = re.compile(r'"r([0-9]+)"')
 _METADATA_PREFIX: Final = "raftfs-meta-"
 _ENTRY_FIELDS: Final = tuple((field, istr(name)) for field, name in ENTRY_HEADERS.items())  # istr is faster
+_LEGAL_HOLD: Final = istr(OBJECT_LOCK_HEADERS["legal_hold"])
 _UNSATISFIED_RANGE: Final = re.compile(r"bytes \*/([0-9]{1,18})")
 
 _ERRORS_BY_STATUS: Final[Mapping[int, type[RaftfsError]]] = {
@@ -160,11 +161,16 @@ def parse_entry(path: str, headers: Mapping[str, str], url: str, size: int | Non
             revision=int(revision[1]),
             content_type=None if kind == "directory" else headers.get("Content-Type"),
             metadata=_parse_metadata(headers),
+            object_lock=_parse_object_lock(headers) if _LEGAL_HOLD in headers else None,
             **{field: value for field, name in _ENTRY_FIELDS if (value := headers.get(name)) is not None},
         )
     except (KeyError, ValueError) as error:
         problem = wrong_fields(error, Entry) if isinstance(error, ValidationError) else error
         raise BadAnswer(f"the response from {url} lacks the headers of a raftfs file ({problem})") from None
+
+
+def _parse_object_lock(headers: Mapping[str, str]) -> ObjectLock:
+    return ObjectLock.model_validate({field: headers.get(name) for field, name in OBJECT_LOCK_HEADERS.items()})
 
 
 def _parse_metadata(headers: Mapping[str, str]) -> dict[str, str]:
