@@ -149,12 +149,12 @@ class GatewayClient(AsyncClient):
         request = Request("DELETE", encoding.file_url_path(path), headers=headers, mutation=True)
         return await self._transport.send(request if pending is None else pending.as_request(), consume)
 
-    async def read_s3_secret(self, name: str) -> tuple[str, bool]:
+    async def read_s3_secret(self, name: str) -> tuple[S3Secret, bool]:
         """Return the secret of an S3 key, and whether all nodes reject an ``S3KeyClient`` whose key is revoked."""
 
-        async def consume(response: NodeResponse) -> tuple[str, bool]:
+        async def consume(response: NodeResponse) -> tuple[S3Secret, bool]:
             found = await read_response_as_model(S3Secret, response)
-            return found.secret, header_names.CHECKS_S3_KEYS in response.headers
+            return found, header_names.CHECKS_S3_KEYS in response.headers
 
         return await self._transport.send(Request("GET", f"/v1/tokens/{quote(name, safe='')}/s3"), consume)
 

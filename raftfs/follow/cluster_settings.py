@@ -10,7 +10,7 @@ from typing import Final
 from raftfs.client import AsyncClient
 from raftfs.client.api.shares import revoke_token_and_its_shares
 from raftfs.client.http.request import Request
-from raftfs.errors import AlreadyExists, NotADirectory, NotFound
+from raftfs.errors import AlreadyExists, InvalidRequest, NotADirectory, NotFound, UpgradeUnfinished
 from raftfs.follow.batch import is_replicated
 from raftfs.follow.target import Standby
 from raftfs.models import TokenEntry, TokenList
@@ -72,7 +72,7 @@ class ClusterConfigReplicator:
         for name in sorted(missing):
             try:
                 await self._create_token(expected[name])
-            except (AlreadyExists, NotFound) as error:
+            except (AlreadyExists, InvalidRequest, NotFound, UpgradeUnfinished) as error:
                 self._warn_once(name, error.detail)
 
     async def _create_token(self, token: TokenEntry) -> None:

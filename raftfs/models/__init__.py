@@ -365,13 +365,15 @@ class Grant(_Request):
 
 
 class TokenRequest(_Request):
-    """The body of ``POST /v1/tokens``. It must contain either ``sha256`` or ``certificate``.
+    """The body of ``POST /v1/tokens``. It must contain ``sha256``, ``certificate`` or ``s3_secret``.
 
     - ``sha256``: the hash (in hexadecimal) of an access token. The token itself is not sent.
     - ``certificate``: if true, the permissions apply to clients that present a certificate whose common name is
       ``name``.
     - ``requests_per_s``: the rate limit in requests per second; 0 means unlimited.
-    - ``s3_secret``: for an S3 key, the secret from which its token was derived.
+    - ``s3_secret``: creates an S3 key with the ID ``name`` and this secret, of 8 to 128 printable ASCII characters.
+      With ``sha256``, it is a generated secret of 40 letters and digits, from which that token was derived.
+    - ``replace``: if a different token has this name, revoke it in the same step.
     """
 
     name: str
@@ -381,18 +383,21 @@ class TokenRequest(_Request):
     expires_s: _Seconds | None = None
     requests_per_s: int = Field(default=0, ge=0, le=limits.REQUESTS_PER_S_MAX)
     s3_secret: str | None = None
+    replace: bool | None = None
 
     @model_validator(mode="after")
     def _check_credential(self) -> Self:
-        if (self.sha256 is None) != self.certificate:
-            raise ValueError("specify exactly one of sha256 (the hash of a token) and certificate = true")
+        if (self.sha256 is None and self.s3_secret is None) != self.certificate:
+            raise ValueError("specify exactly one of sha256 (the hash of a token), s3_secret and certificate = true")
         return self
 
 
 class S3Secret(_Response):
-    """The secret with which an S3 client signs its requests."""
+    """The secret with which an S3 client signs its requests. ``chosen``: a user chose it, so the key's token is
+    derived from the key's ID too."""
 
     secret: str
+    chosen: bool = False
 
 
 class TokenEntry(_Response):

@@ -22,6 +22,9 @@ from raftfs.errors import ConfigError
 _TOKEN_PREFIX: Final = "raftfs_"  # lets secret scanners find tokens in repositories and logs
 _SECRET_BYTES: Final = 32
 _S3_SECRET_ALPHABET: Final = string.ascii_letters + string.digits
+CHOSEN_S3_SECRET: Final = re.compile(r"[ -~]{8,128}")
+"""The format of an S3 secret key that a user chose."""
+CHOSEN_S3_SECRET_RULE: Final = "the secret of an S3 key must have 8 to 128 printable ASCII characters"
 _UPLOAD_NAME_BYTES: Final = 24
 _KEY_RANDOM_BYTES: Final = 10
 _SHARE_NAME_DIGITS: Final = 12
@@ -44,9 +47,11 @@ def make_s3_secret() -> str:
     return "".join(secrets.choice(_S3_SECRET_ALPHABET) for _ in range(40))
 
 
-def s3_token(secret: str) -> str:
-    """Derive the token of an S3 key from its secret. Nodes use the token to look up the key's permissions."""
-    digest = hashlib.sha256(b"raftfs S3 key\0" + secret.encode("ascii")).digest()
+def s3_token(secret: str, key_id: str | None = None) -> str:
+    """Derive the token of an S3 key, by which nodes look up the key's permissions. Pass ``key_id`` if a user chose the
+    secret: it may be short or shared with another key, so it must not be a credential by itself."""
+    text = f"raftfs S3 key\0{secret}" if key_id is None else f"raftfs chosen S3 key\0{key_id}\0{secret}"
+    digest = hashlib.sha256(text.encode()).digest()
     return _TOKEN_PREFIX + base64.urlsafe_b64encode(digest).rstrip(b"=").decode()
 
 
@@ -118,6 +123,15 @@ def read_token(given: str) -> str:
             f"{where} does not contain a raftfs access token: a token begins with raftfs_ and has 50 characters"
         )
     return token
+
+
+def read_secret_file(path: Path) -> str:
+    """Return the text of a file that holds a password, without the line ending. Raises ConfigError."""
+    try:
+        return text_files.read(path).rstrip("\n")
+    except (OSError, text_files.NotTextError) as error:
+        reason = error.strerror if isinstance(error, OSError) else "it is not a UTF-8 text file"
+        raise ConfigError(f"the secret cannot be read from {path}: {reason}") from None
 
 
 def _read_token_file(path: Path) -> str:

@@ -71,7 +71,10 @@ class S3FastPath:
         except S3Error:  # the slow path reports it
             return None
         part = parse_range(request)
-        get, client = _PendingGet(self, call, request, part, signer.secret), self._keys.client_for_secret(signer.secret)
+        get, client = (
+            _PendingGet(self, call, request, part, signer.secret),
+            self._keys.client_for_key(signer.access_key, signer.secret),
+        )
         read = client.start_read(raw.method, file_url_path(path), part.range, get.on_response)
         if read is None:
             return None

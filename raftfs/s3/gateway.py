@@ -147,7 +147,7 @@ class S3Gateway:
 
     def _build_request_context(self, request: S3Request, signer: Signer, payload: str) -> S3Call:
         anonymous = self._keys.anonymous_store
-        store = anonymous if signer is ANONYMOUS_SIGNER else self._keys.client_for_secret(signer.secret)
+        store = anonymous if signer is ANONYMOUS_SIGNER else self._keys.client_for_key(signer.access_key, signer.secret)
         defer = self._run_cleanup_in_background
         return S3Call(
             request, store, anonymous, signer, payload, self._bucket_cache, self._settings, defer, self._receivers

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from functools import partial
 from pathlib import Path
@@ -9,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from raftfs.disk import text_files
 from raftfs.errors import ConfigError
 from raftfs_cli.arguments import connection
 from raftfs_cli.arguments.amounts import parse_duration
@@ -49,7 +51,8 @@ def create(
     file: Annotated[
         Path | None,
         typer.Option(
-            help="Save the token to this file instead of printing it. If the file exists, its token is registered."
+            help="Save the token to this file instead of printing it. If the file exists, its token is registered. "
+            "With --s3: use the secret in this file (- for standard input)."
         ),
     ] = None,
     certificate: Annotated[
@@ -59,7 +62,16 @@ def create(
         ),
     ] = False,
     s3: Annotated[
-        bool, typer.Option("--s3", help="Create an S3 access key with the ID NAME, and print its secret.")
+        bool,
+        typer.Option(
+            "--s3", help="Create an S3 access key with the ID NAME, and print its secret unless you specify one."
+        ),
+    ] = False,
+    secret_env: Annotated[
+        str | None, typer.Option(metavar="VARIABLE", help="With --s3: use the secret in this environment variable.")
+    ] = None,
+    replace: Annotated[
+        bool, typer.Option("--replace", help="If NAME exists, revoke it in the same step, to rotate or change it.")
     ] = False,
     expires: Annotated[
         str | None, typer.Option(metavar="TIME", help="Expire after this time, such as 90s, 15m, 12h or 30d.")
@@ -71,23 +83,28 @@ def create(
     """Create an access token or an S3 access key, or authorize a client certificate. The secret is shown only once."""
     if certificate and file is not None:
         raise typer.BadParameter("cannot be combined with --certificate, which creates no token", param_hint="--file")
-    if s3 and (certificate or file is not None):
-        raise typer.BadParameter("cannot be combined with --certificate or --file", param_hint="--s3")
-    expires_s, given = _parse_expiry(expires), None if file is None else _load_or_create_token(file)[0]
+    if certificate and (s3 or replace):
+        raise typer.BadParameter("cannot be combined with --s3 or --replace", param_hint="--certificate")
+    if secret_env is not None and (not s3 or file is not None):
+        raise typer.BadParameter("requires --s3, and cannot be combined with --file", param_hint="--secret-env")
+    expires_s = _parse_expiry(expires)
+    given = _read_s3_secret(file, secret_env) if s3 else None if file is None else _load_or_create_token(file)[0]
 
     async def work(client: AsyncClient) -> tuple[str | None, bool]:
         if certificate:
             await client.certificate_allow(name, grants or [], expires_s=expires_s, requests_per_s=rate)
             return None, await _has_access_control(client)
         created = await client.token_create(
-            name, grants or [], token=given, expires_s=expires_s, requests_per_s=rate, s3=s3
+            name, grants or [], token=given, expires_s=expires_s, requests_per_s=rate, s3=s3, replace=replace
         )
         return created, await _has_access_control(client)
 
     token, has_auth = connection.run_with_client(work)
     where = {} if certificate else {"secret" if s3 else "token": token} if file is None else {"file": str(file)}
     shown = f"authorized client certificates for {name}" if file is None else f"created token {name} (saved in {file})"
-    if token is not None and file is None:
+    if s3 and given is not None:
+        where, shown = {}, f"created S3 key {name}"
+    elif token is not None and file is None:
         shown = token
     output.result({"name": name, "grants": grants or [], **where, "access_control": has_auth}, shown)
     _warn_if_auth_disabled(has_auth)
@@ -214,6 +231,20 @@ def _load_or_create_token(file: Path) -> tuple[str, str]:
             f"{file} does not contain a raftfs token: specify a file that does not exist yet to generate one"
         )
     return token, digest.hex()
+
+
+def _read_s3_secret(file: Path | None, variable: str | None) -> str | None:
+    """Return the secret that the user chose, if any. Arguments are visible to other users, so none holds a secret."""
+    from raftfs.net.tokens import read_secret_file
+
+    if variable is not None:
+        if variable not in os.environ:
+            raise ConfigError("the variable of --secret-env is not set: specify its name, without $, and export it")
+        return os.environ[variable]
+    if file == Path("-"):
+        text_files.set_detected_encoding(sys.stdin)
+        return sys.stdin.readline().rstrip("\r\n")
+    return None if file is None else read_secret_file(file)
 
 
 def _parse_expiry(text: str | None) -> float | None:

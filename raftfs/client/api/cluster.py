@@ -15,7 +15,7 @@ from raftfs.client.erasure_status import ErasureTracker
 from raftfs.client.http import encoding
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import read_response
-from raftfs.errors import ConfigError, DeadlineExceeded, InvalidRequest, Unavailable
+from raftfs.errors import ConfigError, DeadlineExceeded, InvalidRequest, Unavailable, UpgradeUnfinished
 from raftfs.models import (
     ClusterStatus,
     Grant,
@@ -35,7 +35,7 @@ from raftfs.models import (
     Whoami,
 )
 from raftfs.models.validation import build_model
-from raftfs.net.tokens import digest_of, make_s3_secret, make_token, s3_token
+from raftfs.net.tokens import CHOSEN_S3_SECRET, CHOSEN_S3_SECRET_RULE, digest_of, make_s3_secret, make_token, s3_token
 from raftfs.wording import plural
 
 _ROLES: Final = ("reader", "writer", "admin")
@@ -233,31 +233,45 @@ class ClusterAdminMixin(BaseClientMixin):
 
     async def token_create(
         self, name: str, grants: Iterable[str] = (), *, token: str | None = None, expires_s: float | None = None,
-        requests_per_s: int = 0, s3: bool = False, timeout: float | None = None,
+        requests_per_s: int = 0, s3: bool = False, replace: bool = False, timeout: float | None = None,
     ) -> str:  # fmt: skip
         """Create an access token and return it. Save it: the servers store only its SHA-256 hash, so it cannot be shown
         again.
 
         - ``grants``: the token's permissions. ``"writer:/builds"`` grants the role ``writer`` on ``/builds`` and
           everything below it. The roles are ``reader``, ``writer`` and ``admin``.
-        - ``token``: register this previously generated token instead of generating a new one.
+        - ``token``: register this previously generated token instead of generating a new one. With ``s3``, this is the
+          secret key of your choice: 8 to 128 printable ASCII characters.
         - ``expires_s``: the token's lifetime in seconds. None means that it never expires.
         - ``requests_per_s``: the token's rate limit on each node. 0 means unlimited.
         - ``s3``: create an S3 access key with the ID ``name`` instead, and return its secret key. ``token_s3_secret``
           can retrieve the secret key later.
+        - ``replace``: if a different token has this name, revoke it in the same step.
 
-        Raises AlreadyExists, Forbidden.
+        Raises AlreadyExists, Forbidden, and UpgradeUnfinished for a chosen secret key or ``replace`` if the cluster's
+        data format is older than 5.
         """
-        secret = make_s3_secret() if s3 else None
-        if secret is not None:
-            token = s3_token(secret)
-        token = make_token() if token is None else token
-        digest = digest_of(token)
-        if digest is None:
+        is_secret_chosen = s3 and token is not None
+        if token is None:
+            token = make_s3_secret() if s3 else make_token()
+        credential = {"s3_secret": token if s3 else None, "replace": replace or None}
+        if is_secret_chosen:
+            if not CHOSEN_S3_SECRET.fullmatch(token):
+                raise InvalidRequest(CHOSEN_S3_SECRET_RULE)
+        elif (digest := digest_of(s3_token(token) if s3 else token)) is not None:
+            credential["sha256"] = digest.hex()
+        else:
             raise ConfigError("this is not a valid raftfs access token: omit it to have one generated")
-        credential = {"sha256": digest.hex(), "s3_secret": secret}
-        await self._register_credential(name, grants, expires_s, requests_per_s, timeout, **credential)
-        return secret or token
+        try:
+            await self._register_credential(name, grants, expires_s, requests_per_s, timeout, **credential)
+        except InvalidRequest:  # an older node does not understand the request
+            if (is_secret_chosen or replace) and (await self.cluster_status(timeout=timeout)).format in range(1, 5):
+                raise UpgradeUnfinished(
+                    "choosing a secret key and replacing a token require data format 5: upgrade all members",
+                    outcome="not_applied",
+                ) from None
+            raise
+        return token
 
     async def certificate_allow(
         self, name: str, grants: Iterable[str] = (), *, expires_s: float | None = None, requests_per_s: int = 0,

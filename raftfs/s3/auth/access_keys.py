@@ -37,7 +37,8 @@ class AccessKeyCache:
         self._has_credentials = options.token is not None or options.cert is not None
         self._auth_checked_s: float | None = None
         self.nodes_check_tokens = False
-        self._stores: dict[str, GatewayClient] = {}  # secret → client with its token
+        self._tokens: dict[tuple[str, str], str] = {}  # by access key and secret
+        self._stores: dict[str, GatewayClient] = {}  # by token
 
     @property
     def endpoints(self) -> tuple[str, ...]:
@@ -65,7 +66,7 @@ class AccessKeyCache:
         self._reads_in_flight[access_key] = self._queued_reads.pop(access_key)
         now_s = time.monotonic()
         try:
-            secret, nodes_check_keys = await self.gateway_store.read_s3_secret(access_key)
+            key, nodes_check_keys = await self.gateway_store.read_s3_secret(access_key)
         except NotFound:  # a missing key is not cached, as it may be created at any moment
             self._secrets.pop(access_key, None)
             return None
@@ -76,8 +77,9 @@ class AccessKeyCache:
             self._auth_checked_s = now_s
         if len(self._secrets) >= _CACHED_KEYS_MAX:
             self._secrets.clear()
-        self._secrets[access_key] = now_s, secret
-        return secret
+        self._secrets[access_key] = now_s, key.secret
+        self._tokens[access_key, key.secret] = s3_token(key.secret, access_key if key.chosen else None)
+        return key.secret
 
     def _on_secret_read_done(self, access_key: str, task: asyncio.Task[str | None]) -> None:
         if self._reads_in_flight.get(access_key) is task:
@@ -92,10 +94,11 @@ class AccessKeyCache:
             return cached[1]  # while one request refreshes the secret, the others use the stale one
         return None
 
-    def client_for_secret(self, secret: str) -> GatewayClient:
-        if secret not in self._stores:
-            self._stores[secret] = self._create_client(s3_token(secret))
-        return self._stores[secret]
+    def client_for_key(self, access_key: str, secret: str) -> GatewayClient:
+        """Return the client of a key whose secret came from this cache."""
+        if (token := self._tokens[access_key, secret]) not in self._stores:
+            self._stores[token] = self._create_client(token)
+        return self._stores[token]
 
     def _create_client(self, token: str) -> GatewayClient:
         if self._has_credentials:

@@ -378,6 +378,8 @@ class AccessControl:
                 yield from self._permissions_to_upload(command.upload)
             case commands.TokenCreate():
                 yield from _permissions_to_grant(command.grants)
+                if command.replace and self._reader.token(name=command.name) is not None:
+                    yield from self._permissions_to_revoke(commands.TokenRevoke(command.name))
             case commands.TokenRevoke():
                 yield from self._permissions_to_revoke(command)
             case _:

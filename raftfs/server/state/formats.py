@@ -72,7 +72,7 @@ FIELDS_SINCE: Final[Mapping[type[Command], Mapping[str, int]]] = {
     CommitFile: {"sources": 2},
     UploadChunk: {"held_by": 4},
     CompactAppends: {"held_by": 4},
-    TokenCreate: {"s3_secret": 2},
+    TokenCreate: {"s3_secret": 2, "is_secret_chosen": 5, "replace": 5},
     Transaction: {"marker": 4},
     LockSet: {"inode": 5},
     Delegate: {"inode": 5},

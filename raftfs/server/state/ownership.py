@@ -180,6 +180,8 @@ class OwnershipGuard:
 
     def _guard_token_create(self, command: TokenCreate, handler: CommandHandler) -> Result:
         is_limited = self._is_caller_limited()
+        if command.replace:
+            self._check_revocation(command.name)
         if is_limited and find_token(self._db, name=command.name) is None:
             self._enforce_fair_share("token", self._meta.rules.tokens_max)
         result = handler(command)
@@ -188,13 +190,15 @@ class OwnershipGuard:
         return result
 
     def _guard_token_revoke(self, command: TokenRevoke, handler: CommandHandler) -> Result:
-        """Revoke a token, rechecking permissions: its name may have passed to another token since the leader's
-        check."""
-        if (found := find_token(self._db, name=command.name)) is not None:
+        self._check_revocation(command.name)
+        return handler(command)
+
+    def _check_revocation(self, name: str) -> None:
+        """Check the permission to revoke a token. The leader cannot: the name may since have passed to another one."""
+        if (found := find_token(self._db, name=name)) is not None:
             prefixes = [grant.prefix for grant in found.grants] or [paths.ROOT]
             if not all(token_has_role(self._db, self._meta.token, "admin", prefix) for prefix in prefixes):
                 raise Rejected(Code.FORBIDDEN, "revoking a token requires the admin role for all of its paths")
-        return handler(command)
 
     def _guard_quota_set(self, command: SetQuota, handler: CommandHandler) -> Result:
         found = namespace.find(self._db, command.path)

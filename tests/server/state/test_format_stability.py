@@ -65,6 +65,7 @@ FORMAT_1 = Rules(
     token_roles=("reader", "writer", "admin"),
     requests_per_s_max=1_000_000,
     s3_secret=re.compile(r"[A-Za-z0-9]{40}"),
+    chosen_s3_secret=re.compile(r"[ -~]{8,128}"),
     shares_max=10_000,
     followed_paths_max=32,
     followed_revision_max=2**62,

@@ -8,6 +8,7 @@ from typing import Any, Final
 from raftfs.errors import AlreadyExists, NotFound
 from raftfs.http import Request, Response, header_names, json_response
 from raftfs.models import S3Secret, TokenEntry, TokenList, TokenRequest, Whoami
+from raftfs.net.tokens import digest_of, s3_token
 from raftfs.paths import ROOT, normalize
 from raftfs.server.api.access.s3_keys import S3_KEY_CHECK_SINCE
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
@@ -73,13 +74,18 @@ class TokenRoutes(RouteGroup):
     )
     async def create(self, request: Request, write: WriteOptions, body: TokenRequest) -> Response:
         request.subject = body.name
+        digest = None if body.sha256 is None else bytes.fromhex(body.sha256)
+        chosen_digest = None if body.s3_secret is None else _chosen_key_digest(body.name, body.s3_secret)
+        is_secret_chosen = chosen_digest is not None and digest in (None, chosen_digest)
         command = TokenCreate(
             body.name,
             [Grant(grant.role, normalize(grant.prefix)) for grant in body.grants],
-            digest=None if body.sha256 is None else bytes.fromhex(body.sha256),
+            digest=chosen_digest if is_secret_chosen else digest,
             expires_ms=None if body.expires_s is None else round(body.expires_s * 1000),
             requests_per_s=body.requests_per_s,
             s3_secret=body.s3_secret,
+            is_secret_chosen=is_secret_chosen,
+            replace=bool(body.replace),
         )
         result = await self.service.proposer.write(command, write)
         found = self.service.reader.token(name=body.name)
@@ -97,7 +103,10 @@ class TokenRoutes(RouteGroup):
         if secret is None:
             raise NotFound(f"there is no S3 key {request.path!r}")
         checks_keys = current_caller() is None and self.service.reader.applied_position().format >= S3_KEY_CHECK_SINCE
-        return json_response({"secret": secret}, headers={header_names.CHECKS_S3_KEYS: "true"} if checks_keys else None)
+        token = self.service.reader.token(name=request.path)
+        is_chosen = token is not None and token.digest == _chosen_key_digest(token.name, secret)
+        found = {"secret": secret, "chosen": is_chosen}
+        return json_response(found, headers={header_names.CHECKS_S3_KEYS: "true"} if checks_keys else None)
 
     @json_write_endpoint(
         "DELETE /v1/tokens/{name}",
@@ -117,6 +126,10 @@ class TokenRoutes(RouteGroup):
             "grants": _grants_json(token.grants), "created_ms": token.created_ms, "expires_ms": token.expires_at_ms,
             "requests_per_s": token.requests_per_s, "s3": self.service.reader.s3_secret(token.name) is not None,
         }  # fmt: skip
+
+
+def _chosen_key_digest(name: str, secret: str) -> bytes | None:
+    return digest_of(s3_token(secret, name))
 
 
 def _grants_json(grants: Iterable[Grant]) -> list[dict[str, str]]:

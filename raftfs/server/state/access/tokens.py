@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 
 from raftfs import paths
+from raftfs.net.tokens import CHOSEN_S3_SECRET_RULE
 from raftfs.server.state.access.shares import shares_of_token
 from raftfs.server.state.commands import Code, Grant, Result, Token, TokenCreate, TokenRevoke
 from raftfs.server.state.formats import FIELDS_SINCE
@@ -107,17 +108,19 @@ class Tokens:
         if existing is not None and self._is_unexpired(existing):
             if _is_same_token(existing, command) and command.s3_secret == self._find_s3_secret(command.name):
                 return Result(Code.OK, self._meta.revision)
-            raise Rejected(Code.ALREADY_EXISTS, f"token {command.name!r} already exists: revoke it first")
+            if not command.replace:
+                raise Rejected(Code.ALREADY_EXISTS, f"token {command.name!r} already exists: revoke it first")
         if command.digest is not None:
             other = find_token(self._db, digest=command.digest)
-            if other is not None and self._is_unexpired(other):
+            if other is not None and other.name != command.name and self._is_unexpired(other):
                 raise Rejected(Code.ALREADY_EXISTS, "this token is already registered under another name")
         count, expired = self._db.execute(
-            "SELECT count(*), count(*) FILTER (WHERE expires_at_ms <= ?) FROM token", (self._meta.clock_ms,)
+            "SELECT count(*), count(*) FILTER (WHERE expires_at_ms <= ?) FROM token WHERE name != ?",
+            (self._meta.clock_ms, command.name),
         ).fetchone()
         if count - expired >= rules.tokens_max:
             raise Rejected(Code.INVALID, f"the limit of {rules.tokens_max} tokens has been reached: revoke some")
-        self._db.execute("DELETE FROM token WHERE expires_at_ms <= ?", (self._meta.clock_ms,))
+        self._db.execute("DELETE FROM token WHERE expires_at_ms <= ? OR name = ?", (self._meta.clock_ms, command.name))
         self._delete_orphaned_s3_keys()
         expiry_ms = None if command.expires_ms is None else self._meta.clock_ms + command.expires_ms
         self._db.execute(
@@ -171,7 +174,10 @@ def _validate_token_create(command: TokenCreate, rules: Rules) -> None:
         raise Rejected(Code.INVALID, f"a SHA-256 digest has {rules.digest_bytes} bytes, not {len(command.digest)}")
     if command.expires_ms is not None:
         check_range("expires_ms", command.expires_ms, 1, rules.clock_ms_max)
-    if command.s3_secret is not None and not rules.s3_secret.fullmatch(command.s3_secret):
+    if command.is_secret_chosen:
+        if not rules.chosen_s3_secret.fullmatch(command.s3_secret or ""):
+            raise Rejected(Code.INVALID, CHOSEN_S3_SECRET_RULE)
+    elif command.s3_secret is not None and not rules.s3_secret.fullmatch(command.s3_secret):
         raise Rejected(Code.INVALID, "the secret of an S3 key must consist of 40 letters and digits")
     check_range("requests_per_s", command.requests_per_s, 0, rules.requests_per_s_max)
 
