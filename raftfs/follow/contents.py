@@ -18,9 +18,9 @@ from raftfs.client.api.staging import ContentStager, try_delete_upload
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.http.body import SeekableBody
+from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree
 from raftfs.errors import ChunkUnavailable, Conflict, CorruptData, DeadlineExceeded, RaftfsError, Unavailable
 from raftfs.follow.bandwidth_limit import BandwidthLimiter
-from raftfs.follow.tree_comparison import EntryDiff, RemoteTree
 from raftfs.follow.unreadable_chunks import UNREADABLE_CHUNKS_MAX, unreadable_chunk_digests
 
 _RUN_CHUNKS_MIN: Final = 16  # a longer run is split, so that its uploads can proceed in parallel

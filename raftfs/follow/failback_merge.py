@@ -15,6 +15,7 @@ from raftfs.client import AsyncClient, Transaction
 from raftfs.client.api.chunk_lists import chunks_with_offsets
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry
+from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree, diff_trees, is_same_entry
 from raftfs.disk.file_attributes import undo_inherited
 from raftfs.errors import (
     AlreadyExists,
@@ -27,7 +28,6 @@ from raftfs.errors import (
 )
 from raftfs.follow.contents import UNREADABLE_ERRORS, SourceReader, upload_missing_chunks
 from raftfs.follow.failures import path_too_long_message
-from raftfs.follow.tree_comparison import EntryDiff, RemoteTree, diff_trees, is_same_entry
 
 log = logging.getLogger(__name__)
 

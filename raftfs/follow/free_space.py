@@ -9,10 +9,10 @@ from raftfs.backup.pin import pinned_revision
 from raftfs.client import Transaction
 from raftfs.client.api.staging import try_delete_upload
 from raftfs.client.http.request import Request
+from raftfs.client.synchronization.tree_comparison import RemoteTree, diff_trees
 from raftfs.follow.failures import path_too_long_message
 from raftfs.follow.source_check import file_versions_at
 from raftfs.follow.target import Standby
-from raftfs.follow.tree_comparison import RemoteTree, diff_trees
 from raftfs.models import UploadList
 from raftfs.models.replication import Marker
 

@@ -15,6 +15,7 @@ from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry, decode_page
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
+from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree, is_same_entry
 from raftfs.errors import AlreadyExists, InvalidRequest, IsADirectory, NotADirectory, NotFound, Pruned
 from raftfs.follow import feed
 from raftfs.follow.batch import (
@@ -29,7 +30,6 @@ from raftfs.follow.batch import (
 from raftfs.follow.contents import UNREADABLE_ERRORS, SourceReader
 from raftfs.follow.step import ReplicationStep
 from raftfs.follow.target import Standby
-from raftfs.follow.tree_comparison import EntryDiff, RemoteTree, is_same_entry
 from raftfs.models import Bookmark, Change
 from raftfs.models.replication import Marker
 

@@ -9,6 +9,7 @@ from typing import Final
 
 from raftfs import limits, paths
 from raftfs.client import AsyncClient
+from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.errors import (
     Conflict,
     Diverged,
@@ -39,7 +40,6 @@ from raftfs.follow.retry_loop import (
 from raftfs.follow.source_check import is_marker_source, is_restored_copy
 from raftfs.follow.step import undo_unpublished_changes
 from raftfs.follow.target import Standby, read_status
-from raftfs.follow.tree_comparison import RemoteTree
 from raftfs.models.replication import Marker
 from raftfs.paths import StorePath
 

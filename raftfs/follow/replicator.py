@@ -11,6 +11,7 @@ from typing import Final
 
 from raftfs import limits
 from raftfs.backup.pin import pinned_revision
+from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.errors import Diverged, Forbidden, Pruned, SnapshotNotFound, StorageFull, Unavailable, UploadNotFound
 from raftfs.follow import advice, feed, free_space, replay, snapshots
 from raftfs.follow.batch import split_into_batches
@@ -23,7 +24,6 @@ from raftfs.follow.lag import periodic_lag_reports, report_lag
 from raftfs.follow.source_check import is_marker_source
 from raftfs.follow.step import undo_unpublished_changes
 from raftfs.follow.target import Standby, read_status
-from raftfs.follow.tree_comparison import RemoteTree
 from raftfs.models import SnapshotEntry
 
 log = logging.getLogger(__name__)

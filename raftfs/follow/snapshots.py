@@ -11,11 +11,11 @@ from typing import Final
 
 from raftfs.backup.pin import pinned_revision
 from raftfs.client import AsyncClient
+from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.errors import AlreadyExists, InvalidRequest, Pruned, SnapshotNotFound
 from raftfs.follow.contents import SourceReader
 from raftfs.follow.step import ReplicationStep, undo_unpublished_changes
 from raftfs.follow.target import Standby
-from raftfs.follow.tree_comparison import RemoteTree
 from raftfs.models import SnapshotEntry
 from raftfs.net.tokens import HOLD_PREFIX
 

@@ -13,10 +13,10 @@ from typing import Final
 from raftfs import paths
 from raftfs.client import AsyncClient
 from raftfs.client.export_pages import TreeEntry
+from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.errors import Diverged, NotADirectory, Pruned
 from raftfs.follow import advice, feed
 from raftfs.follow.target import read_status
-from raftfs.follow.tree_comparison import RemoteTree
 from raftfs.models.replication import FollowStatus, Marker
 
 _SAMPLE_FILES: Final = 200

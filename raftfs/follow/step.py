@@ -11,12 +11,12 @@ import msgspec
 from raftfs import limits
 from raftfs.client import Held, Slice, Transaction
 from raftfs.client.export_pages import TreeEntry
+from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree, diff_trees
 from raftfs.errors import ChunkUnavailable, InvalidPath, RaftfsError
 from raftfs.follow.bandwidth_limit import BandwidthLimiter
 from raftfs.follow.contents import SourceReader, StagedContent, upload_missing_chunks
 from raftfs.follow.failures import path_too_long_message
 from raftfs.follow.target import Standby
-from raftfs.follow.tree_comparison import EntryDiff, RemoteTree, diff_trees
 from raftfs.models import Change
 from raftfs.models.replication import Marker
 from raftfs.models.transactions import RevertOperation, WriteOperation

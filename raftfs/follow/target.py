@@ -8,9 +8,9 @@ from typing import Self
 
 from raftfs.client import AsyncClient, Transaction
 from raftfs.client.http.request import Request
+from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.errors import NoSuchRoute, NotFound, PreconditionFailed, UpgradeUnfinished
 from raftfs.follow.failures import SkippedFileList
-from raftfs.follow.tree_comparison import RemoteTree
 from raftfs.models.replication import Copied, FailedPath, FollowStatus, Marker, MarkerChange
 
 

@@ -11,10 +11,10 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.client import Slice, Transaction
+from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.follow import read_status
 from raftfs.follow.bucket import follow_to_bucket, read_record
 from raftfs.follow.bucket.object_headers import legacy_metadata_headers
-from raftfs.follow.tree_comparison import RemoteTree
 from tests.follow.fake_s3_provider import MARKER, S3Object, S3Rejection, S3Request, etag_of, running_provider
 from tests.follow.standby_checker import read_tree
 from tests.follow.test_bucket import catch_up, source  # noqa: F401

@@ -9,6 +9,7 @@ from functools import partial
 
 from raftfs import paths
 from raftfs.client import AsyncClient
+from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.disk.file_attributes import MTIME
 from raftfs.errors import Forbidden, InvalidRequest
 from raftfs.follow import advice
@@ -19,7 +20,6 @@ from raftfs.follow.bucket.objects import object_key_for_path, path_for_object_ke
 from raftfs.follow.bucket.requests import Bucket
 from raftfs.follow.source_check import file_versions_at, verify_source
 from raftfs.follow.target import read_status
-from raftfs.follow.tree_comparison import RemoteTree
 from raftfs.models.replication import Marker
 
 log = logging.getLogger(__name__)

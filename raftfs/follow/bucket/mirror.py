@@ -17,6 +17,7 @@ from typing import Final
 from raftfs import paths
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry
+from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.errors import InvalidRequest, NotFound, PreconditionFailed, Unavailable, UploadNotFound
 from raftfs.follow.batch import SINGLE_ENTRY_KINDS, changed_paths, is_replicated, outermost_paths
 from raftfs.follow.bucket.marker import MARKER_NAME, StoredMarkerRecord
@@ -24,7 +25,6 @@ from raftfs.follow.bucket.objects import ObjectWriter, is_key_length_valid, obje
 from raftfs.follow.bucket.requests import Bucket, ProviderError
 from raftfs.follow.contents import UNREADABLE_ERRORS, unreadable_file_message
 from raftfs.follow.failures import path_too_long_message
-from raftfs.follow.tree_comparison import RemoteTree
 from raftfs.models import Change
 
 log = logging.getLogger(__name__)

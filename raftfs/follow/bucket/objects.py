@@ -13,6 +13,7 @@ from raftfs import limits
 from raftfs.client.api.chunk_lists import chunks_with_offsets
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.export_pages import TreeEntry
+from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.errors import InvalidRequest, PreconditionFailed, Pruned, Unavailable
 from raftfs.follow.bucket import object_headers
 from raftfs.follow.bucket.marker import MARKER_NAME, StoredMarkerRecord
@@ -21,7 +22,6 @@ from raftfs.follow.bucket.object_headers import Headers, content_digest, headers
 from raftfs.follow.bucket.requests import Bucket, ProviderError, provider_error
 from raftfs.follow.bucket.verification import contents_match
 from raftfs.follow.contents import SourceReader
-from raftfs.follow.tree_comparison import RemoteTree
 
 _KEY_BYTES_MAX: Final = 1024
 _COPY_BYTES_MAX: Final = 1024**3  # per request

@@ -15,6 +15,7 @@ from raftfs import limits
 from raftfs.backup.pin import pinned_revision
 from raftfs.client import AsyncClient
 from raftfs.client.api.leases import HeldLease
+from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.errors import Diverged, InvalidRequest, Pruned, Unavailable
 from raftfs.follow import advice, feed
 from raftfs.follow.bandwidth_limit import BandwidthLimiter, ScheduledRateLimit
@@ -40,7 +41,6 @@ from raftfs.follow.retry_loop import (
     run_with_lease,
     seize_lease_and_run,
 )
-from raftfs.follow.tree_comparison import RemoteTree
 from raftfs.models import Change, WatchEvent
 from raftfs.paths import StorePath
 

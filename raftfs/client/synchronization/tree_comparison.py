@@ -7,7 +7,7 @@ from contextlib import aclosing
 from typing import NamedTuple
 
 from raftfs import limits, paths
-from raftfs.client import AsyncClient
+from raftfs.client.async_client import AsyncClient
 from raftfs.client.export_pages import TreeEntry
 from raftfs.errors import NotFound
 
@@ -57,7 +57,7 @@ def is_same_entry(new: TreeEntry, old: TreeEntry) -> bool:
     return has_same_attributes and new.chunks == old.chunks
 
 
-def _sort_key(entry: TreeEntry) -> list[bytes]:
+def path_order(entry: TreeEntry) -> list[bytes]:
     return [name.encode() for name in paths.components(entry.path)]
 
 
@@ -72,7 +72,7 @@ async def diff_trees(source: RemoteTree, target: RemoteTree, path: str) -> Async
                     if not is_same_entry(new, old):
                         yield EntryDiff(new, old, at)
                     new, old = await anext(new_entries, None), await anext(old_entries, None)
-                elif old is None or (new is not None and _sort_key(new) < _sort_key(old)):
+                elif old is None or (new is not None and path_order(new) < path_order(old)):
                     yield EntryDiff(new, None, at)
                     new = await anext(new_entries, None)
                 else:
