@@ -12,6 +12,7 @@ need curl curl
 need debootstrap debootstrap
 need faketime faketime
 need fish fish
+need fscrypt fscrypt
 need fusermount3 fuse3
 need gcc gcc
 need git git
@@ -19,6 +20,7 @@ need ip iproute2
 need jar default-jdk-headless
 need litmus litmus
 need make make
+need mkfs.btrfs btrfs-progs
 need mount mount
 need mount.davfs davfs2
 need nft nftables
@@ -28,7 +30,10 @@ need rclone rclone
 need restic restic
 need rsync rsync
 need s3fs s3fs
+need smbclient smbclient
+need smbd samba
 need ssh openssh-client
+need sshd openssh-server
 need systemd-nspawn systemd-container
 need unzip unzip
 need vim vim

@@ -43,6 +43,8 @@ PAGES = (
 
 TESTED_ELSEWHERE = {
     "docs/how-to/fsspec.md": "tests/system/ecosystem/test_libraries.py",
+    "docs/how-to/smb-sftp.md": "tests/mount/test_smb_and_sftp.py",
+    "docs/operations/disks.md": "tests/system/operations/test_disk_recipes.py",
     "docs/reference/python.md": "signatures, no examples",
 }
 

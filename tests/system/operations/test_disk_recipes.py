@@ -1,0 +1,116 @@
+"""Runs the recipes of docs/operations/disks.md on loop devices."""
+
+from __future__ import annotations
+
+import mmap
+import os
+import random
+import shutil
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+
+from raftfs.disk.direct_io import try_write_direct
+from raftfs.testing import ClusterError, LocalCluster
+from tests.docs.conftest import code_blocks
+from tests.support.clusters import SMALL_RESERVE_BYTES
+from tests.support.host_resources import MIB, skip_unsupported
+from tests.support.repository import ROOT
+
+DISK_BYTES = 256 * MIB
+
+
+def run(*command: str | Path) -> str:
+    return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
+
+
+def run_recipe(first_words: str, names: dict[str, str | Path]) -> None:
+    """Run the page's script that starts with ``first_words``, with its devices and paths replaced."""
+    page = (ROOT / "docs" / "operations" / "disks.md").read_text()
+    (script,) = (block.text for block in code_blocks(page) if block.text.startswith(first_words))
+    for shown, used in names.items():
+        script = script.replace(shown, str(used))
+    assert "/dev/sd" not in script
+    run("bash", "-ec", script)
+
+
+@contextmanager
+def loop_devices(folder: Path, number: int, mount_point: Path, program: str) -> Iterator[list[str]]:
+    if os.geteuid() != 0 or shutil.which(program) is None:
+        skip_unsupported(f"a recipe that needs root and {program}")
+    mount_point.mkdir(parents=True)
+    with ExitStack() as stack:
+        devices = []
+        for image in (folder / f"{mount_point.name}-{index}.img" for index in range(number)):
+            run("truncate", "--size", str(DISK_BYTES), image)
+            stack.callback(image.unlink)
+            devices.append(run("losetup", "--find", "--show", image))
+            stack.callback(run, "losetup", "--detach", devices[-1])
+        stack.callback(subprocess.run, ["umount", "--lazy", mount_point])
+        yield devices
+
+
+def test_fscrypt_hides_contents_names_and_secrets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    # Keep fscrypt's configuration out of the machine's /etc and root directory.
+    monkeypatch.setenv("FSCRYPT_CONF", str(tmp_path / "fscrypt.conf"))
+    monkeypatch.setenv("FSCRYPT_ROOT_MNT", str(root := tmp_path / "root"))
+    disk, data = tmp_path / "cluster" / "disk", tmp_path / "cluster" / "n1" / "data"
+    small, large, name = b"a confidential note", b"a confidential report " * 50_000, "confidential-name"
+    with (
+        loop_devices(tmp_path, 1, disk, "fscrypt") as (device,),
+        loop_devices(tmp_path, 1, root, "fscrypt") as (other,),
+    ):
+        run("mkfs.ext4", "-q", "-O", "encrypt", other)
+        run("mount", other, root)
+        names = {"/dev/sdb": device, "/srv/disk": disk, "/run/raftfs.key": tmp_path / "key"}
+        run_recipe("mkfs.ext4", names)
+        data.parent.mkdir()
+        data.symlink_to(disk / "raftfs")
+        with LocalCluster(nodes=1, dir=tmp_path / "cluster", reserve_bytes=SMALL_RESERVE_BYTES) as cluster:
+            with cluster.client() as fs:
+                fs.write(f"/{name}", small)
+                fs.write("/large", large)
+                secret = fs.token_create("app", ["reader:/"], s3=True)
+            cluster.stop("n1")
+            (disk / "plain").write_bytes(b"an unencrypted file")
+            run("sync", "--file-system", disk)
+            image = (tmp_path / "disk-0.img").read_bytes()
+            assert b"an unencrypted file" in image
+            assert b"confidential" not in image
+            assert secret.encode() not in image
+
+            run("fscrypt", "lock", "--quiet", disk / "raftfs")
+            with pytest.raises(ClusterError, match="Required key not available"):
+                cluster.start("n1")
+            run_recipe("fscrypt unlock", names)
+            cluster.start("n1")
+            with cluster.client() as fs:
+                assert (fs.read(f"/{name}"), fs.read("/large")) == (small, large)
+
+
+def test_btrfs_compresses_chunks_and_grows_by_a_disk(tmp_path: Path) -> None:
+    data = tmp_path / "cluster" / "n1" / "data"
+    numbers = random.Random(1)
+    log = b"".join(b"%d GET /index.html 200 a browser's long name\n" % numbers.randrange(999) for _ in range(500_000))
+    with loop_devices(tmp_path, 3, data, "mkfs.btrfs") as devices:
+        names = {**dict(zip(("/dev/sdb", "/dev/sdc", "/dev/sdd"), devices, strict=True)), "/var/lib/raftfs": data}
+        run_recipe("mkfs.btrfs", names)
+        with (data / "direct").open("wb") as file, mmap.mmap(-1, MIB) as aligned, memoryview(aligned) as view:
+            assert not try_write_direct(file.fileno(), view), "older kernels would not compress a follower's chunks"
+        with (
+            LocalCluster(nodes=1, dir=tmp_path / "cluster", reserve_bytes=SMALL_RESERVE_BYTES) as cluster,
+            cluster.client() as fs,
+        ):
+            fs.write("/first", b"")
+            run("sync", "--file-system", data)
+            before = shutil.disk_usage(data)
+            fs.write("/access.log", log)
+            run("sync", "--file-system", data)
+            assert shutil.disk_usage(data).used - before.used < len(log) / 4
+
+            run_recipe("btrfs device add", names)
+            assert shutil.disk_usage(data).total == before.total + DISK_BYTES
+            assert fs.read("/access.log") == log
