@@ -16,6 +16,8 @@ CORS_KEY: Final = "s3:cors"
 NOTIFICATION_KEY: Final = "s3:notification"
 TAGS_KEY: Final = "s3:tags"
 OWNERSHIP_KEY: Final = "s3:ownership"
+LOCK_REQUESTED_KEY: Final = "s3:lock-requested"
+"""Marks a bucket whose CreateBucket asked for object lock. Only the cluster knows whether it is enabled."""
 NULL_ID: Final = "null"
 """The version id of objects written while versioning was not enabled. Only a key's newest such version is visible."""
 _CACHE_TTL_S: Final = 2.0

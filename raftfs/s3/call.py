@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
 from contextlib import contextmanager
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
@@ -14,15 +14,15 @@ from raftfs.client.gateway_client import GatewayClient
 from raftfs.errors import InvalidPath, RaftfsError
 from raftfs.http import Response
 from raftfs.limits import COMPONENT_BYTES_MAX
-from raftfs.models import Entry
+from raftfs.models import Entry, ObjectLockRequest
 from raftfs.s3.auth.signature_v4 import Signer
 from raftfs.s3.body import VerifiedBody
 from raftfs.s3.bucket_settings import BucketSettings, BucketSettingsCache
 from raftfs.s3.notify.position import DeliveryPositionFile
-from raftfs.s3.protocol import checksums, xml
+from raftfs.s3.protocol import checksums, lock_headers, xml
 from raftfs.s3.protocol.attributes import OWNER_ID
 from raftfs.s3.protocol.documents import SCHEMAS
-from raftfs.s3.protocol.errors import S3Error, to_s3_error
+from raftfs.s3.protocol.errors import S3Error, directory_lock_error, to_s3_error
 from raftfs.s3.protocol.request import S3Request, is_bucket_name
 
 OWNER_ELEMENT: Final[xml.Value] = {"ID": OWNER_ID, "DisplayName": OWNER_ID}
@@ -103,6 +103,14 @@ class S3Call:
             raise S3Error("InvalidArgument", f"Part number must be an integer between 1 and {PARTS_MAX}, inclusive")
         return number
 
+    @cached_property
+    def requested_lock(self) -> ObjectLockRequest | None:
+        """The retention and legal hold that the headers request for the new object, if any."""
+        lock = lock_headers.requested_lock(self.request)
+        if lock is not None and self.is_directory_key:
+            raise directory_lock_error()
+        return lock
+
     def open_body(self, algorithm: str | None = None, source: AsyncIterator[bytes] | None = None) -> VerifiedBody:
         """Return the body for reading and verification. See ``VerifiedBody`` for the parameters."""
         header = self.request.header("x-amz-checksum-algorithm")
@@ -147,6 +155,12 @@ class S3Call:
         """Raise NoSuchBucket if the bucket does not exist."""
         if (found := await self.not_found_error()).code == "NoSuchBucket":
             raise found
+
+    async def require_object_lock(self) -> None:
+        """Raise S3Error unless object lock is enabled for the requested object."""
+        if await self.store.object_lock_config(self.path) is None:
+            await self.require_bucket()
+            raise S3Error("InvalidRequest", "Object lock is not enabled for this bucket", BucketName=self.bucket)
 
     async def stat(self) -> Entry:
         """Return the entry of the requested object, or raise NoSuchKey or NoSuchBucket."""

@@ -31,7 +31,7 @@ from raftfs.s3.operations import deleting, objects, writing
 from raftfs.s3.operations.public_access import requested_acl
 from raftfs.s3.operations.table import find_operation
 from raftfs.s3.operations.writing import BufferedObject
-from raftfs.s3.protocol import attributes
+from raftfs.s3.protocol import attributes, lock_headers
 from raftfs.s3.protocol.errors import S3Error
 from raftfs.s3.protocol.request import S3Request, new_request_id
 
@@ -41,8 +41,9 @@ Resume: TypeAlias = Callable[[http.Request, Continuation], Awaitable[Response]]
 """Completes a request with a continuation, and turns its errors into S3 responses."""
 _SLOW_PATH_HEADERS: Final = (
     "Origin", "If-Match", "If-None-Match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time",
+    *lock_headers.NAMES,
 )  # fmt: skip
-"""Headers that may need further requests to the cluster."""
+"""Headers that may need further requests to the cluster, or that a frame does not carry."""
 _PARENT_NOT_EMPTY: Final = (header_names.PARENT_EMPTY, "false")
 _PARENT_NOT_EMPTY_LINE: Final = "\r\n{}: {}\r\n".format(*_PARENT_NOT_EMPTY).encode()
 

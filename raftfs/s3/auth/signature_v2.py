@@ -19,6 +19,7 @@ _SIGNED_PARAMETERS: Final = frozenset({
     "response-content-disposition", "response-content-encoding", "response-content-language", "response-content-type",
     "response-expires", "restore", "select", "select-type", "storageClass", "tagging", "torrent", "uploadId", "uploads",
     "versionId", "versioning", "versions", "website",
+    "legal-hold", "retention",  # botocore leaves them unsigned, but then a URL for an upload could also change locks
 })  # fmt: skip
 
 

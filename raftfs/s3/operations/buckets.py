@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Final
 
 from raftfs import errors, limits, paths
@@ -19,6 +20,7 @@ from raftfs.s3.operations import public_access
 from raftfs.s3.operations.listing import decode_token, encode_continuation_token
 from raftfs.s3.operations.objects import parse_tag_set, parse_tagging, tag_set_xml
 from raftfs.s3.operations.version_listing import bucket_has_versions
+from raftfs.s3.protocol import lock_headers
 from raftfs.s3.protocol.errors import S3Error, not_implemented_error, to_s3_error
 from raftfs.s3.protocol.request import is_bucket_name
 from raftfs.s3.protocol.xml import time_from_ms
@@ -72,24 +74,46 @@ async def create_bucket(call: S3Call) -> Response:
             tags = parse_tag_set(found, limits.S3_BUCKET_TAGS_MAX)
     metadata = {bucket_settings.TAGS_KEY: json.dumps(tags, ensure_ascii=False)} if tags else {}
     metadata |= {bucket_settings.OWNERSHIP_KEY: ownership} if ownership else {}
+    wants_lock, versioning = lock_headers.wants_bucket_lock(call.request), dict[str, str]()
+    if wants_lock:
+        metadata[bucket_settings.LOCK_REQUESTED_KEY] = "true"
+        now = (await call.store.history(call.bucket_path, limit=1)).revision  # hides an earlier bucket's history
+        versioning = {bucket_settings.VERSIONING_KEY: "Enabled", bucket_settings.VERSIONING_TOGGLES_KEY: str(now)}
     changes = Transaction()
     changes.mkdir(call.bucket_path)
     if metadata:
-        changes.set_metadata(call.bucket_path, metadata)
+        changes.set_metadata(call.bucket_path, metadata | versioning)
     try:
         await call.store.commit(changes)
     except (errors.AlreadyExists, errors.PreconditionFailed):
         entry = await call.store.stat(call.bucket_path)
         if entry.type != "directory":
             raise S3Error("BucketAlreadyExists", BucketName=call.bucket) from None
+        if wants_lock and bucket_settings.LOCK_REQUESTED_KEY in entry.metadata:
+            await _enable_object_lock(call)  # an earlier attempt may have been interrupted
         if call.settings.region != "us-east-1" or (metadata and metadata.items() - entry.metadata.items()):
             raise S3Error("BucketAlreadyOwnedByYou", BucketName=call.bucket) from None
     else:
         await public_access.remove_public_share(call, call.bucket_path)  # left by an earlier directory of this name
         call.bucket_cache.invalidate(call.bucket_path)
+        if wants_lock:
+            await _enable_object_lock(call)
     if call.request.header("x-amz-acl") == PUBLIC_READ:
         await public_access.make_public(call, call.bucket_path)
     return Response(headers={"Location": f"/{call.bucket}"})
+
+
+async def _enable_object_lock(call: S3Call) -> None:
+    """Enable object lock for a new bucket. If the cluster rejects that, remove the bucket again unless it is in use."""
+    if await call.store.object_lock_config(call.bucket_path) is not None:
+        return  # keep its default retention
+    try:
+        await call.store.set_object_lock_config(call.bucket_path)
+    except RaftfsError as error:
+        if error.outcome != "unknown":
+            with suppress(RaftfsError):
+                await call.store.rmdir(call.bucket_path)
+        raise
 
 
 def _validate_object_ownership(ownership: str) -> str:
@@ -107,6 +131,8 @@ async def delete_bucket(call: S3Call) -> Response:
                 "bucket.", BucketName=call.bucket,
             )  # fmt: skip
         await call.store.rmdir(call.bucket_path)
+    except errors.ObjectLocked as error:
+        raise S3Error("BucketNotEmpty", error.detail, BucketName=call.bucket) from None
     except errors.DirectoryNotEmpty:
         raise S3Error("BucketNotEmpty", BucketName=call.bucket) from None
     except (errors.NotFound, errors.NotADirectory):
@@ -116,7 +142,7 @@ async def delete_bucket(call: S3Call) -> Response:
     return Response(status=204)
 
 
-async def _stat_bucket(call: S3Call) -> Entry:
+async def stat_bucket(call: S3Call) -> Entry:
     try:
         entry = await call.store.stat(call.bucket_path)
     except errors.NotFound:
@@ -129,18 +155,18 @@ async def _stat_bucket(call: S3Call) -> Entry:
 
 
 async def head_bucket(call: S3Call) -> Response:
-    await _stat_bucket(call)
+    await stat_bucket(call)
     return Response(headers={"x-amz-bucket-region": call.settings.region})
 
 
 async def get_bucket_location(call: S3Call) -> Response:
-    await _stat_bucket(call)
+    await stat_bucket(call)
     region = call.settings.region
     return xml_response("LocationConstraint", None if region == "us-east-1" else region)
 
 
 async def get_versioning(call: S3Call) -> Response:
-    status = (await _stat_bucket(call)).metadata.get(bucket_settings.VERSIONING_KEY)
+    status = (await stat_bucket(call)).metadata.get(bucket_settings.VERSIONING_KEY)
     return xml_response("VersioningConfiguration", {"Status": status})
 
 
@@ -151,10 +177,12 @@ async def put_versioning(call: S3Call) -> Response:
     status = document.stripped_text("Status")
     if status not in ("Enabled", "Suspended"):
         raise S3Error("MalformedXML", "Status must be Enabled or Suspended")
-    entry = await _stat_bucket(call)
+    entry = await stat_bucket(call)
     current = bucket_settings.settings_from_metadata(entry.metadata)
     if status == current.versioning:
         return Response()
+    if status == "Suspended" and await call.store.object_lock_config(call.bucket_path) is not None:
+        raise S3Error("InvalidBucketState", "Versioning cannot be suspended, because the bucket has object lock")
     # The change applies to all revisions after the current one.
     now = (await call.store.list_keys_page(call.bucket_path, limit=1)).revision
     toggles = [
@@ -171,7 +199,7 @@ async def put_versioning(call: S3Call) -> Response:
 async def _set_metadata_and_respond(
     call: S3Call, metadata: Mapping[str, str | None], status: int, *, if_match: int | None = None
 ) -> Response:
-    await _stat_bucket(call)
+    await stat_bucket(call)
     try:
         await call.store.set_metadata(call.bucket_path, metadata, if_match=if_match)
     except errors.PreconditionFailed:
@@ -183,7 +211,7 @@ async def _set_metadata_and_respond(
 
 
 async def get_cors(call: S3Call) -> Response:
-    text = (await _stat_bucket(call)).metadata.get(bucket_settings.CORS_KEY)
+    text = (await stat_bucket(call)).metadata.get(bucket_settings.CORS_KEY)
     if text is None:
         raise S3Error("NoSuchCORSConfiguration", BucketName=call.bucket)
     return xml_response("CORSConfiguration", {"CORSRule": cors.rules_to_xml(cors.rules_from_json(text))})
@@ -199,13 +227,13 @@ async def delete_cors(call: S3Call) -> Response:
 
 
 async def get_notification_config(call: S3Call) -> Response:
-    text = (await _stat_bucket(call)).metadata.get(bucket_settings.NOTIFICATION_KEY, "")
+    text = (await stat_bucket(call)).metadata.get(bucket_settings.NOTIFICATION_KEY, "")
     return xml_response("NotificationConfiguration", notifications.rules_to_xml(notifications.rules_from_json(text)))
 
 
 async def put_notification_config(call: S3Call) -> Response:
     rules = notifications.parse_rules(await call.read_xml_body("NotificationConfiguration"), call.receivers)
-    await _stat_bucket(call)
+    await stat_bucket(call)
     # Store the position before the rules, so that no later change is missed, however late a gateway gets the lease.
     for name, position in call.receivers.items():
         if any(rule.receiver == name for rule in rules):
@@ -216,7 +244,7 @@ async def put_notification_config(call: S3Call) -> Response:
 
 
 async def get_tagging(call: S3Call) -> Response:
-    text = (await _stat_bucket(call)).metadata.get(bucket_settings.TAGS_KEY)
+    text = (await stat_bucket(call)).metadata.get(bucket_settings.TAGS_KEY)
     if text is None:
         raise S3Error("NoSuchTagSet", BucketName=call.bucket)
     return xml_response("Tagging", tag_set_xml(json.loads(text)))
@@ -232,7 +260,7 @@ async def delete_tagging(call: S3Call) -> Response:
 
 
 async def get_ownership_controls(call: S3Call) -> Response:
-    ownership = (await _stat_bucket(call)).metadata.get(bucket_settings.OWNERSHIP_KEY, _OWNERSHIP_MODES[0])
+    ownership = (await stat_bucket(call)).metadata.get(bucket_settings.OWNERSHIP_KEY, _OWNERSHIP_MODES[0])
     return xml_response("OwnershipControls", {"Rule": {"ObjectOwnership": ownership}})
 
 
@@ -240,7 +268,7 @@ async def put_ownership_controls(call: S3Call) -> Response:
     """Set the object ownership. All objects have the same owner, so this only enables or disables ACLs."""
     rule = (await call.read_xml_body("OwnershipControls")).find("Rule")
     ownership = _validate_object_ownership("none" if rule is None else rule.required_text("ObjectOwnership").strip())
-    await _stat_bucket(call)
+    await stat_bucket(call)
     if ownership == public_access.OWNER_ENFORCED:
         if await public_access.is_public_path(call, call.bucket_path):
             raise S3Error("InvalidBucketAclWithObjectOwnership")

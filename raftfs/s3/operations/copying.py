@@ -70,8 +70,8 @@ class CopySourceObject:
 
 
 async def copy_object(call: S3Call) -> Response:
-    """Copy an object. Copying an object onto itself also creates a new version."""
-    source = CopySourceObject(call)
+    """Copy an object. Copying an object onto itself also creates a new version. Locks are not copied."""
+    source, lock = CopySourceObject(call), call.requested_lock
     entry, condition = await source.stat(call), await write_condition(call)
     new_metadata = _is_replace_directive(call, "x-amz-metadata-directive")
     new_tags = _is_replace_directive(call, "x-amz-tagging-directive")
@@ -100,7 +100,7 @@ async def copy_object(call: S3Call) -> Response:
     else:
         operation = ComposeOperation(
             path=call.path, parts=[source.byte_range_reference(entry)] if entry.size else [], content_type=content_type,
-            metadata=metadata, parents=True,
+            metadata=metadata, parents=True, object_lock=lock,
         )  # fmt: skip
         revision = await writing.compose(call, operation, condition)
         if is_public:

@@ -21,6 +21,7 @@ from raftfs.s3.call import S3Call, object_path, translate_write_errors, xml_resp
 from raftfs.s3.conditions import DeleteCondition, write_conditionally
 from raftfs.s3.operations import writing
 from raftfs.s3.operations.object_versions import delete_marker_headers, iter_key_history, parse_version_id, stat_version
+from raftfs.s3.protocol import lock_headers
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.s3.protocol.xml import Value
 
@@ -67,14 +68,16 @@ async def _delete_version(call: S3Call, version: str) -> Response:
     if (condition := _condition_from_headers(call)) != DeleteCondition():
         condition.check(await stat_version(call))
     await call.require_bucket()  # an older version that becomes current would recreate the directory
-    markers = await _purge_versions(call, call.key, [version])
+    is_marker = (await _purge_versions(call, call.key, [version])).get(version, False)
+    if isinstance(is_marker, S3Error):
+        raise is_marker
     await writing.remove_empty_directories(call.store, call.bucket_path, [_parent_directory(call, call.key)])
-    is_marker = markers.get(version, False)
     return Response(status=204, headers=delete_marker_headers(version) if is_marker else {"x-amz-version-id": version})
 
 
-async def _purge_versions(call: S3Call, key: str, versions: Sequence[str]) -> dict[str, bool]:
-    """Permanently delete versions of a key. Map the id of each one that existed to whether it was a delete marker."""
+async def _purge_versions(call: S3Call, key: str, versions: Sequence[str]) -> dict[str, bool | S3Error]:
+    """Permanently delete versions of a key. Map the id of each one that existed to whether it was a delete marker, or
+    to an error if it is locked."""
     try:
         path = object_path(call.bucket, key)
     except S3Error:
@@ -85,18 +88,36 @@ async def _purge_versions(call: S3Call, key: str, versions: Sequence[str]) -> di
         with translate_write_errors(key), suppress(errors.NotFound, errors.NotADirectory):
             await _delete_directory_key(call, path)
         return {NULL_ID: False}
-    found: dict[str, bool] = {}
+    found: dict[str, bool | S3Error] = {}
     while True:
         ids, current = await _find_revisions_of_versions(call, path, versions)
-        revisions = sorted(ids)  # newest last, so that no other version briefly becomes current
         # If a newer version or a metadata change has appeared meanwhile, look up the revisions again.
         with translate_write_errors(key), suppress(errors.PreconditionFailed):
-            for start in range(0, len(revisions), TRANSACTION_OPERATIONS_MAX):
-                batch = revisions[start : start + TRANSACTION_OPERATIONS_MAX]
-                done = await call.store.forget(path, batch, if_match=current)
-                found |= {ids[revision]: False for revision in done.versions}
-                found |= {ids[revision]: True for revision in done.removals}
+            await _forget_unless_locked(call, path, ids, current, found)
             return found
+
+
+async def _forget_unless_locked(
+    call: S3Call, path: str, ids: dict[int, str], current: int | None, outcomes: dict[str, bool | S3Error]
+) -> None:
+    """Delete the revisions in ``ids``, and add the outcome for each version id to ``outcomes``."""
+    revisions = sorted(ids)  # newest last, so that no other version briefly becomes current
+    bypass = lock_headers.wants_bypass(call.request)
+    try:
+        for start in range(0, len(revisions), TRANSACTION_OPERATIONS_MAX):
+            batch = revisions[start : start + TRANSACTION_OPERATIONS_MAX]
+            done = await call.store.forget(path, batch, if_match=current, bypass_governance=bypass)
+            outcomes |= {ids[revision]: False for revision in done.versions}
+            outcomes |= {ids[revision]: True for revision in done.removals}
+    except (errors.ObjectLocked, errors.Forbidden) as error:  # Forbidden: the caller may not bypass a retention
+        by_version = defaultdict[str, dict[int, str]](dict)
+        for revision in revisions:
+            by_version[ids[revision]][revision] = ids[revision]
+        if len(by_version) == 1:
+            outcomes[ids[revisions[0]]] = to_s3_error(error)
+            return
+        for one in sorted(by_version.values(), key=max):  # one locked version fails the whole command
+            await _forget_unless_locked(call, path, one, current, outcomes)
 
 
 async def _find_revisions_of_versions(
@@ -260,7 +281,9 @@ async def _delete_items_of_key(
     if versions:
         try:
             markers = await _purge_versions(call, objects[0].key, list(versions.values()))
-            outcomes |= {number: version if markers.get(version) else None for number, version in versions.items()}
+            for number, version in versions.items():
+                found = markers.get(version)
+                outcomes[number] = found if isinstance(found, S3Error) else version if found else None
         except S3Error as error:
             outcomes |= dict.fromkeys(versions, error)
     return [(one, outcomes[number]) for number, one in enumerate(objects)]

@@ -24,7 +24,7 @@ from multidict import CIMultiDict
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.http.request import is_digits
-from raftfs.models import UploadEntry
+from raftfs.models import ObjectLockRequest, UploadEntry
 from raftfs.models.transactions import ComposeOperation, FilePart
 from raftfs.net.tokens import make_upload_name
 from raftfs.s3.call import (
@@ -48,10 +48,12 @@ from raftfs.s3.protocol.xml import Element, Value, time_from_ms
 PART_BYTES_MIN: Final = 5 * 1024 * 1024
 PART_BYTES_MAX: Final = 5 * 1024**3
 _UPLOADS_MAX: Final = 1000
-_UPLOAD_ID_PATTERN: Final = re.compile(r"[A-Za-z0-9_-]{32}")
+_UPLOAD_ID_PATTERN: Final = re.compile(r"[A-Za-z0-9_-]{32}L?")
+"""The id of an upload with a lock has a suffix, so that an older gateway cannot complete it and drop the lock."""
 _ALGORITHM_KEY: Final = "s3:algorithm"
 _CREATED_KEY: Final = "s3:made"
 _PUBLIC_KEY: Final = "s3:public"
+_LOCK_KEY: Final = "s3:lock"
 _CONDITION_KEYS: Final = {"s3:if-match": "If-Match", "s3:if-none-match": "If-None-Match"}
 """Metadata key → header. These are stored because some clients send them only when they create the upload."""
 _DROP_CONCURRENCY: Final = 8
@@ -81,6 +83,7 @@ class MultipartUpload(NamedTuple):
     created_ms: int
     conditions: dict[str, str]
     is_public: bool
+    lock: ObjectLockRequest | None
 
 
 def _decode_multipart_upload(entry: UploadEntry) -> MultipartUpload:
@@ -90,9 +93,9 @@ def _decode_multipart_upload(entry: UploadEntry) -> MultipartUpload:
     created_ms = int(metadata.pop(_CREATED_KEY, 0))
     is_public = metadata.pop(_PUBLIC_KEY, "") != ""
     conditions = {header: metadata.pop(key) for key, header in _CONDITION_KEYS.items() if key in metadata}
-    return MultipartUpload(
-        entry.name.removeprefix("s3u-"), metadata, content_type, algorithm, kind, created_ms, conditions, is_public
-    )
+    lock = ObjectLockRequest.model_validate_json(metadata.pop(_LOCK_KEY)) if _LOCK_KEY in metadata else None
+    name = entry.name.removeprefix("s3u-")
+    return MultipartUpload(name, metadata, content_type, algorithm, kind, created_ms, conditions, is_public, lock)
 
 
 async def _get_requested_upload(call: S3Call) -> MultipartUpload:
@@ -163,6 +166,9 @@ async def create_upload(call: S3Call) -> Response:
     await call.require_bucket()
     await write_condition(call)
     name = make_upload_name()
+    if call.requested_lock is not None:
+        await call.require_object_lock()
+        name, metadata[_LOCK_KEY] = f"{name}L", call.requested_lock.model_dump_json()
     with translate_write_errors(call.key):
         await call.store.create_upload(f"s3u-{name}", call.path, metadata)
     content = {"Bucket": call.bucket, "Key": call.key, "UploadId": name}
@@ -368,7 +374,7 @@ async def complete_upload(call: S3Call) -> Response:
     }
     operation = ComposeOperation(
         path=call.path, parts=[each.source for each in parts], content_type=upload.content_type, metadata=stored,
-        parents=True,
+        parents=True, object_lock=upload.lock,
     )  # fmt: skip
     revision = await compose(call, operation, condition)
     if upload.is_public:

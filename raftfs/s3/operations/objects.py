@@ -18,7 +18,7 @@ from raftfs.s3.call import S3Call, object_path, xml_response
 from raftfs.s3.conditions import WriteCondition, etag_matches, evaluate_read_conditions, write_condition
 from raftfs.s3.operations import public_access, writing
 from raftfs.s3.operations.object_versions import start_version_download, stat_version
-from raftfs.s3.protocol import attributes, checksums
+from raftfs.s3.protocol import attributes, checksums, lock_headers
 from raftfs.s3.protocol.attributes import Checksums, StoredObject
 from raftfs.s3.protocol.errors import S3Error, invalid_range_error, not_implemented_error, to_s3_error
 from raftfs.s3.protocol.request import S3Request
@@ -45,6 +45,8 @@ def open_object_body(call: S3Call) -> VerifiedBody:
 async def put_object_from_body(call: S3Call, content: VerifiedBody) -> Response:
     """Store ``content`` as the object, with the attributes given in the request headers."""
     metadata, content_type = attributes.requested_metadata(call.request), attributes.requested_type(call.request)
+    if call.requested_lock is not None and (content.size is None or content.size > limits.CHUNK_BYTES):
+        await call.require_object_lock()  # the commit would fail, but only after the whole transfer
     is_public = await public_access.prepare_acl_before_write(call)
     if not call.is_directory_key:
         written = await writing.put_body(call, content, content_type, metadata, await write_condition(call))
@@ -94,6 +96,8 @@ def object_headers(request: S3Request, entry: StoredObject, settings: BucketSett
             if value := request.query.get(parameter):
                 headers[name] = attributes.encode_header_value(value)
     headers |= settings.version_header(entry)
+    if isinstance(entry, Entry) and entry.object_lock is not None:  # nodes send no locked version as a FramedEntry
+        headers |= lock_headers.response_headers(entry.object_lock)
     return headers
 
 

@@ -14,7 +14,6 @@ from raftfs.s3.protocol.xml import Value
 _NOT_CONFIGURED_ERRORS: Final[Mapping[str, str]] = {
     "encryption": "ServerSideEncryptionConfigurationNotFoundError",
     "lifecycle": "NoSuchLifecycleConfiguration",
-    "object-lock": "ObjectLockConfigurationNotFoundError",
     "policy": "NoSuchBucketPolicy",
     "policyStatus": "NoSuchBucketPolicy",
     "publicAccessBlock": "NoSuchPublicAccessBlockConfiguration",

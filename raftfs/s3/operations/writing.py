@@ -86,7 +86,7 @@ async def put_buffered(
                 # The parent directory usually exists. Creating it here could also create a missing bucket.
                 entry = await call.store.write(
                     call.path, data, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
-                    if_match=condition.if_match,
+                    if_match=condition.if_match, object_lock=call.requested_lock,
                 )  # fmt: skip
                 return entry.revision
             except errors.NotFound:
@@ -95,7 +95,7 @@ async def put_buffered(
         changes = Transaction()
         changes.write(
             call.path, data, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
-            if_match=condition.if_match, parents=True,
+            if_match=condition.if_match, parents=True, object_lock=call.requested_lock,
         )  # fmt: skip
         return (await _commit_if_bucket_exists(call, changes)).results[-1].revision
 
@@ -118,7 +118,7 @@ async def write_object_from_stream(
         async def write(condition: WriteCondition) -> int:
             operation = WriteOperation(
                 path=call.path, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
-                if_match=condition.if_match, parents=True, **content,
+                if_match=condition.if_match, parents=True, object_lock=call.requested_lock, **content,
             )  # fmt: skip
             return (await commit_operations(call, [operation])).results[-1].revision
 

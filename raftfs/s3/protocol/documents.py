@@ -35,13 +35,18 @@ SCHEMAS: Final[Mapping[str, Schema]] = {
     "Delete": {"Quiet": TEXT, "Object*": {
         "ETag": TEXT, "Key": TEXT, "LastModifiedTime": TEXT, "Size": TEXT, "VersionId": TEXT,
     }},
+    "LegalHold": {"Status": TEXT},
     "NotificationConfiguration": {
         "QueueConfiguration*": {**_NOTIFICATION_SCHEMA, "Queue": TEXT},
         "TopicConfiguration*": {**_NOTIFICATION_SCHEMA, "Topic": TEXT}, "CloudFunctionConfiguration": UNSUPPORTED,
         "LambdaFunctionConfiguration": UNSUPPORTED, "EventBridgeConfiguration": UNSUPPORTED,
     },
+    "ObjectLockConfiguration": {"ObjectLockEnabled": TEXT, "Rule": {
+        "DefaultRetention": {"Mode": TEXT, "Days": TEXT, "Years": TEXT, "DefaultEventHold": UNSUPPORTED},
+    }},
     "OwnershipControls": {"Rule": {"ObjectOwnership": TEXT}},
     "RequestPaymentConfiguration": {"Payer": TEXT},
+    "Retention": {"Mode": TEXT, "RetainUntilDate": TEXT, "EventHold": UNSUPPORTED, "EventHoldDuration": UNSUPPORTED},
     "Tagging": {"TagSet": _TAG_SET_SCHEMA},
     "VersioningConfiguration": {"MfaDelete": TEXT, "Status": TEXT},
 }  # fmt: skip

@@ -29,6 +29,7 @@ _ERROR_CODES: Final[Mapping[str, tuple[int, str]]] = {
         "A bucket cannot have ACLs when its object ownership is BucketOwnerEnforced",
     ),
     "InvalidBucketName": (400, "The specified bucket is not valid."),
+    "InvalidBucketState": (409, "The request is not valid in the current state of the bucket."),
     "InvalidDigest": (400, "The Content-MD5 or checksum value that you specified is not valid."),
     "InvalidPart": (
         400,
@@ -40,6 +41,7 @@ _ERROR_CODES: Final[Mapping[str, tuple[int, str]]] = {
     "InvalidPolicyDocument": (400, "The content of the form does not meet the conditions of the policy document."),
     "InvalidRange": (416, "The requested range is not satisfiable"),
     "InvalidRequest": (400, "Invalid Request"),
+    "InvalidRetentionPeriod": (400, "The default retention period is not valid."),
     "InvalidStorageClass": (400, "The storage class you specified is not valid"),
     "InvalidTag": (400, "The tag provided was not a valid tag."),
     "InvalidURI": (400, "Couldn't parse the specified URI."),
@@ -55,6 +57,7 @@ _ERROR_CODES: Final[Mapping[str, tuple[int, str]]] = {
     "NoSuchCORSConfiguration": (404, "The CORS configuration does not exist"),
     "NoSuchKey": (404, "The specified key does not exist."),
     "NoSuchLifecycleConfiguration": (404, "The lifecycle configuration does not exist"),
+    "NoSuchObjectLockConfiguration": (404, "The specified object has no retention."),
     "NoSuchPublicAccessBlockConfiguration": (404, "The public access block configuration was not found"),
     "NoSuchTagSet": (404, "The TagSet does not exist"),
     "NoSuchUpload": (
@@ -91,6 +94,7 @@ _ERROR_CODES: Final[Mapping[str, tuple[int, str]]] = {
 
 _STORE_ERROR_CODES: Final[tuple[tuple[type[RaftfsError], str], ...]] = (
     (errors.Forbidden, "AccessDenied"),
+    (errors.ObjectLocked, "AccessDenied"),
     (errors.Unauthorized, "InvalidAccessKeyId"),
     (errors.UploadNotFound, "NoSuchUpload"),
     (errors.Pruned, "NoSuchVersion"),
@@ -138,6 +142,10 @@ def invalid_range_error(size: int, requested: str = "") -> S3Error:
     error = S3Error("InvalidRange", ActualObjectSize=str(size), RangeRequested=requested)
     error.headers["Content-Range"] = f"bytes */{size}"
     return error
+
+
+def directory_lock_error() -> S3Error:
+    return not_implemented_error("locking a key that ends with / (it is a directory, which has no versions)")
 
 
 def not_implemented_error(what: str) -> S3Error:

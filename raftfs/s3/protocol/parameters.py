@@ -12,7 +12,7 @@ from typing import Final, Literal
 
 from multidict import CIMultiDict
 
-from raftfs.s3.protocol import checksums
+from raftfs.s3.protocol import checksums, lock_headers
 from raftfs.s3.protocol.errors import S3Error, not_implemented_error
 from raftfs.s3.protocol.ignored_names import log_ignored
 from raftfs.s3.protocol.request import SIGV4_PARAMETERS, S3Request
@@ -32,8 +32,9 @@ _ACL_HEADERS: Final = "x-amz-acl x-amz-grant-full-control"
 _CHECKSUMS: Final = "x-amz-checksum"
 _NEW_OBJECT: Final = (
     f"{_ACL_HEADERS} x-amz-meta- x-amz-storage-class x-amz-tagging x-amz-website-redirect-location if-match "
-    "if-none-match"
+    f"if-none-match {' '.join(lock_headers.NAMES)}"
 )
+_BYPASS: Final = "x-amz-bypass-governance-retention"
 _LISTING: Final = "?delimiter ?encoding-type ?prefix"
 _OBJECT_READ: Final = (
     "?versionId ?partNumber ?response-cache-control ?response-content-disposition ?response-content-encoding "
@@ -49,14 +50,16 @@ SUPPORTED_NAMES: Final[Mapping[str, str]] = {
     "CopyObject": (
         f"{_NEW_OBJECT} {_COPY_SOURCE} x-amz-checksum-algorithm x-amz-metadata-directive x-amz-tagging-directive"
     ),
-    "CreateBucket": f"{_ACL_HEADERS} {_CHECKSUMS} x-amz-object-ownership",
+    "CreateBucket": f"{_ACL_HEADERS} {_CHECKSUMS} x-amz-object-ownership x-amz-bucket-object-lock-enabled",
     "CreateMultipartUpload": f"{_NEW_OBJECT} x-amz-checksum-algorithm x-amz-checksum-type",
-    "DeleteObject": "?versionId if-match x-amz-if-match-last-modified-time x-amz-if-match-size",
+    "DeleteObject": f"?versionId if-match x-amz-if-match-last-modified-time x-amz-if-match-size {_BYPASS}",
     "DeleteObjectTagging": "?versionId",
-    "DeleteObjects": _CHECKSUMS,
+    "DeleteObjects": f"{_CHECKSUMS} {_BYPASS}",
     "GetObject": _OBJECT_READ,
     "GetObjectAcl": "?versionId",
     "GetObjectAttributes": "?versionId x-amz-max-parts x-amz-object-attributes x-amz-part-number-marker",
+    "GetObjectLegalHold": "?versionId",
+    "GetObjectRetention": "?versionId",
     "GetObjectTagging": "?versionId",
     "HeadObject": _OBJECT_READ,
     "ListBuckets": "?bucket-region ?continuation-token ?max-buckets ?prefix",
@@ -79,6 +82,9 @@ SUPPORTED_NAMES: Final[Mapping[str, str]] = {
     "PutBucketVersioning": _CHECKSUMS,
     "PutObject": f"{_NEW_OBJECT} {_CHECKSUMS} x-amz-checksum-algorithm x-amz-checksum-type",
     "PutObjectAcl": f"?versionId {_ACL_HEADERS} {_CHECKSUMS}",
+    "PutObjectLegalHold": f"?versionId {_CHECKSUMS}",
+    "PutObjectLockConfiguration": _CHECKSUMS,
+    "PutObjectRetention": f"?versionId {_CHECKSUMS} {_BYPASS}",
     "PutObjectTagging": f"?versionId {_CHECKSUMS}",
     "UploadPart": f"?partNumber {_CHECKSUMS} x-amz-checksum-algorithm",
     "UploadPartCopy": f"?partNumber {_COPY_SOURCE} x-amz-copy-source-range",
@@ -95,7 +101,7 @@ _SPECIAL_WRITE_HEADERS: Final = "content-range x-amz-write-offset-bytes x-amz-re
 _REJECTED_PREFIXES: Final[Mapping[str, str]] = {
     "CompleteMultipartUpload": _SSE_HEADER,
     "CopyObject": f"{_PROTECTION_PREFIXES} {_SPECIAL_WRITE_HEADERS} {_COPY_SOURCE_PREFIX}",
-    "CreateBucket": f"{_GRANT_PREFIX} x-amz-bucket-object-lock-enabled x-amz-bucket-namespace",
+    "CreateBucket": f"{_GRANT_PREFIX} x-amz-bucket-namespace",
     "CreateMultipartUpload": _PROTECTION_PREFIXES,
     "GetObject": _SSE_C_PREFIX,
     "GetObjectAttributes": _SSE_C_PREFIX,

@@ -15,7 +15,6 @@ NOT_CONFIGURED_ERRORS = {
     "get_bucket_policy_status": "NoSuchBucketPolicy",
     "get_bucket_replication": "ReplicationConfigurationNotFoundError",
     "get_bucket_website": "NoSuchWebsiteConfiguration",
-    "get_object_lock_configuration": "ObjectLockConfigurationNotFoundError",
     "get_public_access_block": "NoSuchPublicAccessBlockConfiguration",
 }
 DEFAULT_RESPONSES = {

@@ -62,7 +62,7 @@ def test_headers_of_other_operations_have_no_effect(endpoint: Endpoint, s3: Any,
 @pytest.mark.parametrize("url", [False, True])
 def test_rejected_requests_change_nothing(endpoint: Endpoint, s3: Any, bucket: str, method: str, url: bool) -> None:
     s3.put_object(Bucket=bucket, Key="k", Body=b"x")
-    for query in ("tomorrow", "legal-hold", "partNumber=1", "x-amz-if-match-tomorrow=1"):
+    for query in ("tomorrow", "torrent", "partNumber=1", "x-amz-if-match-tomorrow=1"):
         response = exchange(endpoint.url, signed(endpoint, f"/{bucket}/k?{query}", method=method, url=url))
         assert response.startswith(b"HTTP/1.1 501 ")
         assert query.partition("=")[0].encode() in response

@@ -64,7 +64,7 @@ def rejection_message(sent: S3Request) -> str:
 
 HEADERS = {name.lower() for operation in MODEL.operation_names for name in members(operation, "header")}
 IGNORABLE_HEADERS = {
-    "x-amz-bypass-governance-retention",  # no object is locked
+    "x-amz-bucket-object-lock-token",  # AWS once required it to enable object lock for an existing bucket
     "x-amz-mfa",  # no bucket requires a second factor
     "x-amz-object-annotation-directive",  # no object has annotations
     "x-amz-optional-object-attributes",  # no object is archived
@@ -124,7 +124,7 @@ def test_every_subresource_of_the_model_is_known() -> None:
 
 @pytest.mark.parametrize("operation", ["PutObject", "CopyObject", "DeleteObject", "CreateBucket", "DeleteBucket"])
 @pytest.mark.parametrize(
-    "query", ["tomorrow", "tomorrow=", "a=1&tomorrow", "retention", "Tagging=1", "uploadid=1", "partNumber=1",
+    "query", ["tomorrow", "tomorrow=", "a=1&tomorrow", "restore", "Tagging=1", "uploadid=1", "partNumber=1",
               "versionid=1", "If-Match=1"],
 )  # fmt: skip
 def test_unknown_subresource_is_not_treated_as_an_ordinary_write(operation: str, query: str) -> None:
@@ -132,7 +132,7 @@ def test_unknown_subresource_is_not_treated_as_an_ordinary_write(operation: str,
 
 
 def test_a_second_subresource_is_rejected() -> None:
-    assert "retention" in rejection_message(request("PutObjectTagging", query="retention"))
+    assert "restore" in rejection_message(request("PutObjectTagging", query="restore"))
     assert find_operation(request("ListObjectVersions", query="list-type=2")).name == "ListObjectVersions"
 
 
