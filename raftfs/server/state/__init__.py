@@ -47,9 +47,12 @@ from raftfs.server.state.commands import (
     Result,
     ReturnDelegation,
     SetClock,
+    SetLegalHold,
+    SetLockConfiguration,
     SetMetadata,
     SetPlacement,
     SetQuota,
+    SetRetention,
     SetSettings,
     Share,
     ShareCreate,
@@ -84,6 +87,7 @@ from raftfs.server.state.database_copies import (
 )
 from raftfs.server.state.formats import min_format_for_command
 from raftfs.server.state.lease_claims import Claim, Lease
+from raftfs.server.state.lock_records import DefaultRetention, LockConfiguration, ObjectLock, Retention
 from raftfs.server.state.machine import ReclaimProgress, StateMachine
 from raftfs.server.state.queries.chunk_usage import ChunkUse
 from raftfs.server.state.queries.events import Change, Event, changes_seen_under_prefix
@@ -91,6 +95,7 @@ from raftfs.server.state.queries.export import ExportedEntry, ExportPage
 from raftfs.server.state.queries.listing import cursor_revision
 from raftfs.server.state.queries.path_history import PastVersion, Removal
 from raftfs.server.state.reader import Reader
+from raftfs.server.state.storage.locked_versions import LockedVersion
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES
 from raftfs.server.state.storage.schema import AppliedLogPosition, reject_newer_format
 
@@ -111,6 +116,7 @@ __all__ = [
     "Condition",
     "ContentRange",
     "Copy",
+    "DefaultRetention",
     "Delegate",
     "DelegatedLock",
     "Delegation",
@@ -126,8 +132,11 @@ __all__ = [
     "LeaseRelease",
     "LeaseRenew",
     "Lock",
+    "LockConfiguration",
     "LockSet",
+    "LockedVersion",
     "MakeDirectory",
+    "ObjectLock",
     "Operation",
     "Page",
     "PastVersion",
@@ -143,11 +152,15 @@ __all__ = [
     "Rename",
     "ReportReplicationLag",
     "Result",
+    "Retention",
     "ReturnDelegation",
     "SetClock",
+    "SetLegalHold",
+    "SetLockConfiguration",
     "SetMetadata",
     "SetPlacement",
     "SetQuota",
+    "SetRetention",
     "SetSettings",
     "Share",
     "ShareCreate",

@@ -14,11 +14,13 @@ import msgspec
 
 from raftfs.compatibility.version_numbers import UNDECIDED
 from raftfs.server.state.commands import (
+    Append,
     Command,
     CommitChunk,
     CommitFile,
     CompactAppends,
     CompactPatches,
+    Copy,
     Delegate,
     Erase,
     Forget,
@@ -28,7 +30,10 @@ from raftfs.server.state.commands import (
     ReportReplicationLag,
     ReturnDelegation,
     SetClock,
+    SetLegalHold,
+    SetLockConfiguration,
     SetPlacement,
+    SetRetention,
     ShareCreate,
     ShareRevoke,
     SwitchFormat,
@@ -37,6 +42,7 @@ from raftfs.server.state.commands import (
     Transaction,
     TruncateContent,
     Undelete,
+    UploadBegin,
     UploadChunk,
     UploadCopy,
 )
@@ -59,17 +65,25 @@ COMMANDS_SINCE: Final[Mapping[type[Command], int]] = {
     ReplaceChunk: 5,
     Erase: 5,
     CommitChunk: 5,
+    SetLockConfiguration: 5,
+    SetRetention: 5,
+    SetLegalHold: 5,
 }
 """Maps each command to the format that added it. Unlisted commands date from format 1."""
 
 OWNERS_SINCE: Final = 5
 """The first format that records which token created an object (see ``ownership``) and checks token grants."""
 
+STEADY_TIME_SINCE: Final = 5
+"""The first format that counts steady time; see ``storage.steady_time``."""
+
 FAILED_PATHS_SINCE: Final = 5
 """The first format in which a standby stores the paths that its replicators have skipped."""
 
 FIELDS_SINCE: Final[Mapping[type[Command], Mapping[str, int]]] = {
-    CommitFile: {"sources": 2},
+    CommitFile: {"sources": 2, "lock": 5},
+    Append: {"lock": 5},
+    Copy: {"lock": 5},
     UploadChunk: {"held_by": 4},
     CompactAppends: {"held_by": 4},
     TokenCreate: {"s3_secret": 2, "is_secret_chosen": 5, "replace": 5},
@@ -78,7 +92,7 @@ FIELDS_SINCE: Final[Mapping[type[Command], Mapping[str, int]]] = {
     Delegate: {"inode": 5},
     ReturnDelegation: {"inode": 5},
     TokenRevoke: {"shares": OWNERS_SINCE},
-    Forget: {"as_replicator": OWNERS_SINCE},
+    Forget: {"as_replicator": OWNERS_SINCE, "bypass_governance": 5},
 }
 """For each command, maps the fields that were added later to the format that added them."""
 
@@ -157,6 +171,21 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
             id INTEGER PRIMARY KEY CHECK (id = 1), requested INTEGER NOT NULL, sealed INTEGER NOT NULL)""",
         "INSERT INTO erasure VALUES (1, 0, 0)",
         "CREATE TABLE content_truncated (content INTEGER PRIMARY KEY)",
+        "ALTER TABLE meta ADD COLUMN steady_ms INTEGER NOT NULL DEFAULT 0",
+        # Object lock; see ``storage.locked_versions``. The columns from inode to metadata are those of ``version``.
+        "CREATE TABLE lock_configuration (path TEXT PRIMARY KEY, mode TEXT, days INTEGER, years INTEGER)",
+        """CREATE TABLE locked_version (
+            id INTEGER PRIMARY KEY, path TEXT NOT NULL, origin INTEGER NOT NULL, since INTEGER NOT NULL, until INTEGER,
+            ended_ms INTEGER, removed_at INTEGER, removed_ms INTEGER, inode INTEGER NOT NULL, rev_from INTEGER NOT NULL,
+            size INTEGER NOT NULL, created_ms INTEGER NOT NULL, modified_ms INTEGER NOT NULL, content INTEGER NOT NULL,
+            content_type TEXT, metadata BLOB, mode TEXT, retain_until_ms INTEGER NOT NULL,
+            steady_end_ms INTEGER NOT NULL, default_from_ms INTEGER, legal_hold INTEGER NOT NULL)""",
+        "CREATE UNIQUE INDEX locked_by_path ON locked_version (path, since)",
+        "CREATE INDEX locked_by_origin ON locked_version (origin)",
+        "CREATE INDEX locked_by_revision ON locked_version (rev_from)",
+        "CREATE INDEX locked_by_content ON locked_version (content, size)",
+        "CREATE INDEX locked_by_end ON locked_version (steady_end_ms) WHERE NOT legal_hold",
+        "CREATE INDEX locked_by_removal ON locked_version (removed_at) WHERE removed_at IS NOT NULL",
         # The token that created each object and the account that it counts against; see ``ownership``. 0: no token.
         """CREATE TABLE owner (
             kind TEXT NOT NULL, key BLOB NOT NULL, token INTEGER NOT NULL, account INTEGER NOT NULL,
@@ -180,7 +209,11 @@ def min_format_for_command(command: Command) -> int:
     for name, default, version in _fields_added_in_later_formats(type(command)):
         if getattr(command, name) != default:
             needed = max(needed, version)
-    if isinstance(command, Transaction):
+    if isinstance(command, PatchFile):
+        needed = max(needed, min_format_for_command(command.file))
+    elif isinstance(command, UploadBegin) and command.plan is not None and command.plan.lock is not None:
+        needed = max(needed, 5)
+    elif isinstance(command, Transaction):
         needed = max([needed, *map(min_format_for_command, command.operations)])
         if command.marker is not None and command.marker.failures is not None:
             needed = max(needed, FAILED_PATHS_SINCE)

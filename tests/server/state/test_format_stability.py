@@ -52,6 +52,9 @@ FORMAT_1 = Rules(
     event_age_ms_max=604_800_000,
     events_pruned_max=1024,
     timelines_max=0,
+    locked_directories_max=0,
+    retain_until_ms_max=0,
+    steady_advance_ms_max=0,
     quotas_max=10_000,
     quota_bytes_max=9_007_199_254_740_992,
     leases_max=10_000,
@@ -79,7 +82,17 @@ FORMAT_1 = Rules(
     member_id=re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}"),
 )
 FORMAT_4 = msgspec.structs.replace(FORMAT_1, metadata_leave_contents=True, events_min=100_000)
-FORMAT_5 = msgspec.structs.replace(FORMAT_4, timelines_max=10_000)
+FORMAT_5 = msgspec.structs.replace(
+    FORMAT_4,
+    timelines_max=10_000,
+    locked_directories_max=10_000,
+    retain_until_ms_max=253_402_300_799_999,
+    steady_advance_ms_max=3_600_000,
+    settings={
+        **FORMAT_4.settings,
+        "retention_days_max": SettingSpec(3_000_000, 0, 3_000_000),
+    },
+)
 
 
 def test_rules_of_existing_formats_are_unchanged() -> None:

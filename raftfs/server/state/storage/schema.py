@@ -29,7 +29,7 @@ from raftfs.limits import (
     STATE_WAL_BYTES,
     STATE_WRITER_CACHE_BYTES,
 )
-from raftfs.server.state.formats import SCHEMA_MIGRATIONS
+from raftfs.server.state.formats import SCHEMA_MIGRATIONS, STEADY_TIME_SINCE
 from raftfs.server.state.rules import RULES, Rules
 from raftfs.server.state.storage.packs import PackReader, StateConnection, find_packs_with_lost_tails, load_pack_rows
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES, PageChecksums, WalState, read_wal_state, sidecar_path
@@ -161,6 +161,8 @@ class StateMeta:
     last_outcome: int
     state_hash: bytes
     format: int
+    steady_ms: int = 0
+    """The steady time, by which locks end; see ``steady_time``."""
     token: int = 0
     """The id of the token of the command being applied (``Envelope.token``). Not persisted."""
     rules: Rules = field(init=False)
@@ -199,7 +201,10 @@ def load_meta(db: sqlite3.Connection, formats: Mapping[int, Rules] = RULES) -> S
     ).fetchone()
     if row is None:
         raise sqlite3.DatabaseError("the row of counters is missing from the table meta of the state database")
-    return StateMeta(formats, *row)
+    meta = StateMeta(formats, *row)
+    if meta.format >= STEADY_TIME_SINCE:
+        (meta.steady_ms,) = db.execute("SELECT steady_ms FROM meta").fetchone()
+    return meta
 
 
 def load_membership_configuration(db: sqlite3.Connection) -> tuple[int, bytes] | None:
@@ -209,9 +214,10 @@ def load_membership_configuration(db: sqlite3.Connection) -> tuple[int, bytes] |
 
 
 def store_meta(db: sqlite3.Connection, meta: StateMeta) -> None:
+    steady = (meta.steady_ms,) if meta.format >= STEADY_TIME_SINCE else ()
     db.execute(
         "UPDATE meta SET applied_index = ?, applied_term = ?, revision = ?, clock_ms = ?, last_inode = ?,"
-        " last_content = ?, last_chunk = ?, last_outcome = ?, state_hash = ?",
+        " last_content = ?, last_chunk = ?, last_outcome = ?, state_hash = ?" + ", steady_ms = ?" * len(steady),
         (
             meta.applied_index,
             meta.applied_term,
@@ -222,6 +228,7 @@ def store_meta(db: sqlite3.Connection, meta: StateMeta) -> None:
             meta.last_chunk,
             meta.last_outcome,
             meta.state_hash,
+            *steady,
         ),
     )
 

@@ -1,0 +1,168 @@
+"""The tables of object lock: ``lock_configuration`` and ``locked_version``. ``object_lock`` decides what they contain.
+
+A ``locked_version`` row is a complete copy of a version as it was at a path, with its own reference to the content.
+Pruning knows nothing of it; reads and listings fall back on it when the history no longer has the version.
+
+A lock belongs to the data at a path, which ``origin`` identifies. If the same data gets new metadata or returns to the
+path, there are two rows with the same lock: the version that was locked first, and the latest one.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from raftfs import paths
+from raftfs.server.state.commands import SetLockConfiguration, Stat
+from raftfs.server.state.formats import COMMANDS_SINCE
+from raftfs.server.state.lock_records import LockConfiguration, ObjectLock, Retention, RetentionMode
+from raftfs.server.state.rules import Rules
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.contents import ContentRefCounts
+from raftfs.server.state.storage.namespace import VersionRow
+from raftfs.server.state.storage.steady_time import is_tick_due, load_steady_ms
+
+OBJECT_LOCK_SINCE: Final = COMMANDS_SINCE[SetLockConfiguration]
+
+HAS_ENDED_SQL: Final = "NOT legal_hold AND steady_end_ms <= :steady AND retain_until_ms <= :now"
+"""The opposite of ``Protection.is_active``."""
+BELOW_SQL: Final = "path > rtrim(:top, '/') || '/' AND path < rtrim(:top, '/') || '0'"  # "0" follows "/"
+
+
+class Protection(NamedTuple):
+    """The lock columns of a row. A retention ends once the state's time has reached ``retain_until_ms`` and steady time
+    has reached ``steady_end_ms``. ``default_from_ms``: when a default retention began; None for a requested date."""
+
+    mode: RetentionMode | None = None
+    retain_until_ms: int = 0
+    steady_end_ms: int = 0
+    default_from_ms: int | None = None
+    legal_hold: bool = False
+
+    def remaining_ms(self, now_ms: int, steady_ms: int) -> int:
+        return max(0, self.retain_until_ms - now_ms, self.steady_end_ms - steady_ms)
+
+    def is_active(self, now_ms: int, steady_ms: int) -> bool:
+        return bool(self.legal_hold or self.remaining_ms(now_ms, steady_ms))
+
+    def to_lock(self) -> ObjectLock:
+        return ObjectLock(self.mode and Retention(self.mode, self.retain_until_ms), bool(self.legal_hold))
+
+
+class LockedRow(NamedTuple):
+    """A row of ``locked_version``. The path had ``version`` during the revisions [``since``, ``until``); ``until`` is
+    None if it still has. ``removed_at``: the revision of the first deletion of the path after that, if any."""
+
+    id: int
+    path: str
+    origin: int
+    since: int
+    until: int | None
+    ended_ms: int | None
+    removed_at: int | None
+    removed_ms: int | None
+    version: VersionRow
+    protection: Protection
+
+
+class LockedVersion(msgspec.Struct, frozen=True):
+    """A version that was at ``stat.path`` during the revisions [``since``, ``until``), with its lock. It is readable at
+    the revision ``at``."""
+
+    stat: Stat
+    lock: ObjectLock
+    since: int
+    until: int | None
+    at: int
+
+
+def has_locked_versions(db: sqlite3.Connection) -> bool:
+    return supports_object_lock(db) and db.execute("SELECT 1 FROM locked_version LIMIT 1").fetchone() is not None
+
+
+def supports_object_lock(db: sqlite3.Connection) -> bool:
+    return bool(db.execute("PRAGMA user_version").fetchone()[0] >= OBJECT_LOCK_SINCE)
+
+
+def load_lock_configurations(db: sqlite3.Connection) -> list[LockConfiguration]:
+    """Return all lock configurations, sorted by path."""
+    rows = db.execute("SELECT * FROM lock_configuration ORDER BY path") if supports_object_lock(db) else ()
+    return [_configuration_from_row(*row) for row in rows]
+
+
+def find_lock_configuration(db: sqlite3.Connection, path: str) -> LockConfiguration | None:
+    """Return the configuration of the directory at or above ``path`` in which object lock is enabled, if any."""
+    if not supports_object_lock(db):
+        return None
+    query = "SELECT * FROM lock_configuration WHERE path IN (SELECT value FROM json_each(?))"
+    row = db.execute(query, (msgspec.json.encode([*path_and_ancestors(path)]).decode(),)).fetchone()
+    return None if row is None else _configuration_from_row(*row)
+
+
+def path_and_ancestors(path: str) -> Iterator[str]:
+    """Yield a path and its ancestors other than the root."""
+    while len(path) > len(paths.ROOT):
+        yield path
+        path = path.rpartition("/")[0]
+
+
+def _configuration_from_row(path: str, *default: object) -> LockConfiguration:
+    return msgspec.convert((path, default if default[0] else None), LockConfiguration)
+
+
+def select_locked_rows(db: sqlite3.Connection, clauses: str, **parameters: Any) -> list[LockedRow]:
+    """Return the rows that the SQL after WHERE selects."""
+    rows = db.execute(f"SELECT * FROM locked_version WHERE {clauses}", parameters).fetchall()
+    return [LockedRow._make((*row[:8], VersionRow(*row[8:16]), Protection(*row[16:]))) for row in rows]
+
+
+def origin_of(version: VersionRow) -> int:
+    """Return the revision at which a version's data was written."""
+    return namespace.decode_metadata(version.metadata)[1] or version.rev_from
+
+
+def rows_of_data(db: sqlite3.Connection, path: str, origin: int) -> list[LockedRow]:
+    """Return the rows of the data that was written at the revision ``origin``, oldest first."""
+    return select_locked_rows(db, "origin = :origin AND +path = :path ORDER BY +since", path=path, origin=origin)
+
+
+def rows_of_revision(db: sqlite3.Connection, path: str, revision: int) -> list[LockedRow]:
+    return select_locked_rows(db, "rev_from = :revision AND +path = :path ORDER BY id", path=path, revision=revision)
+
+
+def newest_row(db: sqlite3.Connection, path: str) -> LockedRow | None:
+    return next(iter(select_locked_rows(db, "path = :path ORDER BY since DESC LIMIT 1", path=path)), None)
+
+
+def find_locked_version_at(db: sqlite3.Connection, path: str, revision: int) -> VersionRow | None:
+    """Return the locked version that the path had at ``revision``, or else the one whose own revision that is."""
+    if not supports_object_lock(db):
+        return None
+    before = select_locked_rows(db, "path = :path AND since <= :at ORDER BY since DESC LIMIT 1", path=path, at=revision)
+    found = [row for row in before if row.until is None or revision < row.until] or rows_of_revision(db, path, revision)
+    return found[0].version if found else None
+
+
+def is_version_locked(db: sqlite3.Connection, path: str, origin: int, now_ms: int, steady_ms: int) -> bool:
+    """Return True if the data written at the revision ``origin`` has a legal hold or a retention at ``path``."""
+    return any(row.protection.is_active(now_ms, steady_ms) for row in rows_of_data(db, path, origin))
+
+
+def delete_locked_row(db: sqlite3.Connection, contents: ContentRefCounts, row: LockedRow) -> None:
+    db.execute("DELETE FROM locked_version WHERE id = ?", (row.id,))
+    contents.release(row.version.content)
+
+
+def find_ended_rows(db: sqlite3.Connection, now_ms: int, steady_ms: int, limit: int) -> list[LockedRow]:
+    clauses = f"{HAS_ENDED_SQL} ORDER BY steady_end_ms, id LIMIT :limit"
+    return select_locked_rows(db, clauses, now=now_ms, steady=steady_ms, limit=limit)
+
+
+def do_locks_need_pruning(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
+    """Return True if a lock has ended, or if the locks need a command that advances steady time."""
+    return has_locked_versions(db) and (
+        is_tick_due(db, now_ms, rules) or bool(find_ended_rows(db, now_ms, load_steady_ms(db, now_ms, rules), 1))
+    )
