@@ -45,6 +45,7 @@ _COMMANDS_BY_HEADING: Final = {
     "History and backups": {
         "history": "commands.files.history.history",
         "undelete": "commands.files.history.undelete",
+        "restore": "commands.files.restore.restore",
         "snapshot": "commands.files.history.snapshot_app",
         "backup": "commands.admin.backup.app",
     },

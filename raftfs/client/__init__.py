@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from raftfs.client.api.open_files import AsyncWriter as AsyncWriter
     from raftfs.client.api.transactions import Transaction as Transaction
     from raftfs.client.api.transfer import BothSummary as BothSummary
+    from raftfs.client.api.transfer import RestoreSummary as RestoreSummary
     from raftfs.client.api.transfer import SyncSummary as SyncSummary
     from raftfs.client.api.transfer import TreeSummary as TreeSummary
     from raftfs.client.async_client import AsyncClient as AsyncClient
@@ -44,6 +45,7 @@ _MODULES = {
     "HeldLease": "api.leases",
     "Options": "options",
     "Progress": "progress",
+    "RestoreSummary": "api.transfer",
     "Slice": "api.compose",
     "SyncSummary": "api.transfer",
     "Transaction": "api.transactions",

@@ -13,7 +13,7 @@ from raftfs.client.api import transfer
 from raftfs.client.api.file_transfers import FileTransferMixin
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import iter_pages
-from raftfs.client.api.transfer import BothSummary, OnError, SyncSummary, TreeSummary
+from raftfs.client.api.transfer import BothSummary, OnError, RestoreSummary, SyncSummary, TreeSummary
 from raftfs.client.http import encoding
 from raftfs.client.http.body import make_body, open_local_body
 from raftfs.client.http.download import enforce_call_timeout
@@ -24,6 +24,7 @@ from raftfs.client.local import temporary_files
 from raftfs.client.options import Configured, StrPath
 from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
 from raftfs.client.time_parsing import Moment
+from raftfs.errors import InvalidRequest
 from raftfs.models import Consistency, Entry, ObjectLockRequest
 from raftfs.paths import StorePath
 
@@ -320,6 +321,24 @@ class AsyncClient(FileTransferMixin):
             dry_run=dry_run, progress=progress, concurrency=concurrency, on_error=on_error, max_delete=max_delete,
             resync=resync, trash_days=trash_days,
         )  # fmt: skip
+
+    async def restore(
+        self, path: StorePath, *, revision: int | None = None, at: Moment | None = None, dry_run: bool = False
+    ) -> RestoreSummary:
+        """Roll a directory back to ``revision`` (such as that of a snapshot) or to the time ``at``: restore the files
+        that were changed or deleted since, and remove those that were added. No file contents are transferred.
+
+        The restore is not atomic. After an error, call it again to resume. With ``admin:/``, it first creates a
+        snapshot from which it can be undone. ``dry_run``: change nothing, and return a summary of what would be done.
+
+        Check ``failed`` in the result: a path that cannot be rolled back does not stop the restore. Raises NotFound if
+        ``path`` did not exist then, Pruned, QuotaExceeded and UpgradeUnfinished.
+        """
+        from raftfs.client.synchronization.restore import restore
+
+        if (resolved := await self._resolve_revision(revision, at)) is None:
+            raise InvalidRequest("pass revision or at to select the state to restore", outcome="not_applied")
+        return await restore(self, paths.normalize(path), resolved, dry_run=dry_run)
 
     async def get_tree(
         self,

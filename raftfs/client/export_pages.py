@@ -23,6 +23,7 @@ class TreeEntry(msgspec.Struct):
     modified_ms: int
     content_type: str | None = None
     metadata: dict[str, str] = {}
+    inode: int | None = None
     offset: int = 0
     more: bool = False
     chunks: list[tuple[str, int]] = []

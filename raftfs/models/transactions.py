@@ -166,8 +166,8 @@ class MetadataOperation(MetadataPatch):
 
 
 class RevertOperation(_Request):
-    """Restore the file at ``path`` to its state at ``revision``. Only replicators can use this operation, in a
-    transaction with a ``marker``. It copies no data, so it succeeds even if the cluster is full.
+    """Restore the file at ``path`` to its state at ``revision``. This replaces the current file, creates missing
+    parent directories, and copies no data.
     """
 
     op: Literal["revert"] = "revert"

@@ -57,6 +57,24 @@ class TreeSummary:
 
 
 @dataclass(frozen=True, slots=True)
+class RestoreSummary:
+    """The result of ``restore``. Paths are absolute."""
+
+    revision: int
+    """The revision to which the directory was rolled back."""
+    restored: list[str]
+    """Files and directories that had been changed or deleted since that revision."""
+    removed: list[str]
+    """Files and directories that had been added since that revision."""
+    failed: dict[str, str]
+    """The paths that could not be restored or removed, each with the reason."""
+    undo_revision: int
+    """The revision before the restore. Restore it to undo the restore."""
+    undo_snapshot: str | None
+    """The snapshot that retains ``undo_revision`` for 7 days; None if only the history retains it."""
+
+
+@dataclass(frozen=True, slots=True)
 class SyncSummary:
     """The result of ``sync_put``, ``sync_get`` and ``sync_copy``. Paths are relative to the two directories."""
 

@@ -290,6 +290,7 @@ class Client(Configured):
 
     history = blocking_method(AsyncClient.history)
     removed = blocking_method(AsyncClient.removed)
+    restore = blocking_method(AsyncClient.restore)
     undelete = blocking_method(AsyncClient.undelete)
     forget = blocking_method(AsyncClient.forget)
     snapshot_create = blocking_method(AsyncClient.snapshot_create)

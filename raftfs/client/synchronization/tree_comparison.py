@@ -7,7 +7,7 @@ from contextlib import aclosing
 from typing import NamedTuple
 
 from raftfs import limits, paths
-from raftfs.client.async_client import AsyncClient
+from raftfs.client.api.store import StoreCalls
 from raftfs.client.export_pages import TreeEntry
 from raftfs.errors import NotFound
 
@@ -15,7 +15,7 @@ from raftfs.errors import NotFound
 class RemoteTree(NamedTuple):
     """A cluster's tree at one revision. Small files changed after revision ``data_since`` are listed with data."""
 
-    client: AsyncClient
+    client: StoreCalls
     revision: int
     data_since: int | None = None
 

@@ -79,7 +79,7 @@ class TransactionRoutes(RouteGroup):
         query=(ACK,),
         body=shapes.TransactionRequest,
         bytes_max=TRANSACTION_BODY_BYTES_MAX,
-        raises=_TRANSACTION_ERRORS,
+        raises=(*_TRANSACTION_ERRORS, errors.Pruned),
         responses={200: ResponseSpec("All operations were applied.", shapes.TransactionResult, (REVISION, REPLAYED))},
     )
     async def run_transaction(self, request: Request, write: WriteOptions, body: shapes.TransactionRequest) -> Response:
@@ -122,10 +122,6 @@ def _parse_transaction(
             conditions.append(_parse_condition(condition))
         for number, operation in enumerate(body.operations):
             where = f"do[{number}]"
-            if isinstance(operation, shapes.RevertOperation) and body.marker is None:
-                raise errors.InvalidRequest(
-                    "only replicators can revert files in a transaction; use POST /v1/undelete instead"
-                )
             operations.append(_parse_operation(operation))
             if isinstance(operation, shapes.WriteOperation | shapes.AppendOperation) and operation.upload is not None:
                 uploads[number] = _check_upload_name(operation.upload)

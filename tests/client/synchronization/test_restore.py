@@ -1,0 +1,102 @@
+"""Rolling a directory back with ``restore``."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftfs import AsyncClient, limits
+from raftfs.errors import InvalidRequest, NotFound, QuotaExceeded
+
+
+async def tree_of(fs: AsyncClient, path: str) -> dict[str, object]:
+    entries = [await fs.stat(path), *[one async for one in fs.list(path, recursive=True)]]
+    return {
+        one.path: (one.content_type, one.metadata, one.type == "file" and await fs.read(one.path)) for one in entries
+    }
+
+
+async def write_all(fs: AsyncClient, folder: str, files: dict[str, bytes]) -> int:
+    """Write the files, and return the revision after that."""
+    for name, data in files.items():
+        await fs.write(f"{folder}/{name}", data, parents=True)
+    return await fs.revision()
+
+
+async def test_restore_reverts_every_kind_of_change_and_can_be_undone(fs: AsyncClient, folder: str) -> None:
+    names = ["same", "changed", "forgotten", "to-directory", "to-file/x", "gone/deep/x", "a b\n%.é", "a/x", "a-b"]
+    await write_all(fs, folder, {name: name.encode() for name in names} | {"large": bytes(100_000)})
+    await fs.mkdir(f"{folder}/empty")
+    await fs.set_metadata(f"{folder}/a", {"kept": "1"})
+    good, same = await tree_of(fs, folder), await fs.stat(f"{folder}/same")
+    snapshot = await fs.snapshot_create(folder[1:])
+    original = await fs.stat(f"{folder}/forgotten")
+    for name in ("to-directory", "to-file", "empty", "gone/deep/x", "gone", "a b\n%.é"):
+        await fs.remove(f"{folder}/{name}", recursive=True)
+    changed = ["changed", "forgotten", "large", "to-directory/x", "to-file", "new/deep/x", "a/y"]
+    await write_all(fs, folder, dict.fromkeys(changed, b"bad"))
+    await fs.forget(original.path, original.revision)
+    await fs.set_metadata(f"{folder}/a", {"kept": "2", "added": "3"})
+    await fs.set_metadata(f"{folder}/a-b", {"mode": "0o100777"}, content_type="text/html")
+    bad, before = await tree_of(fs, folder), await fs.revision()
+
+    planned = await fs.restore(folder, revision=snapshot.revision, dry_run=True)
+    assert (await fs.revision(), planned.undo_snapshot) == (before, None)
+    done = await fs.restore(folder, revision=snapshot.revision)
+    assert (done.restored, done.removed, done.failed) == (planned.restored, planned.removed, {})
+    assert await tree_of(fs, folder) == good
+    assert await fs.stat(same.path) == same
+    again = await fs.restore(folder, revision=snapshot.revision)
+    assert (again.restored, again.removed, again.undo_snapshot) == ([], [], None)
+    assert (done.undo_snapshot, before) in [(one.name, one.revision) for one in await fs.snapshot_list()]
+    await fs.restore(folder, revision=done.undo_revision)
+    assert await tree_of(fs, folder) == bad
+
+
+async def test_restore_works_at_the_quota_and_resumes_after_a_failure(fs: AsyncClient, folder: str) -> None:
+    revision = await write_all(fs, folder, {"a": b"12345", "b": b"1", "c": b"1234"})
+    good = await tree_of(fs, folder)
+    await fs.remove(f"{folder}/c")
+    await write_all(fs, folder, {"a": b"", "b": b"123456", "z": b"1234"})
+    await fs.set_quota(folder, files_max=3, bytes_max=9)
+    with pytest.raises(QuotaExceeded, match=r"^the quota"):
+        await fs.restore(folder, revision=revision)
+    await fs.set_quota(folder, files_max=3, bytes_max=10)
+    assert (await fs.restore(folder, revision=revision)).restored == [f"{folder}/c"]
+    assert await tree_of(fs, folder) == good
+
+
+async def test_deleted_and_renamed_directories_get_their_quotas_back(fs: AsyncClient, folder: str) -> None:
+    revision = await write_all(fs, folder, {"deleted/team/x": b"1", "renamed/team/x": b"2"})
+    good = await tree_of(fs, folder)
+    for name in ("deleted", "renamed"):
+        await fs.set_quota(f"{folder}/{name}/team", files_max=5)
+        await fs.write(f"{folder}/{name}/team/y", b"")
+    await fs.remove(f"{folder}/deleted", recursive=True)
+    await fs.rename(f"{folder}/renamed", f"{folder}/other")
+    await fs.restore(folder, revision=revision)
+    assert await tree_of(fs, folder) == good
+    assert [(await fs.quota(f"{folder}/{name}/team")).files_max for name in ("deleted", "renamed")] == [5, 5]
+
+
+async def test_restore_needs_no_limit_on_the_number_of_changes(fs: AsyncClient, folder: str) -> None:
+    count = limits.TRANSACTION_OPERATIONS_MAX
+    for name in ("a", "b"):
+        async with fs.transaction() as tx:
+            for number in range(count // 2 + 1):
+                tx.write(f"{folder}/{name}/{number}", b"x", parents=True)
+    revision = await fs.revision()
+    await fs.remove(folder, recursive=True)
+    for name in ("a", "b"):
+        await fs.mkdir(f"{folder}/{name}", parents=True)
+    assert len((await fs.restore(folder, revision=revision)).restored) == count + 2
+    assert (await fs.quota(folder)).files == count + 2
+
+
+async def test_restore_without_a_state_to_restore_changes_nothing(fs: AsyncClient, folder: str) -> None:
+    earlier = await fs.revision()
+    revision = await write_all(fs, folder, {"x": b""})
+    with pytest.raises(NotFound, match="did not exist at revision"):
+        await fs.restore(folder, revision=earlier)
+    with pytest.raises(InvalidRequest, match="revision or at"):
+        await fs.restore(folder)
+    assert await fs.revision() == revision
