@@ -41,10 +41,19 @@ def modes_and_mtimes(directory: Path) -> set[tuple[int, int]]:
     return {(found.st_mode & 0o777, int(found.st_mtime)) for found in ((directory / name).stat() for name in FILES)}
 
 
-def run_python(run: Shell, package: str) -> str:
+def run_python(run: Shell, package: str, job: str = "") -> str:
     if importlib.util.find_spec(package) is None:
         skip_unsupported(f"{package} is not installed: `make test-clients` installs it")
-    return run(f'python "$JOBS/{package}_job.py"')
+    return run(f'python "$JOBS/{job or package}_job.py"')
+
+
+def use_mc(run: Shell) -> None:
+    """Define mc's alias ``r`` for the gateway."""
+    if "MinIO" not in run("mc --version"):  # Midnight Commander has the same name
+        skip_unsupported("MinIO's mc is not installed: scripts/clients.sh needs micromamba")
+    found = run.environment
+    credentials = f"{found['AWS_ACCESS_KEY_ID']}:{found['AWS_SECRET_ACCESS_KEY']}"
+    found["MC_HOST_r"] = found["AWS_ENDPOINT_URL"].replace("://", f"://{credentials}@")
 
 
 @client("AWS CLI (boto3)", "Python")
@@ -119,11 +128,7 @@ def test_rclone(run: Shell, fs: Client) -> None:
 @client("mc", "minio-go")
 def test_mc(run: Shell, fs: Client) -> None:
     """`mirror --preserve` to, between and from buckets, keeping modes and times; `ready`, `rb --force`"""
-    if "MinIO" not in run("mc --version"):  # Midnight Commander has the same name
-        skip_unsupported("MinIO's mc is not installed: scripts/clients.sh needs micromamba")
-    found = run.environment
-    credentials = f"{found['AWS_ACCESS_KEY_ID']}:{found['AWS_SECRET_ACCESS_KEY']}"
-    found["MC_HOST_r"] = found["AWS_ENDPOINT_URL"].replace("://", f"://{credentials}@")
+    use_mc(run)
     run("mc ready r && mc mb r/$BUCKET r/$BUCKET-copy")
     run("mc mirror --preserve source r/$BUCKET && mc mirror --preserve r/$BUCKET r/$BUCKET-copy")
     assert stored_files(fs, f"/{run.bucket}") == stored_files(fs, f"/{run.bucket}-copy") == FILES
