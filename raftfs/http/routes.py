@@ -76,6 +76,7 @@ ROUTES: Final = {
     "token/s3": Route("/v1/tokens/{name}/s3", {"GET": RequiredAccess.ADMIN}),
     "shares": Route("/v1/shares", {**_READ_ANY_GRANT, "POST": RequiredAccess.PATHS}),
     "share": Route("/v1/shares/{name}", {"DELETE": RequiredAccess.PATHS}),
+    "policy": Route("/v1/policies/{name}", _by_path("GET", "PUT", "DELETE")),
     "leases": Route("/v1/leases", {"GET": RequiredAccess.RIGHTS, "POST": RequiredAccess.PATHS}),
     "lease": Route("/v1/leases/{name}", _by_path("PATCH", "DELETE"), "/v1/leases/(.*)"),
     "locks": Route("/v1/locks", {"GET": RequiredAccess.PATHS, "POST": RequiredAccess.PATHS}),
@@ -94,6 +95,7 @@ ROUTES: Final = {
     "cluster/move": Route("/v1/cluster/members/{id}/move", {"POST": RequiredAccess.ADMIN}),
     "cluster/scrub": Route("/v1/cluster/scrub", {**_READ_ANY_GRANT, "POST": RequiredAccess.ADMIN}),
     "cluster/settings": Route("/v1/cluster/settings", {**_READ_ANY_GRANT, "PATCH": RequiredAccess.PATHS}),
+    "cluster/cors": Route("/v1/cluster/cors", {"GET": RequiredAccess.RIGHTS, "PUT": RequiredAccess.PATHS}),
     # The secret may be followed by a path below the shared directory.
     "link": Route("/s/{secret}", dict.fromkeys(("GET", "HEAD", "POST"), RequiredAccess.LINK), "/s/(.+)"),
     "livez": Route("/livez", _READ_PUBLIC),

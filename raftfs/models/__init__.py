@@ -7,6 +7,7 @@ is decoded. pydantic builds each class on first use (``defer_build``), because a
 
 from __future__ import annotations
 
+import re
 from datetime import UTC, datetime, timedelta
 from typing import Annotated, Final, Literal, Self
 
@@ -440,6 +441,8 @@ class ShareRequest(_Request):
       is optional.
     - ``revision``: if given, the share works only while the file still has the content that was written at this
       revision.
+    - ``listing``: if false, a public share lets anyone read single files, but reveals no names. Such a share must be
+      revoked before the path can be shared with listing.
     """
 
     path: str
@@ -448,6 +451,7 @@ class ShareRequest(_Request):
     expires_s: Annotated[float, Field(gt=0, le=limits.SHARE_S_MAX, allow_inf_nan=False)] | None = None
     password: str | None = Field(default=None, min_length=1, max_length=limits.SHARE_PASSWORD_CHARACTERS_MAX)
     revision: _Revision | None = None
+    listing: bool | None = None
 
     @model_validator(mode="after")
     def _check_link_or_public(self) -> Self:
@@ -455,6 +459,8 @@ class ShareRequest(_Request):
             raise ValueError("specify exactly one of sha256 (the hash of a share link's secret) and public = true")
         if self.public and self.password is not None:
             raise ValueError("a public path cannot have a password")
+        if self.listing is False and not self.public:
+            raise ValueError("only a public share can be without listing")
         return self
 
 
@@ -465,6 +471,8 @@ class ShareEntry(_Response):
     - ``expires_ms``: when the share expires; null if it never does.
     - ``maker``: the name of the client that created the share.
     - ``password``: true if the link is protected by a password.
+    - ``listing``: false if visitors can read only single files whose paths they know.
+    - ``policy``: true if the share is an S3 bucket policy, which may cover only a part of ``path``.
     """
 
     name: str
@@ -474,6 +482,8 @@ class ShareEntry(_Response):
     created_ms: int
     expires_ms: int | None
     password: bool
+    listing: bool = True
+    policy: bool = False
 
 
 class ShareList(_Response):
@@ -971,6 +981,31 @@ class SettingsPatch(_Request):
 
     history_age_s: int | None = Field(default=None, ge=0, le=limits.HISTORY_AGE_S_MAX)
     history_versions: int | None = Field(default=None, ge=0, le=limits.HISTORY_VERSIONS_MAX)
+
+
+class CorsOrigins(_Response):
+    """The origins that S3 gateways allow for buckets without CORS rules. Empty if the default is off."""
+
+    origins: list[str]
+
+
+class CorsRequest(_Request):
+    """The body of ``PUT /v1/cluster/cors``. An origin is ``*``, or a scheme and host with an optional port and at most
+    one wildcard, such as ``https://*.example.org``."""
+
+    origins: list[Annotated[str, Field(max_length=limits.CORS_ORIGIN_BYTES_MAX)]] = Field(
+        max_length=limits.CORS_ORIGINS_MAX
+    )
+
+    @model_validator(mode="after")
+    def _check_origins(self) -> Self:
+        for origin in self.origins:
+            if origin.count("*") > 1 or not re.fullmatch(r"\*|[a-z][a-z0-9+.-]*://[\w.:*\[\]-]+", origin, re.ASCII):
+                raise ValueError(
+                    f"{origin!r} is not an origin: use *, or a form such as https://app.example.org or "
+                    "https://*.example.org, without a path or a final slash"
+                )
+        return self
 
 
 class MoveRequest(_Request):

@@ -41,6 +41,10 @@ def share(
             help="Instead of a secret link, allow anonymous read access to PATH and its contents until revoked.",
         ),
     ] = False,
+    no_listing: Annotated[
+        bool,
+        typer.Option("--no-listing", help="With --public, allow reading single files only, and reveal no names."),
+    ] = False,
     list_: Annotated[bool, typer.Option("--list", help="List the shares that you have permission to revoke.")] = False,
     revoke: Annotated[
         str | None, typer.Option(metavar="SHARE", help="Revoke a share, identified by its link, name or path.")
@@ -52,6 +56,8 @@ def share(
         raise typer.BadParameter("specify exactly one of PATH, --list and --revoke")
     if path is None and (lasts or password or public):
         raise typer.BadParameter("--for, --password and --public require a path")
+    if no_listing and not public:
+        raise typer.BadParameter("requires --public", param_hint="--no-listing")
     if list_:
         _print_shares(connection.run_with_client(lambda client: client.shares()))
         return
@@ -65,7 +71,7 @@ def share(
     expires_s, secret = _parse_expiry(lasts), _read_password() if password else None
 
     async def work(client: AsyncClient) -> tuple[str, ShareEntry]:
-        return await client._create_share(path, expires_s, secret, public)
+        return await client._create_share(path, expires_s, secret, public, not no_listing)
 
     link, entry = connection.run_with_client(work)
     output.result({"link": link, "path": path, "expires_ms": entry.expires_ms}, link)
@@ -83,7 +89,7 @@ def _print_shares(shares: list[ShareEntry]) -> None:
     rows = [
         (
             one.name,
-            "public" if one.type == "public" else "password" if one.password else "link",
+            _describe_access(one),
             one.maker or "",
             output.utc_date(one.created_ms),
             output.utc_date(one.expires_ms),
@@ -93,6 +99,12 @@ def _print_shares(shares: list[ShareEntry]) -> None:
     ]
     table = output.format_table(("NAME", "ACCESS", "CREATOR", "CREATED", "EXPIRES", "PATH"), rows)
     output.result({"shares": shares}, *table)
+
+
+def _describe_access(entry: ShareEntry) -> str:
+    if entry.type == "link":
+        return "password" if entry.password else "link"
+    return "bucket policy" if entry.policy else "public" if entry.listing else "public, no listing"
 
 
 def _parse_expiry(text: str | None) -> float | None:

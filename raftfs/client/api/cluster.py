@@ -18,6 +18,8 @@ from raftfs.client.http.responses import read_response
 from raftfs.errors import ConfigError, DeadlineExceeded, InvalidRequest, Unavailable, UpgradeUnfinished
 from raftfs.models import (
     ClusterStatus,
+    CorsOrigins,
+    CorsRequest,
     Grant,
     Member,
     MemberRequest,
@@ -230,6 +232,16 @@ class ClusterAdminMixin(BaseClientMixin):
         """Change cluster-wide settings, such as ``{"history_age_s": 86400}``, and return all settings. The value None
         resets a setting to its default. Raises InvalidRequest."""
         return await self._fetch_json(json_request("PATCH", "/v1/cluster/settings", changes, timeout), Settings)
+
+    async def cluster_cors(self, *, timeout: float | None = None) -> list[str]:
+        """Return the origins that S3 gateways allow for buckets without CORS rules."""
+        return (await self._fetch_json(Request("GET", "/v1/cluster/cors", timeout_s=timeout), CorsOrigins)).origins
+
+    async def set_cluster_cors(self, origins: Iterable[str], *, timeout: float | None = None) -> None:
+        """Allow web pages from these origins, such as ``["https://*.example.org"]`` or ``["*"]``, to send S3 requests
+        for buckets without CORS rules. An empty list turns this off. Raises Forbidden without ``admin:/``."""
+        body = build_model(CorsRequest, origins=list(origins))
+        await self._transport.send(json_request("PUT", "/v1/cluster/cors", body, timeout), read_response)
 
     async def token_create(
         self, name: str, grants: Iterable[str] = (), *, token: str | None = None, expires_s: float | None = None,

@@ -21,7 +21,7 @@ _SHARE_LINK_PREFIX = "/s/"
 class ShareLinkMixin(ClusterAdminMixin):
     async def share(
         self, path: StorePath, *, expires_s: float | None = None, password: str | None = None, public: bool = False,
-        revision: int | None = None, timeout: float | None = None,
+        listing: bool = True, revision: int | None = None, timeout: float | None = None,
     ) -> str:  # fmt: skip
         """Create and return a share link, which lets anyone who has it read a file or a directory tree. Save the link:
         the servers store only its SHA-256 hash, so it cannot be shown again.
@@ -33,14 +33,16 @@ class ShareLinkMixin(ClusterAdminMixin):
         - ``password``: a password that visitors must enter.
         - ``public``: make the path readable by anyone, without a secret, until ``unshare`` is called or ``expires_s``
           has passed. Returns the path's URL in the HTTP API.
+        - ``listing``: if False, a public share lets anyone read the files whose paths they know, but reveals no names.
+          To allow listing later, call ``unshare`` first; otherwise AlreadyExists is raised.
         - ``revision``: share a file only as long as its contents are those written at this revision.
 
         Raises NotFound, and Forbidden if you do not have write permission on the path.
         """
-        return (await self._create_share(path, expires_s, password, public, revision, timeout))[0]
+        return (await self._create_share(path, expires_s, password, public, listing, revision, timeout))[0]
 
     async def _create_share(
-        self, path: StorePath, expires_s: float | None, password: str | None, public: bool,
+        self, path: StorePath, expires_s: float | None, password: str | None, public: bool, listing: bool,
         revision: int | None = None, timeout: float | None = None,
     ) -> tuple[str, ShareEntry]:  # fmt: skip
         """Create a share as ``share`` does, and return both its URL and its entry."""
@@ -50,6 +52,7 @@ class ShareLinkMixin(ClusterAdminMixin):
         body = build_model(
             ShareRequest, path=normal, sha256=None if digest is None else digest.hex(), public=public,
             expires_s=expires_s, password=password, revision=revision,
+            listing=None if listing else False,  # nodes of an older release reject the field
         )  # fmt: skip
         entry = await self._fetch_json(json_request("POST", "/v1/shares", body, timeout), ShareEntry)
         return f"{endpoint}{encoding.file_url_path(normal) if public else _SHARE_LINK_PREFIX + secret}", entry

@@ -312,6 +312,8 @@ class Client(Configured):
     locked_versions = blocking_method(AsyncClient.locked_versions)
 
     cluster_status = blocking_method(AsyncClient.cluster_status)
+    cluster_cors = blocking_method(AsyncClient.cluster_cors)
+    set_cluster_cors = blocking_method(AsyncClient.set_cluster_cors)
     cluster_settings = blocking_method(AsyncClient.cluster_settings)
     cluster_configure = blocking_method(AsyncClient.cluster_configure)
     cluster_scrub = blocking_method(AsyncClient.cluster_scrub)

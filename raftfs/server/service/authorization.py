@@ -10,16 +10,26 @@ A token's permissions never change. Its validity is checked against an up-to-dat
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, suppress
 from contextvars import ContextVar
 from typing import Final, TypeVar
 
 import msgspec
 
 from raftfs import limits, paths
-from raftfs.errors import Forbidden, InvalidPath, Pruned, RaftfsError, Unauthorized, Unavailable
+from raftfs.errors import (
+    Forbidden,
+    InvalidPath,
+    NotADirectory,
+    NotFound,
+    Pruned,
+    RaftfsError,
+    Unauthorized,
+    Unavailable,
+)
 from raftfs.http.rate_limits import RateLimiter
 from raftfs.net.tokens import HOLD_PREFIX
+from raftfs.server.service import public_shares
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.state import Lease, Reader, Share, Snapshot, Token, commands
 from raftfs.server.state.access.tokens import grants_allow
@@ -118,6 +128,28 @@ def require_revision_access(reader: Reader, path: str, revision: int) -> None:
         require_history_access()
 
 
+def require_listing_access(path: str, prefix: str) -> None:
+    """Raise Forbidden if the caller reads through a share that hides the directory's names with this prefix."""
+    caller = _caller.get()
+    if caller is not None and caller.share is not None and not public_shares.allows_listing(caller.share, path, prefix):
+        raise Forbidden(f"{path} is not publicly listable: only single files can be read without a token")
+
+
+def require_visible_entry(reader: Reader, path: str) -> None:
+    """Raise NotFound if the caller reads through a share that hides the entry. A directory that cannot be listed looks
+    like a missing path, so that its name cannot be confirmed by guessing."""
+    caller = _caller.get()
+    if caller is None or (share := caller.share) is None or public_shares.is_unrestricted(share):
+        return
+    with suppress(NotADirectory):
+        if (found := reader.stat(path)) is not None:
+            if (public_shares.allows_listing if found.is_directory else public_shares.allows_reading)(share, path):
+                return
+            if path == share.path:
+                require_listing_access(path, "")
+    raise NotFound(f"{path} does not exist")
+
+
 def readable_roots() -> list[str]:
     """Return the topmost paths that the current caller can read. None of them is inside another."""
     caller = _caller.get()
@@ -208,37 +240,43 @@ class AccessControl:
         )
 
     async def caller_with_public_access(
-        self, path: str, caller: Caller | None, timeout_s: float, *, needs_quorum: bool
+        self, read: public_shares.PublicRead, caller: Caller | None, timeout_s: float, *, needs_quorum: bool
     ) -> Caller | None:
-        """Return the caller (None: anonymous), with read access to the path added if a public share covers the path.
+        """Return the caller (None: anonymous), with read access to the path added if a public share allows the read.
         With ``needs_quorum``, raise Unavailable or DeadlineExceeded instead of overlooking a share that may be new."""
         try:
-            path = paths.normalize(path)
+            path = paths.normalize(read.path)
         except InvalidPath:
             return caller
         if caller is not None and caller.has_role("reader", path):
             return caller
-        share = self._reader.public_share(path, self._consensus.clocks.time_ms())
-        if share is None and (caller is None or not caller.has_access_below(path)):
+        read, clocks = read._replace(path=path), self._consensus.clocks
+        share = public_shares.choose_share(self._reader.public_shares(path, clocks.time_ms()), read)
+        if caller is not None and caller.has_access_below(path):
+            if share is not None and not public_shares.allows_listing(share, path):
+                return caller  # the share would hide the directories that lead to the caller's own paths
+        elif share is None:
             # The share may be new, so catch up before the request is rejected.
             try:
                 await self._consensus.barrier(timeout_s=min(timeout_s, limits.TOKEN_ASK_S_MAX))
             except RaftfsError:
                 if needs_quorum:
                     raise
-            share = self._reader.public_share(path, self._consensus.clocks.time_ms())
+            share = public_shares.choose_share(self._reader.public_shares(path, clocks.time_ms()), read)
         if share is None:
             return caller
-        grant = Grant("reader", share.path)
+        grant = Grant("reader", share.path if public_shares.is_unrestricted(share) else path)
         if caller is None:
             return Caller("everybody", [grant], share=share)
         return msgspec.structs.replace(caller, grants=[*caller.grants, grant], share=share)
 
-    async def acting_as_anonymous(self, path: str, timeout_s: float) -> AbstractContextManager[None]:
+    async def acting_as_anonymous(
+        self, read: public_shares.PublicRead, timeout_s: float
+    ) -> AbstractContextManager[None]:
         """Return a context manager that allows only public reads. Raise Forbidden if the path is not public."""
-        found, requester = await self.caller_with_public_access(path, None, timeout_s, needs_quorum=True), _caller.get()
+        found, requester = await self.caller_with_public_access(read, None, timeout_s, needs_quorum=True), _caller.get()
         if found is None:
-            raise Forbidden(f"{path} is not publicly readable")
+            raise Forbidden(f"{read.path} is not publicly readable")
         if requester is not None:
             found.touched = requester.touched
         return self.acting_as(found)
@@ -353,7 +391,7 @@ class AccessControl:
             case commands.Undelete():
                 yield "reader", command.path
                 yield from self._permissions_to_remove(command.target or command.path)
-            case commands.ShareCreate():
+            case commands.ShareCreate() | commands.SetPolicy():
                 yield "writer", command.path
             case commands.ShareRevoke():
                 shared = self._reader.share(name=command.name)

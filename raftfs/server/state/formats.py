@@ -30,9 +30,11 @@ from raftfs.server.state.commands import (
     ReportReplicationLag,
     ReturnDelegation,
     SetClock,
+    SetCorsOrigins,
     SetLegalHold,
     SetLockConfiguration,
     SetPlacement,
+    SetPolicy,
     SetRetention,
     ShareCreate,
     ShareRevoke,
@@ -65,6 +67,8 @@ COMMANDS_SINCE: Final[Mapping[type[Command], int]] = {
     ReplaceChunk: 5,
     Erase: 5,
     CommitChunk: 5,
+    SetPolicy: 5,
+    SetCorsOrigins: 5,
     SetLockConfiguration: 5,
     SetRetention: 5,
     SetLegalHold: 5,
@@ -91,6 +95,7 @@ FIELDS_SINCE: Final[Mapping[type[Command], Mapping[str, int]]] = {
     LockSet: {"inode": 5},
     Delegate: {"inode": 5},
     ReturnDelegation: {"inode": 5},
+    ShareCreate: {"lists": 5},
     TokenRevoke: {"shares": OWNERS_SINCE},
     Forget: {"as_replicator": OWNERS_SINCE, "bypass_governance": 5},
 }
@@ -197,6 +202,12 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
             SELECT coalesce(min(token.expires_at_ms, share.expires_at_ms), token.expires_at_ms, share.expires_at_ms)
             FROM owner JOIN token ON token.id = owner.token WHERE kind = 'share' AND key = +share.id)
             WHERE id IN (SELECT key FROM owner WHERE kind = 'share')""",
+        # policy is MessagePack. A path can have a policy in addition to a plain public share; see ``access.shares``.
+        "ALTER TABLE share ADD COLUMN lists INTEGER NOT NULL DEFAULT 1",
+        "ALTER TABLE share ADD COLUMN policy BLOB",
+        "DROP INDEX share_for_all",
+        "CREATE UNIQUE INDEX share_for_all ON share (path, policy IS NULL) WHERE digest IS NULL",
+        "CREATE TABLE cors_origin (position INTEGER PRIMARY KEY, origin TEXT NOT NULL)",
     ),
 }
 """Maps each format to the SQL that migrates the previous format to it, run in one transaction at the switch."""

@@ -28,6 +28,7 @@ from raftfs.server.state.commands import (
     LockSet,
     Result,
     ReturnDelegation,
+    SetPolicy,
     SetQuota,
     ShareCreate,
     SnapshotCreate,
@@ -75,7 +76,7 @@ class OwnershipGuard:
             ReturnDelegation: self._guard_delegation_return, ShareCreate: self._guard_share_create,
             TokenCreate: self._guard_token_create, TokenRevoke: self._guard_token_revoke,
             SetQuota: self._guard_quota_set, SnapshotCreate: self._guard_snapshot_change,
-            SnapshotDelete: self._guard_snapshot_change,
+            SnapshotDelete: self._guard_snapshot_change, SetPolicy: self._guard_share_create,
         }  # fmt: skip
         return {
             **handlers,
@@ -168,9 +169,11 @@ class OwnershipGuard:
 
     # Shares, tokens, quotas and snapshots
 
-    def _guard_share_create(self, command: ShareCreate, handler: CommandHandler) -> Result:
+    def _guard_share_create(self, command: ShareCreate | SetPolicy, handler: CommandHandler) -> Result:
         """Create a share within the caller's fair share of the limit, and record its owner. The fair share also applies
         to administrators, but not if access control is off, in which case the command names no creator."""
+        if isinstance(command, SetPolicy) and command.policy is None:
+            return handler(command)
         if (self._meta.token or command.creator) and find_share(self._db, name=command.name) is None:
             self._enforce_fair_share("share", self._meta.rules.shares_max)
         result = handler(command)

@@ -19,6 +19,7 @@ from raftfs.net.tls import dns_names
 from raftfs.net.tokens import digest_of
 from raftfs.paths import ROOT
 from raftfs.server.service.authorization import ALL_PERMISSIONS, AccessControl, Caller
+from raftfs.server.service.public_shares import PublicRead
 
 if TYPE_CHECKING:
     from raftfs.config import AuthConfig
@@ -89,7 +90,10 @@ class Authenticator:
             caller, rejection = None, error  # an unknown certificate may still read public paths
         if is_public:
             caller = await self._access.caller_with_public_access(
-                request.path, caller, request.remaining_s(), needs_quorum=request.has_parameter("public")
+                describe_public_read(request),
+                caller,
+                request.remaining_s(),
+                needs_quorum=request.has_parameter("public"),
             )
         if caller is None:
             raise rejection
@@ -158,6 +162,11 @@ class Authenticator:
         if digest is None or digest in self._root_digests:
             return None if digest is None else Caller("root token", ALL_PERMISSIONS)
         return self._access.find_caller(digest)
+
+
+def describe_public_read(request: Request) -> PublicRead:
+    prefix = None if request.route == "files" else request.text_parameter("prefix")
+    return PublicRead(request.path, prefix, header_names.ACL_ONLY in request.headers)
 
 
 @lru_cache(256)

@@ -19,7 +19,7 @@ from raftfs.server.service.authorization import ALL_PERMISSIONS, AccessControl, 
 S3_KEY_CHECK_SINCE: Final = 5
 """The first format in which all members run a release that checks S3 keys. Older releases ignore the header."""
 _KEY_HEADER: Final = re.compile(rf"{header_names.S3_KEY_SCHEME} ([0-9a-f]{{64}})")
-_SHARE_ROUTES: Final = ("shares", "share")
+_SHARE_ROUTES: Final = ("shares", "share", "policy")
 
 
 def find_key_caller(access: AccessControl, request: Request) -> Caller | None:

@@ -67,7 +67,7 @@ class ShareRoutes(RouteGroup):
             name, path, digest, password,
             expires_ms=None if expires_s is None else max(1, round(expires_s * 1000)),
             creator="" if caller is None else caller.name,
-            revision=body.revision,
+            revision=body.revision, lists=body.listing is not False,
         )  # fmt: skip
         result = await self.service.proposer.write(command, write)
         found = self.service.reader.share(name=name)
@@ -91,5 +91,5 @@ def _share_json(share: Share) -> dict[str, Any]:
     return {
         "name": share.name, "path": share.path, "type": "public" if share.digest is None else "link",
         "maker": share.creator or None, "created_ms": share.created_ms, "expires_ms": share.expires_at_ms,
-        "password": share.password is not None,
+        "password": share.password is not None, "listing": share.lists, "policy": share.policy is not None,
     }  # fmt: skip

@@ -148,7 +148,7 @@ class ReadRoutes(RouteGroup):
         tops = readable_subtrees(path)
         page, info = await self.service.files.query(
             None if tops else path, read, _build_listing_reader(path, query, read.revision, tops),
-            cursor=None if is_share_visitor() else query.get("cursor"),
+            cursor=None if is_share_visitor() else query.get("cursor"), prefix=query.get("prefix") or "",
         )  # fmt: skip
         if len(page.entries) > PAGE_ENTRIES_DEFAULT:  # encode large pages in a thread to keep the loop responsive
             return await asyncio.to_thread(_listing_response, page, info)

@@ -34,6 +34,7 @@ ALLOWED_WHEN_FULL = (
     commands.LeaseRelease, commands.LockSet, commands.SetClock, commands.ShareCreate, commands.ShareRevoke,
     commands.SetPlacement, commands.Delegate, commands.ReturnDelegation, commands.ReportReplicationLag, commands.Erase,
     commands.TruncateContent, commands.ReplaceChunk, commands.CommitChunk,
+    commands.SetPolicy, commands.SetCorsOrigins,
 )  # fmt: skip
 """These commands free space, are needed by clients to free space safely, or reference data that is already stored."""
 

@@ -12,7 +12,13 @@ import msgspec
 from raftfs.errors import ChunkUnavailable, DeadlineExceeded, NotFound
 from raftfs.paths import normalize
 from raftfs.server.chunks import hash_chunk
-from raftfs.server.service.authorization import readable_subtrees, require_history_access, require_revision_access
+from raftfs.server.service.authorization import (
+    readable_subtrees,
+    require_history_access,
+    require_listing_access,
+    require_revision_access,
+    require_visible_entry,
+)
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.download_limit import ZipDownloadLimiter
@@ -79,6 +85,7 @@ class Files:
         age_ms = await self._read_gate.authorize_and_wait(None if is_ancestor else path, read)
         with self._reader.transaction():
             info = self._read_gate.build_read_info(self._reader, read, age_ms)
+            require_visible_entry(self._reader, path)
             if read.revision is not None:
                 require_revision_access(self._reader, path, read.revision)
             found = get(path, read.revision)
@@ -87,11 +94,14 @@ class Files:
         return found, info
 
     async def query(
-        self, path: str | None, read: ReadOptions, get: Callable[[Reader], T], *, cursor: str | None = None
-    ) -> tuple[T, ReadInfo]:
+        self, path: str | None, read: ReadOptions, get: Callable[[Reader], T], *, cursor: str | None = None,
+        prefix: str = "",
+    ) -> tuple[T, ReadInfo]:  # fmt: skip
         """Run ``get``, a query on the normalized path or its subtree, in the thread for long reads. If ``path`` is
-        None, ``get`` must itself omit whatever the caller may not read. ``cursor`` comes from the previous page. Raises
-        the errors of ``get``, and DeadlineExceeded."""
+        None, ``get`` must itself omit whatever the caller may not read. ``cursor`` comes from the previous page.
+        ``get`` returns only names that start with ``prefix``. Raises the errors of ``get``, and DeadlineExceeded."""
+        if path is not None:
+            require_listing_access(path, prefix)
         # A cursor pins the revision of the first page, which this node may not have reached yet.
         pinned = None if cursor is None else cursor_revision(cursor)
         shown = read if pinned is None else msgspec.structs.replace(read, revision=pinned)

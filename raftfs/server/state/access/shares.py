@@ -3,15 +3,20 @@
 As with a token, only the SHA-256 digest of a link's secret is stored. A share refers to a path, not to the file that
 was there at its creation; only a share with a ``revision`` ends when the file's contents change. A share expires no
 later than the token that created it. Expired shares are deleted when the next share is created.
+
+A bucket policy is a single public share, so it is replaced, revoked and expired as a whole, and its document cannot
+outlive the access that it describes.
 """
 
 from __future__ import annotations
 
 import sqlite3
-from typing import Final
+from typing import Any, Final
+
+import msgspec
 
 from raftfs import paths
-from raftfs.server.state.commands import Code, Result, Share, ShareCreate, ShareRevoke
+from raftfs.server.state.commands import Code, Policy, Result, SetPolicy, Share, ShareCreate, ShareRevoke
 from raftfs.server.state.formats import COMMANDS_SINCE, OWNERS_SINCE
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import Rules
@@ -19,29 +24,48 @@ from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 
 SHARES_SINCE: Final = COMMANDS_SINCE[ShareCreate]
+POLICIES_SINCE: Final = COMMANDS_SINCE[SetPolicy]
 
-_COLUMNS: Final = "id, name, path, digest, password, maker, created_ms, expires_at_ms, revision"
+_policy_decoder: Final = msgspec.msgpack.Decoder(Policy)
+
+
+def _select(db: sqlite3.Connection, condition: str, values: Any = ()) -> list[Share]:
+    return list(map(_to_share, db.execute(f"SELECT * FROM share WHERE {condition} ORDER BY path, id", values)))
+
+
+def _to_share(row: tuple[Any, ...]) -> Share:
+    lists, policy = row[10:] or (True, None)  # format 4 lacks these columns
+    return Share(*(*row[:9], bool(lists), None if policy is None else _policy_decoder.decode(policy)))
 
 
 def find_share(db: sqlite3.Connection, *, digest: bytes | None = None, name: str | None = None) -> Share | None:
     """Return the share with this link digest or name, if any. It may no longer be active."""
     column, value = ("digest", digest) if digest is not None else ("name", name)
-    row = db.execute(f"SELECT {_COLUMNS} FROM share WHERE {column} = ?", (value,)).fetchone()
-    return None if row is None else Share(*row)
+    return next(iter(_select(db, f"{column} = ?", (value,))), None)
 
 
-def find_public_share(db: sqlite3.Connection, path: str, now_ms: int) -> Share | None:
-    """Return an active public share (one without a link) of the normalized path or one of its ancestors, if any."""
-    for ancestor in (path, *paths.ancestors(path)):
-        row = db.execute(f"SELECT {_COLUMNS} FROM share WHERE digest IS NULL AND path = ?", (ancestor,)).fetchone()
-        if row is not None and is_share_active(db, found := Share(*row), now_ms):
-            return found
-    return None
+def find_public_shares(db: sqlite3.Connection, path: str, now_ms: int) -> list[Share]:
+    """Return the active public shares (those without a link) of the normalized path and its ancestors."""
+    return [
+        share
+        for ancestor in (path, *paths.ancestors(path))
+        for share in _select(db, "digest IS NULL AND path = ?", (ancestor,))
+        if is_share_active(db, share, now_ms)
+    ]
+
+
+def find_policy_shares(db: sqlite3.Connection, path: str) -> list[Share]:
+    """Return the public shares at or below a bucket's path, even expired ones, except those that S3 shows as ACLs: the
+    bucket's own share with listing, and the shares of file revisions."""
+    condition = (
+        "digest IS NULL AND revision IS NULL AND path >= :path AND path < :path || '0'"  # '0' follows '/'
+        " AND (path > :path || '/' OR path = :path AND (policy IS NOT NULL OR NOT lists))"
+    )
+    return _select(db, condition, {"path": path})
 
 
 def list_shares(db: sqlite3.Connection, now_ms: int) -> list[Share]:
-    rows = db.execute(f"SELECT {_COLUMNS} FROM share ORDER BY path, id").fetchall()
-    return [share for row in rows if is_share_active(db, share := Share(*row), now_ms)]
+    return [share for share in _select(db, "TRUE") if is_share_active(db, share, now_ms)]
 
 
 def shares_of_token(db: sqlite3.Connection, name: str, version: int) -> list[Share]:
@@ -54,9 +78,7 @@ def shares_of_token(db: sqlite3.Connection, name: str, version: int) -> list[Sha
         condition, values = "id IN (SELECT key FROM owner WHERE kind = 'share' AND token = ?)", [token[0]]
     else:
         condition, values = "maker = ? AND created_ms >= ?", [name, token[1]]
-    return [
-        Share(*row) for row in db.execute(f"SELECT {_COLUMNS} FROM share WHERE {condition} ORDER BY path, id", values)
-    ]
+    return _select(db, condition, values)
 
 
 def is_share_active(db: sqlite3.Connection, share: Share, now_ms: int) -> bool:
@@ -94,18 +116,52 @@ class ShareCommandHandler:
                 continue
             if _is_same_share(one, command):
                 return Result(Code.OK, self._meta.revision)
-            if command.digest is not None or one.digest is not None or one.path != command.path:
+            if command.digest is not None or one.digest is not None or one.path != command.path or one.policy:
                 raise Rejected(Code.ALREADY_EXISTS, f"share {one.name!r} already exists: revoke it first")
+            if command.lists and not one.lists and command.revision is None:  # older clients always ask for listing
+                raise Rejected(
+                    Code.ALREADY_EXISTS, f"{one.path} is public without listing: to allow listing, revoke it first"
+                )
         if not conflicting:
             self._free_capacity_or_reject(rules)
         self._db.executemany("DELETE FROM share WHERE id = ?", [(one.id,) for one in conflicting])
         self._db.execute("DELETE FROM share WHERE expires_at_ms <= ?", (now_ms,))
-        expiry_ms = self._capped_expiry_time_ms(command)
+        expiry_ms = self._capped_expiry_time_ms(command.expires_ms)
         self._db.execute(
             "INSERT INTO share (name, path, digest, password, maker, created_ms, expires_at_ms, revision, inode)"
             " VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
             (command.name, command.path, command.digest, command.password, command.creator, now_ms, expiry_ms,
              command.revision, None if command.revision is None else entry.inode),
+        )  # fmt: skip
+        if not command.lists:
+            self._db.execute("UPDATE share SET lists = 0 WHERE name = ?", (command.name,))
+        return Result(Code.CREATED, self._meta.revision)
+
+    def set_policy(self, command: SetPolicy) -> Result:
+        rules, now_ms, policy = self._meta.rules, self._meta.clock_ms, command.policy
+        _validate_share_create(ShareCreate(command.name, command.path, creator=command.creator), rules)
+        if command.path == paths.ROOT:
+            raise Rejected(Code.INVALID, "the root directory cannot have a policy")
+        replaced, expiry_ms = find_policy_shares(self._db, command.path), self._capped_expiry_time_ms(None)
+        if policy is not None:
+            for texts in ([policy.document], policy.readable, policy.listable):
+                check_range("size of the policy", len(",".join(texts).encode()), 0, rules.policy_bytes_max)
+            if (entry := namespace.find(self._db, command.path)) is None or not entry.is_directory:
+                raise Rejected(Code.NOT_FOUND, f"there is no directory {command.path}")
+            if [(one.policy, one.expires_at_ms) for one in replaced] == [(policy, expiry_ms)]:
+                return Result(Code.OK, self._meta.revision)
+            if find_share(self._db, name=command.name) not in (None, *replaced):
+                raise Rejected(Code.ALREADY_EXISTS, f"share {command.name!r} already exists: revoke it first")
+            if not replaced:
+                self._free_capacity_or_reject(rules)
+        self._db.executemany("DELETE FROM share WHERE id = ?", [(one.id,) for one in replaced])
+        if policy is None:
+            return Result(Code.OK, self._meta.revision)
+        self._db.execute(
+            "INSERT INTO share (name, path, maker, created_ms, expires_at_ms, lists, policy)"
+            " VALUES (?, ?, ?, ?, ?, ?, ?)",
+            (command.name, command.path, command.creator, now_ms, expiry_ms, bool(policy.listable),
+             msgspec.msgpack.encode(policy)),
         )  # fmt: skip
         return Result(Code.CREATED, self._meta.revision)
 
@@ -114,8 +170,8 @@ class ShareCommandHandler:
             raise Rejected(Code.NOT_FOUND, f"there is no share {command.name!r}")
         return Result(Code.OK, self._meta.revision)
 
-    def _capped_expiry_time_ms(self, command: ShareCreate) -> int | None:
-        ends = [] if command.expires_ms is None else [self._meta.clock_ms + command.expires_ms]
+    def _capped_expiry_time_ms(self, expires_ms: int | None) -> int | None:
+        ends = [] if expires_ms is None else [self._meta.clock_ms + expires_ms]
         if self._meta.format >= OWNERS_SINCE:
             query = "SELECT expires_at_ms FROM token WHERE id = ? AND expires_at_ms IS NOT NULL"
             ends += [end for (end,) in self._db.execute(query, (self._meta.token,))]
@@ -123,12 +179,12 @@ class ShareCommandHandler:
 
     def _find_conflicting_shares(self, command: ShareCreate) -> list[Share]:
         """Return the shares with the new share's name or link or, if it is public, the public share of its path."""
-        rows = self._db.execute(
-            f"SELECT {_COLUMNS} FROM share WHERE name = :name OR digest = :digest"
-            " OR (:digest IS NULL AND digest IS NULL AND path = :path) ORDER BY id",
+        found = _select(
+            self._db,
+            "name = :name OR digest = :digest OR (:digest IS NULL AND digest IS NULL AND path = :path)",
             {"name": command.name, "digest": command.digest, "path": command.path},
-        ).fetchall()
-        return [Share(*row) for row in rows]
+        )
+        return sorted((one for one in found if not one.policy or one.name == command.name), key=lambda one: one.id)
 
     def _free_capacity_or_reject(self, rules: Rules) -> None:
         """If the limit on shares is reached, delete the inactive shares, or reject the command if all are active."""
@@ -152,6 +208,8 @@ def _validate_share_create(command: ShareCreate, rules: Rules) -> None:
             raise Rejected(Code.INVALID, f"a {what} must have {rules.digest_bytes} bytes, not {len(data)}")
     if command.password is not None and command.digest is None:
         raise Rejected(Code.INVALID, "only a share link can have a password")
+    if not command.lists and command.digest is not None:
+        raise Rejected(Code.INVALID, "only a public share can be without listing")
     if command.expires_ms is not None:
         check_range("expires_ms", command.expires_ms, 1, rules.clock_ms_max)
     if command.revision is not None:
@@ -161,9 +219,9 @@ def _validate_share_create(command: ShareCreate, rules: Rules) -> None:
 
 def _is_same_share(existing: Share, command: ShareCreate) -> bool:
     """Return True if the command would create the same share. A link's expiry differs on each retry, and is ignored."""
-    same = (existing.name, existing.path, existing.digest, existing.password, existing.revision) == (
-        command.name, command.path, command.digest, command.password, command.revision,
+    same = (existing.name, existing.path, existing.digest, existing.password, existing.revision, existing.lists) == (
+        command.name, command.path, command.digest, command.password, command.revision, command.lists,
     )  # fmt: skip
     if command.digest is None:
-        return same and command.expires_ms is None and existing.expires_at_ms is None
+        return same and command.expires_ms is None and existing.expires_at_ms is None and existing.policy is None
     return same and (command.expires_ms is None) == (existing.expires_at_ms is None)

@@ -36,7 +36,7 @@ def _create(driver: Driver, command: ShareCreate) -> Share:
 
 
 def _is_public(driver: Driver, path: str) -> bool:
-    return driver.reader.public_share(path, driver.now_ms) is not None
+    return bool(driver.reader.public_shares(path, driver.now_ms))
 
 
 @pytest.fixture(autouse=True)

@@ -1,0 +1,196 @@
+"""Bucket policies: the subset of the AWS policy language that lets anonymous clients read and list objects.
+
+A policy is reduced to *patterns*. A pattern is a key, or a key prefix followed by ``*``. The nodes parse the document
+themselves, so the stored document always describes the access that they grant.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime
+from typing import Any, Final, NamedTuple
+
+from raftfs import limits
+from raftfs.models import _Request, _Response
+
+_ARN: Final = "arn:aws:s3:::"
+_VERSIONS: Final = ("2012-10-17", "2008-10-17")
+_EVERYONE: Final = ("*", {"AWS": "*"}, {"AWS": ["*"]})
+_GET, _LIST, _LOCATE = _ACTIONS = ("s3:GetObject", "s3:ListBucket", "s3:GetBucketLocation")
+_UNSUPPORTED_IN_PATTERN: Final = re.compile(r"\?|\*.|\$\{", re.DOTALL)
+
+
+class PolicyRequest(_Request):
+    """The body of ``PUT /v1/policies/{name}``. ``document`` is the JSON text of an S3 bucket policy."""
+
+    document: str
+
+
+class PolicyEntry(_Response):
+    """A bucket's policy. ``document`` is its JSON text, or null if the bucket has none."""
+
+    document: str | None
+
+
+class MalformedPolicy(ValueError):
+    """The document is not a valid policy for the bucket."""
+
+
+class UnsupportedPolicy(ValueError):
+    """The policy is valid on AWS, but raftfs cannot enforce it."""
+
+
+class AnonymousAccess(NamedTuple):
+    """What a policy allows: the patterns of readable keys and of listable prefixes, and GetBucketLocation."""
+
+    readable: list[str]
+    listable: list[str]
+    reveals_location: bool
+
+
+def matches(patterns: Iterable[str], key: str) -> bool:
+    return any(key.startswith(one[:-1]) if one.endswith("*") else key == one for one in patterns)
+
+
+def parse_policy(document: str, bucket: str) -> AnonymousAccess:
+    """Raises MalformedPolicy or UnsupportedPolicy, with a message that names the statement."""
+    granted: list[tuple[str, AnonymousAccess]] = []
+    for number, statement in enumerate(_load_statements(document), 1):
+        sid = statement.get("Sid") if isinstance(statement, dict) else None
+        label = f"statement {number}" + (f" ({sid!r})" if sid else "")
+        try:
+            granted.append((label, _parse_statement(statement, bucket)))
+        except (MalformedPolicy, UnsupportedPolicy) as error:
+            raise type(error)(f"{label}: {error}") from None
+    readable = sorted({one for _, access in granted for one in access.readable})
+    prefixes = tuple(one[:-1] for one in readable if one.endswith("*"))
+    for label, access in granted:
+        # The listings and archives of the HTTP API reveal metadata and contents, not only names.
+        if not all(one.removesuffix("*").startswith(prefixes) for one in access.listable):
+            raise UnsupportedPolicy(
+                f"{label}: {_LIST} is supported only for keys that {_GET} also covers; allow {_GET} for them, or "
+                "restrict the listing with a condition on s3:prefix"
+            )
+    listable = sorted({one for _, access in granted for one in access.listable})
+    return AnonymousAccess(readable, listable, any(access.reveals_location for _, access in granted))
+
+
+def _load_statements(document: str) -> list[Any]:
+    try:
+        if len(document.encode()) > limits.POLICY_BYTES_MAX:
+            raise ValueError(f"it exceeds the limit of {limits.POLICY_BYTES_MAX} bytes")
+        policy = json.loads(document, object_pairs_hook=_reject_duplicate_names)
+        json.dumps(policy, ensure_ascii=False).encode()  # rejects escapes of lone surrogates
+    except (ValueError, RecursionError) as error:
+        raise MalformedPolicy(f"the policy cannot be parsed: {error}") from None
+    if not isinstance(policy, dict) or not isinstance(policy.get("Statement"), list | dict):
+        raise MalformedPolicy("the policy must be a JSON object with a Statement")
+    if unknown := policy.keys() - {"Version", "Id", "ID", "Statement"}:
+        raise MalformedPolicy(f"the policy has the unknown element {min(unknown)!r}")
+    if policy.get("Version", _VERSIONS[0]) not in _VERSIONS:
+        raise MalformedPolicy(f"the policy's Version must be {' or '.join(_VERSIONS)}")
+    return policy["Statement"] if isinstance(policy["Statement"], list) else [policy["Statement"]]
+
+
+def _reject_duplicate_names(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    if len(found := dict(pairs)) < len(pairs):
+        raise ValueError("an object has two elements of the same name")
+    return found
+
+
+def _parse_statement(statement: Any, bucket: str) -> AnonymousAccess:
+    if not isinstance(statement, dict):
+        raise MalformedPolicy("it is not a JSON object")
+    for name in sorted(statement.keys() - {"Sid", "Effect", "Principal", "Action", "Resource", "Condition"}):
+        if name in ("NotPrincipal", "NotAction", "NotResource"):
+            raise UnsupportedPolicy(f"{name} is not supported")
+        raise MalformedPolicy(f"the element {name!r} is unknown")
+    if statement.get("Effect") == "Deny":
+        raise UnsupportedPolicy("the effect Deny is not supported; allow only the keys that should be public")
+    if statement.get("Effect") != "Allow" or "Principal" not in statement:
+        raise MalformedPolicy("it needs a Principal, and the Effect Allow")
+    if statement["Principal"] not in _EVERYONE:
+        raise UnsupportedPolicy("only the principal * is supported; give a named client an access key instead")
+    actions = set(map(_parse_action, _strings(statement.get("Action"), "Action")))
+    resources = [_parse_resource(one, bucket) for one in _strings(statement.get("Resource"), "Resource")]
+    keys = [one for one in resources if one is not None]
+    for action in sorted(actions):
+        if not (keys if action == _GET else None in resources):
+            raise MalformedPolicy(f"{action} needs a resource such as {_ARN}{bucket}{'/*' * (action == _GET)}")
+    listable = _parse_condition(statement["Condition"], actions) if statement.get("Condition", {}) != {} else ["*"]
+    return AnonymousAccess(keys if _GET in actions else [], listable if _LIST in actions else [], _LOCATE in actions)
+
+
+def _parse_action(text: str) -> str:
+    for action in _ACTIONS:
+        if action.lower() == text.lower():
+            return action
+    raise UnsupportedPolicy(f"the action {text!r} is not supported; a policy can allow only {', '.join(_ACTIONS)}")
+
+
+def _parse_resource(text: str, bucket: str) -> str | None:
+    """Return the pattern of keys, or None for the bucket itself."""
+    arn, slash, pattern = text.partition("/")
+    if arn != _ARN + bucket:
+        raise MalformedPolicy(f"the resource {text!r} is neither {_ARN}{bucket} nor inside it")
+    return _check_pattern(pattern) if slash else None
+
+
+def _parse_condition(condition: Any, actions: set[str]) -> list[str]:
+    """Return the patterns of the prefixes that the condition allows to be listed."""
+    if actions == {_LIST} and isinstance(condition, dict) and len(condition) == 1:
+        ((operator, values),) = condition.items()
+        if isinstance(values, dict) and [name.lower() for name in values] == ["s3:prefix"]:
+            prefixes = _strings(next(iter(values.values())), "s3:prefix")
+            if operator == "StringLike" or (operator == "StringEquals" and "*" not in "".join(prefixes)):
+                return list(map(_check_pattern, prefixes))
+    raise UnsupportedPolicy(
+        f"the only supported Condition is StringEquals (without *) or StringLike on s3:prefix, for {_LIST} alone"
+    )
+
+
+def _check_pattern(pattern: str) -> str:
+    if _UNSUPPORTED_IN_PATTERN.search(pattern):
+        raise UnsupportedPolicy(f"{pattern!r} has a variable or a wildcard; only a final * is supported")
+    return pattern
+
+
+def _strings(value: Any, name: str) -> list[str]:
+    values = value if isinstance(value, list) else [value]
+    if not values or not all(isinstance(one, str) for one in values):
+        raise MalformedPolicy(f"{name} must be a string or a list of strings")
+    return values
+
+
+class SharedKey(NamedTuple):
+    """A public share inside a bucket. ``key`` is a file's key, or a directory's prefix (empty for the bucket)."""
+
+    key: str
+    is_directory: bool
+    allows_listing: bool
+    expires_at_ms: int | None
+
+
+def add_statements(document: str | None, bucket: str, shares: Sequence[SharedKey]) -> str | None:
+    """Return the document with statements that describe these shares; unchanged if there are none."""
+    if not shares:
+        return document
+    policy = {"Version": _VERSIONS[0]} if document is None else json.loads(document)
+    statements = [] if document is None else _load_statements(document)
+    for share in shares:
+        pattern = re.sub(r"[*?$]", r"${\g<0>}", share.key) + "*" * share.is_directory
+        condition: dict[str, Any] = {}
+        if share.expires_at_ms is not None:
+            expiry = datetime.fromtimestamp(share.expires_at_ms // 1000, UTC)
+            condition["DateLessThan"] = {"aws:CurrentTime": f"{expiry:%Y-%m-%dT%H:%M:%SZ}"}
+        statements.append(_build_statement(_GET, f"{bucket}/{pattern}", condition))
+        if share.is_directory and share.allows_listing:
+            statements.append(_build_statement(_LIST, bucket, condition | {"StringLike": {"s3:prefix": [pattern]}}))
+    return json.dumps({**policy, "Statement": statements}, ensure_ascii=False, separators=(",", ":"))
+
+
+def _build_statement(action: str, resource: str, condition: dict[str, Any]) -> dict[str, Any]:
+    statement = {"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": [action], "Resource": [_ARN + resource]}
+    return {**statement, "Condition": condition} if condition else statement

@@ -1,0 +1,83 @@
+"""``/v1/policies``: the bucket policies of the S3 gateway. Each is stored as a public share of its bucket."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from raftfs import paths
+from raftfs.errors import InvalidRequest, NotFound
+from raftfs.http import Request, Response, json_response
+from raftfs.models.bucket_policy import PolicyEntry, PolicyRequest, SharedKey, add_statements, parse_policy
+from raftfs.net.tokens import public_share_name
+from raftfs.server.api.protocol.json_writes import json_write_endpoint
+from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
+from raftfs.server.api.protocol.options import parse_read_options
+from raftfs.server.api.protocol.parameters import FRESHNESS_QUERY
+from raftfs.server.service import WriteOptions
+from raftfs.server.service.authorization import current_caller, require_role
+from raftfs.server.state import Reader
+from raftfs.server.state.commands import Policy, SetPolicy
+
+
+class PolicyRoutes(RouteGroup):
+    @operation(
+        "GET /v1/policies/{name}",
+        "Get the policy of an S3 bucket (a top-level directory).",
+        text="The document is returned as it was set, followed by a statement for each public share in the bucket "
+        "that is not equivalent to the ACL `public-read`.",
+        query=FRESHNESS_QUERY,
+        responses={200: ResponseSpec("The policy, if any.", PolicyEntry)},
+    )
+    async def get(self, request: Request) -> Response:
+        path, now_ms = _bucket_path(request), self.service.context.consensus.clocks.time_ms()
+        document, _ = await self.service.files.query(path, parse_read_options(request), partial(_render, path, now_ms))
+        return json_response({"document": document})
+
+    @json_write_endpoint(
+        "PUT /v1/policies/{name}",
+        "Replace the policy of an S3 bucket, including the public shares that it shows.",
+        text="Requires the `writer` role on the bucket. The policy expires no later than your access token.",
+        body=PolicyRequest,
+        raises=(NotFound,),
+        responses={204: ResponseSpec("The policy was set.")},
+    )
+    async def set(self, request: Request, write: WriteOptions, body: PolicyRequest) -> Response:
+        path = _bucket_path(request)
+        require_role("writer", path)
+        try:
+            access = parse_policy(body.document, path[1:])
+        except ValueError as error:
+            raise InvalidRequest(str(error), outcome="not_applied") from None
+        return await self._replace(path, Policy(body.document, access.readable, access.listable), write)
+
+    @json_write_endpoint(
+        "DELETE /v1/policies/{name}",
+        "Delete the policy of an S3 bucket, including the public shares that it shows.",
+        responses={204: ResponseSpec("The bucket has no policy now.")},
+    )
+    async def delete(self, request: Request, write: WriteOptions) -> Response:
+        return await self._replace(_bucket_path(request), None, write)
+
+    async def _replace(self, path: str, policy: Policy | None, write: WriteOptions) -> Response:
+        creator = "" if (caller := current_caller()) is None else caller.name
+        await self.service.proposer.write(SetPolicy(f"policy-{public_share_name(path)}", path, policy, creator), write)
+        return Response(status=204)
+
+
+def _bucket_path(request: Request) -> str:
+    path = paths.normalize(f"/{request.path}")
+    if len(paths.components(path)) != 1:
+        raise InvalidRequest(f"{request.path!r} is not the name of a top-level directory", outcome="not_applied")
+    return path
+
+
+def _render(path: str, now_ms: int, reader: Reader) -> str | None:
+    document, keys = None, []
+    for share in reader.policy_shares(path, now_ms):
+        if share.policy is not None:
+            document = share.policy.document
+            continue
+        is_directory = (stat := reader.stat(share.path)) is None or stat.is_directory
+        key = (share.path + "/" * is_directory)[len(path) + 1 :]
+        keys.append(SharedKey(key, is_directory, share.lists, share.expires_at_ms))
+    return add_statements(document, path[1:], keys)

@@ -1,0 +1,31 @@
+"""``/v1/cluster/cors``: the origins that S3 gateways allow for buckets without CORS rules."""
+
+from __future__ import annotations
+
+from raftfs.http import Request, Response, json_response
+from raftfs.models import CorsOrigins, CorsRequest
+from raftfs.server.api.protocol.json_writes import json_write_endpoint
+from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
+from raftfs.server.service import WriteOptions
+from raftfs.server.state.commands import SetCorsOrigins
+
+
+class CorsRoutes(RouteGroup):
+    @operation(
+        "GET /v1/cluster/cors", "Get the default CORS origins of the S3 gateways.",
+        responses={200: ResponseSpec("The origins; none if the default is off.", CorsOrigins)},
+    )  # fmt: skip
+    async def get(self, request: Request) -> Response:
+        await self.service.access.require_valid_caller(request.remaining_s())
+        return json_response({"origins": self.service.reader.cors_origins()})
+
+    @json_write_endpoint(
+        "PUT /v1/cluster/cors",
+        "Set the origins that S3 gateways allow for buckets without CORS rules.",
+        text="Requires the `admin` role on `/`.",
+        body=CorsRequest,
+        responses={204: ResponseSpec("The origins were set.")},
+    )
+    async def set(self, request: Request, write: WriteOptions, body: CorsRequest) -> Response:
+        await self.service.proposer.write(SetCorsOrigins(body.origins), write)
+        return Response(status=204)

@@ -1,0 +1,26 @@
+"""The cluster's default CORS origins, which S3 gateways allow for buckets that have no CORS rules."""
+
+from __future__ import annotations
+
+import sqlite3
+from typing import Final
+
+from raftfs.server.state.commands import Code, Result, SetCorsOrigins
+from raftfs.server.state.formats import COMMANDS_SINCE
+from raftfs.server.state.rejections import check_range
+from raftfs.server.state.storage.schema import StateMeta
+
+CORS_SINCE: Final = COMMANDS_SINCE[SetCorsOrigins]
+
+
+def load_cors_origins(db: sqlite3.Connection) -> list[str]:
+    return [origin for (origin,) in db.execute("SELECT origin FROM cors_origin ORDER BY position")]
+
+
+def set_cors_origins(db: sqlite3.Connection, meta: StateMeta, command: SetCorsOrigins) -> Result:
+    check_range("number of origins", len(command.origins), 0, meta.rules.cors_origins_max)
+    for origin in command.origins:
+        check_range("length of an origin", len(origin.encode()), 1, meta.rules.cors_origin_bytes_max)
+    db.execute("DELETE FROM cors_origin")
+    db.executemany("INSERT INTO cors_origin VALUES (?, ?)", enumerate(command.origins))
+    return Result(Code.OK, meta.revision)
