@@ -32,7 +32,7 @@ _ERRORS_BY_CODE: Final[dict[int, tuple[type[Exception], ...]]] = {
         errors.DirectoryNotEmpty, errors.Conflict, errors.KeyReused, errors.UpgradeUnfinished,
     ),
     UNAVAILABLE: (errors.Unavailable, errors.DeadlineExceeded),
-    DENIED: (errors.Unauthorized, errors.Forbidden),
+    DENIED: (errors.Unauthorized, errors.Forbidden, errors.ObjectLocked),
     USAGE: (errors.InvalidRequest, errors.ConfigError),
     INCOMPATIBLE_FORMAT: (errors.DataTooNew, errors.DataTooOld),
     CORRUPT_DATA: (errors.CorruptData,),

@@ -50,8 +50,11 @@ class ClusterConfigReplicator:
                     await target.set_quota(path, files_max=quota[0], bytes_max=quota[1])
 
     async def _replicate_settings(self) -> None:
-        if (expected := await self._source.cluster_settings()) != await self._target.client.cluster_settings():
-            await self._target.client.cluster_configure(expected.model_dump())
+        """Copy the settings that both clusters have; their data formats may differ."""
+        expected = (await self._source.cluster_settings()).model_dump(exclude_none=True)
+        present = (await self._target.client.cluster_settings()).model_dump(exclude_none=True)
+        if changes := {name: value for name, value in expected.items() if present.get(name, value) != value}:
+            await self._target.client.cluster_configure(changes)
 
     async def _replicate_tokens(self) -> None:
         """Create and revoke tokens to match the source, keeping those created on the standby. Revoking a token also

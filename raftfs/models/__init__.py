@@ -55,7 +55,7 @@ class ObjectLock(_Response):
 
 class _Retention(_Request):
     mode: RetentionMode | None = None
-    retain_until_ms: int | None = Field(default=None, ge=0, le=limits.CLOCK_MS_MAX)
+    retain_until_ms: int | None = Field(default=None, ge=0, le=limits.RETAIN_UNTIL_MS_MAX)
 
     @model_validator(mode="after")
     def _check_retention(self) -> Self:
@@ -969,11 +969,13 @@ class SnapshotList(_Response):
 
 class Settings(_Response):
     """The cluster-wide settings. Overwritten and deleted versions are retained for ``history_age_s`` seconds, up to a
-    maximum of ``history_versions`` versions per file.
+    maximum of ``history_versions`` versions per file. Object lock accepts no retention of more than
+    ``retention_days_max`` days; that setting is absent before data format 5.
     """
 
     history_age_s: int
     history_versions: int
+    retention_days_max: int | None = None
 
 
 class SettingsPatch(_Request):
@@ -981,6 +983,7 @@ class SettingsPatch(_Request):
 
     history_age_s: int | None = Field(default=None, ge=0, le=limits.HISTORY_AGE_S_MAX)
     history_versions: int | None = Field(default=None, ge=0, le=limits.HISTORY_VERSIONS_MAX)
+    retention_days_max: int | None = Field(default=None, ge=0, le=limits.RETENTION_DAYS_MAX)
 
 
 class CorsOrigins(_Response):
@@ -1009,15 +1012,21 @@ class CorsRequest(_Request):
 
 
 class MoveRequest(_Request):
-    """The body of ``POST /v1/rename`` and ``POST /v1/copy``. ``replace`` allows replacing an entry of the same type at
-    ``to``. ``parents`` creates missing directories above ``to``. ``if_match`` is the revision that ``from`` must
-    have."""
+    """The body of ``POST /v1/rename``. ``replace`` allows replacing an entry of the same type at ``to``. ``parents``
+    creates missing directories above ``to``. ``if_match`` is the revision that ``from`` must have."""
 
     source: str = Field(alias="from")
     target: str = Field(alias="to")
     replace: bool = False
     parents: bool = False
     if_match: _Revision | None = None
+
+
+class CopyRequest(MoveRequest):
+    """The body of ``POST /v1/copy``, with the fields of ``POST /v1/rename``. Each copied file gets ``object_lock``; the
+    lock of the original is never copied."""
+
+    object_lock: ObjectLockRequest | None = None
 
 
 class MetadataPatch(_Request):

@@ -7,7 +7,17 @@ from typing import Annotated, Literal, Self
 from pydantic import ConfigDict, Field, model_validator
 
 from raftfs.limits import COMPOSE_PARTS_MAX, FILE_BYTES_MAX, TRANSACTION_OPERATIONS_MAX
-from raftfs.models import EntryType, MetadataPatch, MoveRequest, ObjectLockRequest, _Request, _Response, _Revision
+from raftfs.models import (
+    CopyRequest,
+    EntryType,
+    MetadataPatch,
+    MoveRequest,
+    ObjectLockRequest,
+    _Request,
+    _Response,
+    _Revision,
+)
+from raftfs.models.object_lock import ObjectLockConfigRequest
 from raftfs.models.replication import MarkerChange
 
 
@@ -151,7 +161,7 @@ class RenameOperation(MoveRequest):
     op: Literal["rename"] = "rename"
 
 
-class CopyOperation(MoveRequest):
+class CopyOperation(CopyRequest):
     """Copy a file or directory, like ``POST /v1/copy``."""
 
     op: Literal["copy"] = "copy"
@@ -163,6 +173,13 @@ class MetadataOperation(MetadataPatch):
     op: Literal["metadata"] = "metadata"
     path: str
     if_match: _Revision | None = None
+
+
+class ObjectLockOperation(ObjectLockConfigRequest):
+    """Enable object lock for a directory and set its default retention, like ``PUT /v1/object-lock/{path}``."""
+
+    op: Literal["object_lock"] = "object_lock"
+    path: str
 
 
 class RevertOperation(_Request):
@@ -184,6 +201,7 @@ Operation = Annotated[
     | RenameOperation
     | CopyOperation
     | MetadataOperation
+    | ObjectLockOperation
     | RevertOperation,
     Field(discriminator="op"),
 ]

@@ -229,11 +229,12 @@ def settings(
     """Show or change the history retention settings.
 
     Overwritten and deleted versions are kept for history_age_s seconds, up to history_versions versions per file.
+    retention_days_max is the longest retention that object lock accepts.
     """
     updates = dict(map(_parse_setting, changes or []))
     found = connection.run_with_client(
         lambda client: client.cluster_configure(updates) if updates else client.cluster_settings()
-    ).model_dump()
+    ).model_dump(exclude_none=True)
     output.result(found, *(f"{name}={value}" for name, value in found.items()))
 
 

@@ -11,6 +11,7 @@ from raftfs.limits import PAGE_ENTRIES_MAX
 from raftfs_cli.arguments import connection, revisions, store_paths
 from raftfs_cli.commands.erasure_wait import wait_until_erased
 from raftfs_cli.terminal import output
+from raftfs_cli.terminal.object_lock import describe_lock
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
@@ -35,6 +36,12 @@ def history(
         bool,
         typer.Option("--as-replicator", help="With --forget: delete an old version on a standby. Requires admin:/."),
     ] = False,
+    bypass_governance: Annotated[
+        bool,
+        typer.Option(
+            "--bypass-governance", help="With --forget: override a governance retention. Requires the admin role."
+        ),
+    ] = False,
     wait: Annotated[
         bool, typer.Option("--wait", help="With --forget: wait until the data is erased from all members.")
     ] = False,
@@ -48,10 +55,11 @@ def history(
     undelete PATH --revision N`. --forget N deletes a version permanently. If that is the current version, the previous
     version is restored.
     """
-    if (as_replicator or wait) and forget is None:
-        raise typer.BadParameter("this option requires --forget", param_hint="--wait" if wait else "--as-replicator")
+    given = {"--wait": wait, "--as-replicator": as_replicator, "--bypass-governance": bypass_governance}
+    if forget is None and (option := next(filter(given.get, given), None)):
+        raise typer.BadParameter("this option requires --forget", param_hint=option)
     if forget is not None:
-        _delete_version_permanently(path, forget, as_replicator=as_replicator, wait=wait)
+        _delete_version_permanently(path, forget, as_replicator=as_replicator, bypass=bypass_governance, wait=wait)
         return
 
     async def fetch_versions(client: AsyncClient) -> VersionList:
@@ -62,22 +70,18 @@ def history(
     found = connection.run_with_client(fetch_versions)
     if not found.versions and found.next is None and before is None:
         raise NotFound(f"no history for {path}: the path never existed, or its history has expired")
-    rows = [
-        (one.at, one.size, output.format_local_time_or_dash(one.modified_ms), _version_end_text(one))
-        for one in found.versions
-    ]
-    output.result(found, *output.format_table(("REVISION", "SIZE", "MODIFIED", "UNTIL"), rows, right=[0, 1]))
+    output.result(found, *_format_versions(found.versions))
     if found.next is not None and not output.is_json_mode():
         output.say(f"to see older versions, add --before {found.next}")
 
 
-def _delete_version_permanently(path: str, revision: int, *, as_replicator: bool, wait: bool) -> None:
+def _delete_version_permanently(path: str, revision: int, *, as_replicator: bool, bypass: bool, wait: bool) -> None:
     async def forget(client: AsyncClient) -> Forgotten:
         try:
             exact = (await client.stat(path, revision=revision)).revision
         except Pruned:  # a retained version may be older than the oldest readable revision
             exact = revision
-        return await client.forget(path, exact, as_replicator=as_replicator)
+        return await client.forget(path, exact, as_replicator=as_replicator, bypass_governance=bypass)
 
     done = connection.run_with_client(forget)
     if not done.versions:
@@ -89,6 +93,18 @@ def _delete_version_permanently(path: str, revision: int, *, as_replicator: bool
         connection.run_with_client(lambda client: wait_until_erased(client, ignores_snapshots=not done.detail))
         if not output.is_json_mode():
             output.say("erased from all members")
+
+
+def _format_versions(versions: list[Version]) -> list[str]:
+    heads = ("REVISION", "SIZE", "MODIFIED", "UNTIL", *(["LOCK"] if any(one.object_lock for one in versions) else []))
+    rows = [
+        (
+            one.at, one.size, output.format_local_time_or_dash(one.modified_ms), _version_end_text(one),
+            describe_lock(one.object_lock),
+        )[: len(heads)]
+        for one in versions
+    ]  # fmt: skip
+    return output.format_table(heads, rows, right=[0, 1])
 
 
 def _version_end_text(version: Version) -> str:

@@ -17,6 +17,7 @@ from raftfs_cli.arguments.amounts import parse_duration, parse_size
 from raftfs_cli.commands.files.deleted import print_deleted_entries
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.file_names import display_name
+from raftfs_cli.terminal.object_lock import describe_lock
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
@@ -217,6 +218,8 @@ def stat(path: Annotated[str, store_paths.path_argument(help="A file or director
     ]
     if entry.content_type:
         rows.append(("content type", entry.content_type))
+    if entry.object_lock:
+        rows.append(("object lock", describe_lock(entry.object_lock)))
     rows += [(f"metadata {key}", value) for key, value in sorted(entry.metadata.items())]
     output.result(entry, *output.align_columns(rows))
 

@@ -29,7 +29,7 @@ from raftfs.client.http.responses import adding_hints_to_errors, translate_if_ab
 from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.time_parsing import Moment
 from raftfs.errors import AlreadyExists, IsADirectory, NotADirectory, NotFound, RaftfsError
-from raftfs.models import Consistency, Entry, MoveRequest, ObjectLockRequest
+from raftfs.models import Consistency, CopyRequest, Entry, ObjectLockRequest
 from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
 
@@ -296,23 +296,24 @@ class FileOperationsMixin(ListingMixin):
         replace: bool = False,
         parents: bool = False,
         if_match: int | None = None,
+        object_lock: ObjectLockRequest | None = None,
         lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Entry:
         """Copy a file or a directory tree atomically, and return the new entry. The copy is made on the server, so no
         file contents are transferred.
 
-        A directory tree can have up to 100,000 entries; copy a larger one in parts. The arguments and errors are the
-        same as for ``rename``.
+        A directory tree can have up to 100,000 entries; copy a larger one in parts. ``object_lock`` applies to each
+        copied file, as for ``write``. The other arguments and errors are the same as for ``rename``.
         """
-        options = {"replace": replace, "parents": parents, "if_match": if_match}
+        options = {"replace": replace, "parents": parents, "if_match": if_match, "object_lock": object_lock}
         return await self._rename_or_copy("/v1/copy", source, target, options, lease, timeout)
 
     async def _rename_or_copy(
         self, route: str, source: StorePath, target: StorePath, options: dict[str, Any], lease: HeldLease | None,
         timeout: float | None,
     ) -> Entry:  # fmt: skip
-        move = build_model(MoveRequest, source=paths.normalize(source), target=paths.normalize(target), **options)
+        move = build_model(CopyRequest, source=paths.normalize(source), target=paths.normalize(target), **options)
         headers = encoding.condition_headers(None, lease=lease)
         with adding_hints_to_errors(
             no_directory=_PARENTS_HINT, already_exists="pass replace=True to replace it", is_a_directory=_NAME_HINT

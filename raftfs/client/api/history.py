@@ -142,7 +142,7 @@ class HistoryMixin(ListingMixin):
         except ObjectLocked:
             if not bypass_governance:
                 raise
-        # Sent only when needed: many S3 clients always ask for the bypass, which writers and older nodes reject.
+        # Sent only when needed: many S3 clients always ask for the bypass, which a cluster on format 4 rejects.
         body.bypass_governance = True
         return await self._fetch_json(json_request("POST", "/v1/forget", body, timeout, headers=claim), Forgotten)
 

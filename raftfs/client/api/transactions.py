@@ -21,7 +21,7 @@ from raftfs.client.http.body import Bytes, SeekableBody, make_body, open_local_b
 from raftfs.client.http.request import json_request
 from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.options import StrPath
-from raftfs.models import EntryType, ObjectLockRequest
+from raftfs.models import EntryType, ObjectLockRequest, RetentionMode
 from raftfs.models.replication import MarkerChange
 from raftfs.models.transactions import (
     AppendOperation,
@@ -29,6 +29,7 @@ from raftfs.models.transactions import (
     CopyOperation,
     MetadataOperation,
     MkdirOperation,
+    ObjectLockOperation,
     Operation,
     Precondition,
     RemoveOperation,
@@ -164,12 +165,14 @@ class Transaction:
         )
 
     def copy(
-        self, source: str, target: str, *, replace: bool = False, parents: bool = False, if_match: int | None = None
-    ) -> None:
+        self, source: str, target: str, *, replace: bool = False, parents: bool = False, if_match: int | None = None,
+        object_lock: ObjectLockRequest | None = None,
+    ) -> None:  # fmt: skip
         """Copy a file or directory, with the arguments of the client's ``copy``. No file contents are transferred."""
         self._add_operation(
-            CopyOperation, source=source, target=target, replace=replace, parents=parents, if_match=if_match
-        )
+            CopyOperation, source=source, target=target, replace=replace, parents=parents, if_match=if_match,
+            object_lock=object_lock,
+        )  # fmt: skip
 
     def compose(
         self,
@@ -205,6 +208,12 @@ class Transaction:
         self._add_operation(
             MetadataOperation, path=path, metadata=changes, content_type=content_type, if_match=if_match
         )
+
+    def set_object_lock_config(
+        self, path: str, mode: RetentionMode | None = None, *, days: int | None = None, years: int | None = None
+    ) -> None:
+        """Enable object lock for a directory, with the arguments of the client's ``set_object_lock_config``."""
+        self._add_operation(ObjectLockOperation, path=path, mode=mode, days=days, years=years)
 
 
 class TransactionMixin(BaseClientMixin):

@@ -19,6 +19,7 @@ _ERRNO_BY_ERROR: tuple[tuple[type[Exception], int], ...] = (
     (errors.DirectoryNotEmpty, errno.ENOTEMPTY),
     (errors.Unauthorized, errno.EACCES),
     (errors.Forbidden, errno.EACCES),
+    (errors.ObjectLocked, errno.EPERM),
     (errors.ConfigError, errno.EACCES),  # a token or certificate that is no longer readable
     (errors.QuotaExceeded, errno.EDQUOT),
     (errors.StorageFull, errno.ENOSPC),

@@ -127,9 +127,10 @@ class FastPathReads:
     def _respond_to_head(self, call: FastPathCall, info: ReadInfo, revision: int | None) -> None:
         if (stat := self._service.reader.stat(call.request.path, revision)) is None:
             raise NotFound(f"{call.request.path} does not exist")
+        info = self._service.files.with_object_lock(info, stat)
         if stat.is_directory:  # without a Content-Length, the framing depends on the kind of connection
             call.fall_back_to_slow_path(partial(return_or_raise, head_response(stat, info, call.request)))
-        elif _wants_entry(call.request):
+        elif _wants_entry(call.request, info):
             call.respond_with_entry(200, _framed_entry(stat, info, 0), b"")
         else:
             _send(call, head_response(stat, info, call.request), b"")
@@ -179,7 +180,7 @@ def _start_get(call: FastPathCall, opened: OpenFile) -> _ChunkRead | None:
     request, size = call.request, opened.stat.size
     with suppress(RaftfsError):  # the slow path reports a bad range or a failed condition, and repairs corruption
         send: Callable[[bytes], None]
-        if _wants_entry(request):
+        if _wants_entry(request, opened.info):
             part = parse_range(request.headers.get("Range"), size)
             entry = _framed_entry(opened.stat, opened.info, part[0] if part else 0)
             send = partial(call.respond_with_entry, 206 if part else 200, entry)
@@ -200,9 +201,11 @@ def _start_get(call: FastPathCall, opened: OpenFile) -> _ChunkRead | None:
     return None
 
 
-def _wants_entry(request: Request) -> bool:
-    """Return True if the response should be a ``FramedEntry``. Conditions are evaluated only for an HTTP response."""
-    return request.accepts_entry and not any(name[:3].lower() == "if-" for name in request.headers)
+def _wants_entry(request: Request, info: ReadInfo) -> bool:
+    """Return True if the response should be a ``FramedEntry``. Only an HTTP response evaluates conditions and reports
+    an object lock."""
+    is_possible = request.accepts_entry and info.object_lock is None
+    return is_possible and not any(name[:3].lower() == "if-" for name in request.headers)
 
 
 def _framed_entry(stat: Stat, info: ReadInfo, start: int) -> FramedEntry:

@@ -396,6 +396,12 @@ class AccessControl:
             case commands.ShareRevoke():
                 shared = self._reader.share(name=command.name)
                 yield "writer", paths.ROOT if shared is None else shared.path, "at the shared path"
+            case commands.SetLockConfiguration():
+                yield "admin", command.path
+            case commands.SetRetention() | commands.SetLegalHold():
+                # Whether the change also needs an administrator depends on the version's lock, so the state machine
+                # decides that. The same holds for ``Forget.bypass_governance``.
+                yield "writer", command.path
             case commands.SetQuota():
                 yield "admin", paths.split(command.path)[0]
             case commands.Transaction(conditions=[], operations=[], marker=None):

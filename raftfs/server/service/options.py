@@ -7,6 +7,7 @@ from typing import Literal
 from msgspec import Struct
 
 from raftfs.models import Consistency
+from raftfs.server.state import ObjectLock
 
 Ack = Literal["quorum", "all"]
 
@@ -29,6 +30,7 @@ class ReadInfo(Struct, frozen=True):
     revision: int  # of the whole tree
     stale: bool  # True if the read did not pass a read barrier
     age_ms: int | None  # if stale: time since the local state was last up to date; None if unknown
+    object_lock: ObjectLock | None = None  # of the version that was read, if the caller may see it
 
 
 class WriteOptions(Struct, frozen=True):

@@ -44,6 +44,7 @@ CANARIES: Mapping[str, Rule] = {
     "zqOutsideName": _EVERYTHING,
     "zqOutsideMetadata": _EVERYTHING,
     "zqRootMetadata": _EVERYTHING,
+    "zqLockedDirectory": _EVERYTHING,
     "zqMovedFrom": _EVERYTHING,
     "zqMovedTo": _EVERYTHING,
     "zqRemovedBeforeTheMove": _EVERYTHING,
@@ -122,6 +123,10 @@ async def plant_canaries(world: CanaryCluster) -> None:
     await do("PUT", f"/v1/uploads?path=/vault/zqOutsideUpload&upload={'o' * 32}", b"x")
     await do("PUT", f"/v1/uploads?path=/team/zqTeamUpload&upload={'t' * 32}", b"x")
     await do("POST", "/v1/snapshots", {"name": "backup-zqBackupSnapshot", "expires_s": 3000})
+    for directory in ("team/worm", "vault/zqLockedDirectory"):
+        await do("PUT", f"/v1/dirs/{directory}")
+        await do("PUT", f"/v1/object-lock/{directory}", {})
+        await do("PUT", f"/v1/files/{directory}/f?legal_hold", b"x")
     await do("PUT", "/v1/quotas/", {"bytes_max": 987654321})
     await world.create_token("zqTokenName", "reader", "/vault")
     maker, secret = await world.create_token("zqShareMaker", "writer", "/vault"), make_share_secret()

@@ -67,6 +67,9 @@ READ_ALL, WRITE_ALL, ADMIN = (needs(role, "/") for role in ("reader", "writer", 
 
 _FILE = [("PUT", "/v1/files/team/w/<n>?parents", b"x")]
 _REMOVED = [*_FILE, ("DELETE", "/v1/files/team/w/<n>", None)]
+_WORM, _UNTIL_MS = {"path": "/team/worm/<n>"}, 2**42
+_RETAIN = f"/v1/files/team/worm/<n>?retention_mode=governance&retain_until_ms={_UNTIL_MS}"
+_RETAINED, _HELD = [("PUT", _RETAIN, b"x")], [("PUT", "/v1/files/team/worm/<n>?legal_hold", b"x")]
 _UPLOAD = [("PUT", "/v1/uploads?path=/team/w/<n>&upload=<n>", b"x")]
 _GRANT = {"name": "t<n>", "sha256": "<n><n>", "grants": [{"role": "reader", "prefix": "/team"}]}
 _SHARE = {"path": "/team/f", "sha256": "<r><n>"}
@@ -95,6 +98,7 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ("files", "HEAD"): [*_FILE_READS, Row("/v1/files/", any_grant), Row("/v1/files/team", overlaps_team)],
     ("files", "PUT"): [
         Row("/v1/files/team/w/<n>?parents", WRITE, 201, b"x"),
+        Row(f"{_RETAIN}&legal_hold", WRITE, 201, b"x"),
         Row("/v1/files/public/<n>", WRITE_ALL, 201, b"x"),
         Row("/v1/files/team/f", WRITE, 412, b"x", headers={"If-None-Match": "*"}),
         Row("/v1/files/team/f", WRITE_ALL, 412, b"x", headers={"Raftfs-Lease": "/vault/zqLeaseName=999"}),
@@ -179,6 +183,7 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ],
     ("transactions", "POST"): [
         Row("/v1/transactions", WRITE, 200, {"do": [{"op": "mkdir", "path": "/team/w/<n>", "parents": True}]}),
+        Row("/v1/transactions", MANAGE, 200, {"do": [{"op": "object_lock", "path": "/team/worm"}]}),
         Row("/v1/transactions", any_grant, 200, {}),
         Row("/v1/transactions", READ, 200, {"if": [{"path": "/team/f"}], "do": []}),
         Row(
@@ -196,6 +201,21 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
         Row("/v1/history/team/moved?removed&recursive", READ),
         Row("/v1/history/vault?recursive", READ_ALL),
         Row("/v1/history/public/f", READ_ALL),
+    ],
+    ("object-lock/all", "GET"): [
+        Row("/v1/object-lock", any_grant),
+        Row("/v1/object-lock?path=/team/worm/f", READ),
+        Row("/v1/object-lock?path=/public", READ_ALL),
+    ],
+    ("object-lock", "PUT"): [Row("/v1/object-lock/team/worm", MANAGE, 200, {})],
+    ("retention", "GET"): [Row("/v1/retention?path=/team/worm&limit=1", READ), Row("/v1/retention?limit=9", READ_ALL)],
+    ("retention", "POST"): [
+        Row("/v1/retention", WRITE, 204, _WORM | {"mode": "governance", "retain_until_ms": _UNTIL_MS + 1}, _RETAINED),
+        Row("/v1/retention", MANAGE, 204, _WORM | {"bypass_governance": True}, _RETAINED),
+    ],
+    ("legal-hold", "POST"): [
+        Row("/v1/legal-hold", WRITE, 204, _WORM | {"legal_hold": True}, _RETAINED),
+        Row("/v1/legal-hold", MANAGE, 204, _WORM | {"legal_hold": False}, _HELD),
     ],
     ("bookmark", "GET"): [Row("/v1/bookmark", any_grant)],
     ("watch", "GET"): [

@@ -12,6 +12,7 @@ from raftfs.errors import (
     IsADirectory,
     NotADirectory,
     NotFound,
+    ObjectLocked,
     PreconditionFailed,
     Pruned,
     QuotaExceeded,
@@ -23,6 +24,7 @@ from raftfs.paths import normalize
 from raftfs.server.api.files.reading import json_read_response
 from raftfs.server.api.protocol.entry_fields import entry_json
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
+from raftfs.server.api.protocol.object_lock import object_lock_json
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import (
@@ -38,6 +40,7 @@ from raftfs.server.service.options import ReadOptions, WriteOptions
 from raftfs.server.state import (
     Code,
     Forget,
+    ObjectLock,
     PastVersion,
     Reader,
     Removal,
@@ -108,28 +111,38 @@ class HistoryRoutes(RouteGroup):
             )
             return page.entries, page.removals, page.before, page.after
 
+        locks: list[ObjectLock | None] = []
+
+        def read_with_locks(reader: Reader) -> tuple[list[PastVersion], list[Removal], int | None, str | None]:
+            page = read_page(reader)
+            locks.extend(self.service.files.object_lock(reader, one.stat) for one in page[0])
+            return page
+
         (found, ends, next_before, after_key), info = await self.service.files.query(
-            path, parse_read_options(request), read_page
+            path, parse_read_options(request), read_with_locks
         )
 
         def render() -> Response:
             removals = [{"path": one.path, "revision": one.revision, "removed_ms": one.removed_ms} for one in ends]
             rest = {"next": next_before, "revision": info.revision, "after": after_key}
-            return json_read_response({"versions": list(map(_version_json, found)), **rest, "removals": removals}, info)
+            versions = list(map(_version_json, found, locks))
+            return json_read_response({"versions": versions, **rest, "removals": removals}, info)
 
         return await asyncio.to_thread(render) if len(found) > PAGE_ENTRIES_DEFAULT else render()
 
     @json_write_endpoint(
         "POST /v1/forget",
-        "Permanently delete specific versions of a file, regardless of the retention settings.",
+        "Permanently delete specific versions of a file, regardless of the history settings.",
         text="If you delete the current version, the newest remaining version becomes current. If you delete the "
         "record of a file's latest deletion, the file reappears.",
         body=models.ForgetRequest,
-        raises=(IsADirectory, PreconditionFailed, QuotaExceeded),
+        raises=(IsADirectory, ObjectLocked, PreconditionFailed, QuotaExceeded),
         responses={200: ResponseSpec("The versions and deletion records that were deleted.", models.Forgotten)},
     )
     async def forget(self, request: Request, write: WriteOptions, body: models.ForgetRequest) -> Response:
-        command = Forget(normalize(body.path), body.revisions, body.if_match, bool(body.as_replicator))
+        command = Forget(
+            normalize(body.path), body.revisions, body.if_match, bool(body.as_replicator), bool(body.bypass_governance)
+        )
         result = await self.service.proposer.write(command, write)
         versions = [done.revision for done in result.operations if done.inode]
         removals = [done.revision for done in result.operations if not done.inode]
@@ -196,9 +209,9 @@ def _check_snapshot_name(name: str) -> str:
     return name
 
 
-def _version_json(one: PastVersion) -> dict[str, Any]:
+def _version_json(one: PastVersion, lock: ObjectLock | None) -> dict[str, Any]:
     span = {"since": one.since, "until": one.until, "ended_ms": one.ended_ms, "removed": one.removed, "at": one.at}
-    return {**entry_json(one.stat), **span}
+    return {**entry_json(one.stat), **span} | ({} if lock is None else {"object_lock": object_lock_json(lock)})
 
 
 def _snapshot_json(one: Snapshot) -> dict[str, Any]:

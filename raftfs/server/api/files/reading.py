@@ -17,6 +17,7 @@ from raftfs.paths import ROOT, normalize
 from raftfs.server import state
 from raftfs.server.api.protocol.conditions import if_range_matches, should_send_content
 from raftfs.server.api.protocol.entry_fields import entry_json, stat_headers
+from raftfs.server.api.protocol.object_lock import OBJECT_LOCK_RESPONSE_HEADERS, object_lock_headers
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import (
@@ -56,6 +57,7 @@ _RANGE_HEADERS: Final = (
         "If-Range", "An ETag. If the file no longer has this ETag, `Range` is ignored and the whole file is returned."
     ),
 )
+_FILE_HEADERS: Final = (*STAT_HEADERS, *OBJECT_LOCK_RESPONSE_HEADERS)
 _LOOKUP_ERRORS: Final = (errors.NotFound, errors.NotADirectory, errors.Pruned)
 _EXPORT_LIMIT: Final = Parameter("limit", LIMIT.text, int_schema(1, PAGE_ENTRIES_MAX, PAGE_ENTRIES_MAX))
 _ORDER: Final = Parameter(
@@ -74,8 +76,8 @@ class ReadRoutes(RouteGroup):
     @operation(
         "GET /v1/files/{path}", "Read a file.", query=(*READ_QUERY, PUBLIC, FORWARD),
         headers=(*READ_CONDITIONS, *_RANGE_HEADERS), responses={
-            200: ResponseSpec("The file's content.", "*/*", STAT_HEADERS),
-            206: ResponseSpec("The requested byte range.", "*/*", (*STAT_HEADERS, _CONTENT_RANGE)),
+            200: ResponseSpec("The file's content.", "*/*", _FILE_HEADERS),
+            206: ResponseSpec("The requested byte range.", "*/*", (*_FILE_HEADERS, _CONTENT_RANGE)),
             304: ResponseSpec("The file has not been modified.", headers=STAT_HEADERS),
         },
         raises=(
@@ -96,7 +98,7 @@ class ReadRoutes(RouteGroup):
         query=(*READ_QUERY, PUBLIC, FORWARD),
         headers=READ_CONDITIONS,
         responses={
-            200: ResponseSpec("The file or directory exists.", headers=STAT_HEADERS),
+            200: ResponseSpec("The file or directory exists.", headers=_FILE_HEADERS),
             304: ResponseSpec("The entry has not been modified.", headers=STAT_HEADERS),
         },
         raises=(*_LOOKUP_ERRORS, errors.PreconditionFailed),
@@ -350,6 +352,8 @@ def _read_response_headers(stat: Stat, info: ReadInfo) -> dict[str, str]:
     if stat.is_directory:
         return headers
     headers["Content-Type"] = stat.content_type or "application/octet-stream"
+    if info.object_lock is not None:
+        headers |= object_lock_headers(info.object_lock)
     headers["Accept-Ranges"] = "bytes"
     headers["Cache-Control"] = "no-cache"
     # Stored files share an origin with the API and the dashboard, so they must not run scripts in it.

@@ -7,11 +7,12 @@ from typing import Final
 from raftfs import errors
 from raftfs.http import Request, Response, header_names, json_response
 from raftfs.limits import TRANSACTION_BODY_BYTES_MAX
-from raftfs.models import MoveRequest, UndeleteRequest
+from raftfs.models import CopyRequest, MoveRequest, UndeleteRequest
 from raftfs.models import transactions as shapes
 from raftfs.paths import normalize
 from raftfs.server import state
 from raftfs.server.api.cluster.standby import parse_marker_change
+from raftfs.server.api.files.object_lock import lock_configuration_command
 from raftfs.server.api.files.writing import (
     ENTRY_CREATED,
     ENTRY_REPLACED,
@@ -22,6 +23,7 @@ from raftfs.server.api.files.writing import (
 )
 from raftfs.server.api.protocol.entry_fields import check_content_type, check_metadata
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
+from raftfs.server.api.protocol.object_lock import to_object_lock
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup
 from raftfs.server.api.protocol.parameters import ACK, REPLAYED, REVISION
 from raftfs.server.service import WriteOptions
@@ -29,9 +31,9 @@ from raftfs.server.service.files.compose import ComposePart, Slice, StagedUpload
 
 _WRITE_ERRORS: Final = (
     errors.NotFound, errors.AlreadyExists, errors.NotADirectory, errors.IsADirectory, errors.DirectoryNotEmpty,
-    errors.Conflict, errors.PreconditionFailed, errors.QuotaExceeded,
+    errors.Conflict, errors.PreconditionFailed, errors.QuotaExceeded, errors.ObjectLocked,
 )  # fmt: skip
-_TRANSACTION_ERRORS: Final = (*_WRITE_ERRORS, errors.UploadNotFound)
+_TRANSACTION_ERRORS: Final = (*_WRITE_ERRORS, errors.UploadNotFound, errors.ObjectLockNotEnabled)
 
 
 class TransactionRoutes(RouteGroup):
@@ -44,18 +46,18 @@ class TransactionRoutes(RouteGroup):
         raises=_WRITE_ERRORS,
     )
     async def rename(self, request: Request, write: WriteOptions, body: MoveRequest) -> Response:
-        return entry_response(await self.service.proposer.write(_move_command(state.Rename, body), write), status=200)
+        return entry_response(await self.service.proposer.write(_move_command(body), write), status=200)
 
     @json_write_endpoint(
         "POST /v1/copy",
         "Copy a file or directory on the server, without duplicating its data.",
         query=(ACK,),
-        body=MoveRequest,
+        body=CopyRequest,
         responses={200: ENTRY_UPDATED},
-        raises=_WRITE_ERRORS,
+        raises=(*_WRITE_ERRORS, errors.ObjectLockNotEnabled),
     )
-    async def copy(self, request: Request, write: WriteOptions, body: MoveRequest) -> Response:
-        return entry_response(await self.service.proposer.write(_move_command(state.Copy, body), write), status=200)
+    async def copy(self, request: Request, write: WriteOptions, body: CopyRequest) -> Response:
+        return entry_response(await self.service.proposer.write(_move_command(body), write), status=200)
 
     @json_write_endpoint(
         "POST /v1/undelete",
@@ -151,19 +153,22 @@ def _parse_operation(body: shapes.Operation) -> state.Operation:
         case shapes.MkdirOperation():
             return state.MakeDirectory(normalize(body.path), parents=body.parents, exist_ok=body.exist_ok)
         case shapes.RenameOperation() | shapes.CopyOperation():
-            return _move_command(state.Rename if isinstance(body, shapes.RenameOperation) else state.Copy, body)
+            return _move_command(body)
         case shapes.RemoveOperation():
             return state.Remove(normalize(body.path), body.type or "any", body.recursive, body.if_match)
         case shapes.MetadataOperation():
             return set_metadata_command(body.path, body, body.if_match)
         case shapes.ComposeOperation():
             return _commit_file_command(body)
+        case shapes.ObjectLockOperation():
+            return lock_configuration_command(body.path, body)
         case shapes.RevertOperation():
             return state.Undelete(normalize(body.path), body.revision, replace=True, parents=True)
 
 
-def _move_command(kind: type[state.Rename | state.Copy], body: MoveRequest) -> state.Rename | state.Copy:
-    return kind(normalize(body.source), normalize(body.target), body.replace, body.parents, body.if_match)
+def _move_command(body: MoveRequest) -> state.Rename | state.Copy:
+    move = normalize(body.source), normalize(body.target), body.replace, body.parents, body.if_match
+    return state.Copy(*move, to_object_lock(body.object_lock)) if isinstance(body, CopyRequest) else state.Rename(*move)
 
 
 def _write_or_append_command(body: shapes.WriteOperation | shapes.AppendOperation) -> state.CommitFile | state.Append:
@@ -183,7 +188,7 @@ def _commit_file_command(
     check_metadata(body.metadata)
     return state.CommitFile(
         normalize(body.path), size, data, content_type=check_content_type(body.content_type), metadata=body.metadata,
-        if_match=body.if_match, if_absent=body.if_absent, parents=body.parents,
+        if_match=body.if_match, if_absent=body.if_absent, parents=body.parents, lock=to_object_lock(body.object_lock),
     )  # fmt: skip
 
 

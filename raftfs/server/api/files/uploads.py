@@ -26,6 +26,7 @@ from raftfs.server.api.protocol.entry_fields import (
     parse_metadata,
 )
 from raftfs.server.api.protocol.json_writes import PreparedWrite, json_write_endpoint
+from raftfs.server.api.protocol.object_lock import OBJECT_LOCK_QUERY, parse_object_lock_query
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import parse_lease_claim, parse_upload_options, parse_write_options
 from raftfs.server.api.protocol.parameters import (
@@ -85,7 +86,7 @@ _STAGING_PARAMETERS: Final = (
 )
 _COMMIT_ERRORS: Final = (
     errors.NotFound, errors.AlreadyExists, errors.IsADirectory, errors.NotADirectory, errors.PreconditionFailed,
-    errors.QuotaExceeded, errors.Conflict,
+    errors.QuotaExceeded, errors.Conflict, errors.ObjectLockNotEnabled,
 )  # fmt: skip
 """Errors that can occur when the last byte arrives and the file is created."""
 
@@ -119,7 +120,7 @@ class UploadRoutes(RouteGroup):
         "Start a resumable upload (tus 1.0).",
         text="The destination is `path` in the query or in `Upload-Metadata`. If neither is set, `filename` in "
         "`Upload-Metadata` is used.",
-        query=(ACK, PARENTS, Parameter("path", "The path of the file."), _NAME_PARAMETER),
+        query=(ACK, PARENTS, Parameter("path", "The path of the file."), _NAME_PARAMETER, *OBJECT_LOCK_QUERY),
         headers=(_TUS_VERSION, _UPLOAD_LENGTH, _UPLOAD_METADATA, IDEMPOTENCY_KEY, IF_MATCH, IF_ABSENT),
         responses={201: ResponseSpec("The upload was created.", headers=(_LOCATION, _OFFSET, *_STATE_HEADERS))},
         raises=(*_COMMIT_ERRORS, TooLarge),
@@ -152,7 +153,7 @@ class UploadRoutes(RouteGroup):
         plan = UploadPlan(
             size, content_type, metadata, if_match=if_match, if_absent=parse_if_none_match_star(request.headers),
             parents=request.query.get("parents"), ack_all=write.ack == "all", note=raw_metadata,
-            lease=parse_lease_claim(request),
+            lease=parse_lease_claim(request), lock=parse_object_lock_query(request.query),
         )  # fmt: skip
 
         upload = await self.service.uploads.create(path, plan, name or make_upload_name(), write)

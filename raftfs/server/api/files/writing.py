@@ -27,6 +27,7 @@ from raftfs.server.api.protocol.entry_fields import (
     parse_repr_digest,
 )
 from raftfs.server.api.protocol.json_writes import PreparedWrite, check_json_headers, json_write_endpoint, read_json
+from raftfs.server.api.protocol.object_lock import OBJECT_LOCK_QUERY, parse_object_lock_query
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import parse_upload_options, parse_write_options
 from raftfs.server.api.protocol.parameters import (
@@ -84,21 +85,27 @@ class WriteRoutes(RouteGroup):
         "Create or replace a file with the request body as its content.",
         text="`Content-Type` is stored with the file, and `Raftfs-Meta-NAME` headers become its metadata. The new "
         "version becomes visible atomically, once all of it is durable.",
-        query=(*WRITE_QUERY, PARENTS, *_UPLOAD_PARAMETERS),
+        query=(*WRITE_QUERY, PARENTS, *_UPLOAD_PARAMETERS, *OBJECT_LOCK_QUERY),
         headers=(*_CONDITION_HEADERS, IF_ABSENT, DIGEST),
         body="*/*",
         responses={201: ENTRY_CREATED, 200: ENTRY_REPLACED, 204: _PART_STORED},
-        raises=(*_WRITE_ERRORS, errors.IsADirectory, errors.DigestMismatch, errors.Conflict),
+        raises=(
+            *_WRITE_ERRORS,
+            errors.IsADirectory,
+            errors.DigestMismatch,
+            errors.Conflict,
+            errors.ObjectLockNotEnabled,
+        ),
     )
     def put_file(self, request: Request) -> PreparedWrite:
         upload, offset = parse_upload_options(request.query)
         more, size = _parse_upload_size(request, upload, offset)
         template = put_file_command(request.headers, request.query.get("parents"))
-        sha256 = parse_repr_digest(request.headers)
+        sha256, lock = parse_repr_digest(request.headers), parse_object_lock_query(request.query)
         _reject_unsupported_body_headers(request)
 
         async def run() -> Response:
-            command = replace(template, path=normalize(request.path))
+            command = replace(template, path=normalize(request.path), lock=lock)
             size_max = limits.FILE_BYTES_MAX if size is None else size
             body = UploadBody(request.body.bytes_or_stream(), request.body.size, start=offset, size_max=size_max)
             put = self.service.uploads.put(
@@ -136,7 +143,7 @@ class WriteRoutes(RouteGroup):
 
     @json_write_endpoint(
         "DELETE /v1/dirs/{path}", "Delete a directory.", query=(ACK, RECURSIVE), headers=_CONDITION_HEADERS,
-        responses={204: _ENTRY_DELETED}, raises=(*_WRITE_ERRORS, errors.DirectoryNotEmpty),
+        responses={204: _ENTRY_DELETED}, raises=(*_WRITE_ERRORS, errors.DirectoryNotEmpty, errors.ObjectLocked),
     )  # fmt: skip
     async def delete_directory(self, request: Request, write: WriteOptions) -> Response:
         return Response(

@@ -35,6 +35,7 @@ ALLOWED_WHEN_FULL = (
     commands.SetPlacement, commands.Delegate, commands.ReturnDelegation, commands.ReportReplicationLag, commands.Erase,
     commands.TruncateContent, commands.ReplaceChunk, commands.CommitChunk,
     commands.SetPolicy, commands.SetCorsOrigins,
+    commands.SetLockConfiguration, commands.SetRetention, commands.SetLegalHold,
 )  # fmt: skip
 """These commands free space, are needed by clients to free space safely, or reference data that is already stored."""
 

@@ -13,6 +13,7 @@ from raftfs.errors import ChunkUnavailable, DeadlineExceeded, NotFound
 from raftfs.paths import normalize
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.authorization import (
+    is_share_visitor,
     readable_subtrees,
     require_history_access,
     require_listing_access,
@@ -28,10 +29,11 @@ from raftfs.server.service.options import ReadInfo, ReadOptions, WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.service.workers import DatabaseReaderThread
-from raftfs.server.state import ChunkRef, ExportedEntry, ExportPage, Page, Reader, cursor_revision
+from raftfs.server.state import ChunkRef, ExportedEntry, ExportPage, ObjectLock, Page, Reader, cursor_revision
 from raftfs.server.state.commands import FileVersion, Remove, Result, Stat
 
 T = TypeVar("T")
+Found = TypeVar("Found", Stat, FileVersion)
 _DIGESTS_CACHED: Final = 16_384
 _READ_ATTEMPTS_MIN: Final = 3  # failed reads, about a second apart, before an export lists bytes as unreadable
 
@@ -45,8 +47,9 @@ class Files:
 
     def __init__(
         self, context: ServiceContext, lists: DatabaseReaderThread, read_gate: ReadGate, proposer: Proposer,
-        replicas: Replicas, repair: ContentRepair,
+        replicas: Replicas, repair: ContentRepair, is_under_object_lock: Callable[[str], bool],
     ) -> None:  # fmt: skip
+        self._is_under_object_lock = is_under_object_lock
         self._reader, self._list_thread, self._read_gate = context.reader, lists, read_gate
         self._proposer, self._replicas, self._repair = proposer, replicas, repair
         self._read_memory, self._workers = DownloadMemoryLimits(), context.workers
@@ -71,15 +74,24 @@ class Files:
         version = self._reader.open(path, revision)
         if version is None:
             raise NotFound(f"{path} does not exist")
-        return self._open_version(version, info, revision)
+        return self._open_version(version, self.with_object_lock(info, version.stat), revision)
+
+    def object_lock(self, reader: Reader, stat: Stat) -> ObjectLock | None:
+        """Return the lock of a version. Outside the directories with object lock, this runs no query."""
+        return reader.object_lock(stat) if self._is_under_object_lock(stat.path) and not stat.is_directory else None
+
+    def with_object_lock(self, info: ReadInfo, stat: Stat) -> ReadInfo:
+        """Add the lock of the version that was read to ``info``, unless the caller reads through a share."""
+        lock = self.object_lock(self._reader, stat)
+        return info if lock is None or is_share_visitor() else msgspec.structs.replace(info, object_lock=lock)
 
     def _open_version(self, version: FileVersion, info: ReadInfo, revision: int | None) -> OpenFile:
         hold = partial(self.holds.hold_for_download, info.revision if revision is None else revision, "file")
         return OpenFile(version, info, self._reader, self._replicas, self._read_memory, self._repair, hold)
 
     async def _authorize_and_look_up(
-        self, path: str, read: ReadOptions, get: Callable[[str, int | None], T | None]
-    ) -> tuple[T, ReadInfo]:
+        self, path: str, read: ReadOptions, get: Callable[[str, int | None], Found | None]
+    ) -> tuple[Found, ReadInfo]:
         path = normalize(path)
         is_ancestor = bool(readable_subtrees(path))
         age_ms = await self._read_gate.authorize_and_wait(None if is_ancestor else path, read)
@@ -89,6 +101,8 @@ class Files:
             if read.revision is not None:
                 require_revision_access(self._reader, path, read.revision)
             found = get(path, read.revision)
+            if found is not None:
+                info = self.with_object_lock(info, found if isinstance(found, Stat) else found.stat)
         if found is None or (is_ancestor and not (isinstance(found, Stat) and found.is_directory)):
             raise NotFound(f"{path} does not exist")
         return found, info

@@ -323,6 +323,7 @@ class UploadService:
             rejected |= existing is None and not command.create
         else:
             rejected = existing is not None and command.if_absent
+            rejected |= command.lock is not None and self._reader.lock_configuration(command.path) is None
         if existing is not None:
             rejected |= existing.is_directory
         else:
@@ -567,7 +568,7 @@ def _commit_idempotency_key(name: str) -> str:
 def _command_from_plan(path: str, plan: UploadPlan) -> CommitFile:
     return CommitFile(
         path, plan.size, content_type=plan.content_type, metadata=plan.metadata, if_match=plan.if_match,
-        if_absent=plan.if_absent, parents=plan.parents,
+        if_absent=plan.if_absent, parents=plan.parents, lock=plan.lock,
     )  # fmt: skip
 
 

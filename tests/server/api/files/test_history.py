@@ -76,7 +76,7 @@ async def test_snapshot_protects_its_revision_from_pruning(api: ApiDriver, clust
     for text in (b"newer", b"newest"):
         await api("PUT", "files/f", text)
     status, settings = await api("PATCH", "cluster/settings", {"history_age_s": 0})
-    assert (status, settings) == (200, {"history_age_s": 0, "history_versions": 20})
+    assert (status, settings["history_age_s"], settings["history_versions"]) == (200, 0, 20)
     assert await api("GET", "cluster/settings") == (200, settings)
     (node,) = cluster.nodes.values()
     await node.service.retention.prune_history()

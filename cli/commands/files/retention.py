@@ -1,0 +1,236 @@
+"""``raftfs retention``: object lock, which protects versions of files against permanent deletion."""
+
+from __future__ import annotations
+
+import re
+import sys
+import time
+from datetime import datetime
+from typing import TYPE_CHECKING, Annotated, Final, Literal
+
+import typer
+
+from raftfs import limits, paths
+from raftfs.errors import InvalidRequest, IsADirectory, ObjectLocked, ObjectLockNotEnabled
+from raftfs.wording import plural
+from raftfs_cli.arguments import amounts, connection, store_paths
+from raftfs_cli.terminal import output
+from raftfs_cli.terminal.object_lock import describe_lock, format_retain_until
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.models.object_lock import LockedVersion, ObjectLockConfig
+
+app = typer.Typer(help="Protect versions of files against permanent deletion with object lock.")
+
+_YEAR_S: Final = 365 * 86_400
+
+Directory = Annotated[str, store_paths.path_argument(metavar="DIR", help="A directory in the store.")]
+File = Annotated[str, store_paths.path_argument(help="A file in the store.")]
+Mode = Annotated[
+    Literal["governance", "compliance", "none"],
+    typer.Argument(metavar="MODE", help="governance (administrators can bypass it), compliance (nobody can) or none."),
+]
+Revision = Annotated[
+    int | None,
+    typer.Option(
+        "--revision", metavar="REVISION", min=0, help="A revision from `raftfs history`. Default: the current version."
+    ),
+]
+Yes = Annotated[bool, typer.Option("--yes", help="Do not ask for confirmation of compliance mode.")]
+
+
+@app.command()
+@connection.with_client_options
+def enable(directory: Directory) -> None:
+    """Enable object lock for a directory and everything below it. It cannot be disabled again.
+
+    This locks nothing yet: use `raftfs retention default` for future versions, and `raftfs retention set` for existing
+    ones. Requires the admin role for the directory.
+    """
+
+    async def ensure_enabled(client: AsyncClient) -> ObjectLockConfig:
+        return await client.object_lock_config(directory) or await client.set_object_lock_config(directory)
+
+    _show_configs([connection.run_with_client(ensure_enabled)])
+
+
+@app.command()
+@connection.with_client_options
+def default(
+    directory: Directory,
+    mode: Mode,
+    period: Annotated[str | None, typer.Argument(metavar="PERIOD", help="Days or years, such as 30d or 7y.")] = None,
+    yes: Yes = False,
+) -> None:
+    """Set the retention that each new version in a directory gets, from any interface.
+
+    Existing versions keep their retention. Requires the admin role for the directory.
+    """
+    _require_period_with_mode(mode, period, "PERIOD")
+    days = years = None
+    if period is not None:
+        if (found := re.fullmatch(r"([1-9][0-9]{0,8})([dy])", period)) is None:
+            raise typer.BadParameter(f"{period!r} is not a number of days or years, such as 30d", param_hint="PERIOD")
+        days, years = (int(found[1]), None) if found[2] == "d" else (None, int(found[1]))
+    path = paths.normalize(directory)
+    if connection.run_with_client(lambda client: client.object_lock_config(path)) is None:
+        raise ObjectLockNotEnabled(f"object lock is not enabled for {path}", outcome="not_applied")
+    if mode == "compliance" and not yes:
+        _confirm_compliance(f"any new version in {path} for {_period_text(days, years)} after it is written")
+    chosen = None if mode == "none" else mode
+    _show_configs(
+        [connection.run_with_client(lambda client: client.set_object_lock_config(path, chosen, days=days, years=years))]
+    )
+
+
+@app.command("set")
+@connection.with_client_options
+def set_(
+    path: Annotated[str, store_paths.path_argument(help="A file or, with -r, a directory.")],
+    mode: Mode,
+    until: Annotated[
+        str | None,
+        typer.Argument(metavar="UNTIL", help="A period from now (12h, 30d, 7y) or a date, such as 2030-01-31."),
+    ] = None,
+    revision: Revision = None,
+    recursive: Annotated[
+        bool, typer.Option("--recursive", "-r", help="Apply to the current version of each file below PATH.")
+    ] = False,
+    bypass_governance: Annotated[
+        bool,
+        typer.Option(
+            "--bypass-governance", help="Shorten, remove or change a governance retention. Requires the admin role."
+        ),
+    ] = False,
+    yes: Yes = False,
+) -> None:
+    """Set or extend the retention of a version.
+
+    With -r, files whose retention forbids the change are reported and skipped, and the exit code is 7.
+    """
+    from raftfs.client.api.transfer import for_each
+
+    _require_period_with_mode(mode, until, "UNTIL")
+    if recursive and revision is not None:
+        raise typer.BadParameter("a revision belongs to a single file, so it cannot be combined with -r")
+    until_ms, path = None if until is None else _parse_until(until), paths.normalize(path)
+    if mode == "compliance" and until_ms is not None and not yes:
+        _confirm_compliance(f"{'the files in ' if recursive else ''}{path} before {format_retain_until(until_ms)}")
+    changed, skipped = list[str](), list[str]()
+
+    async def apply(client: AsyncClient) -> None:
+        async def retain(file: str) -> None:
+            try:
+                await client.set_retention(
+                    file, None if mode == "none" else mode, until_ms, revision=revision,
+                    bypass_governance=bypass_governance,
+                )  # fmt: skip
+                changed.append(file)
+            except ObjectLocked as error:
+                if not recursive:
+                    raise
+                skipped.append(file)
+                output.say(f"skipped: {error.detail}")
+
+        files = [path]
+        if revision is None and await client.isdir(path):
+            if not recursive:
+                raise IsADirectory(f"{path} is a directory")
+            files = [entry.path async for entry in client.list(path, recursive=True) if entry.type == "file"]
+        await for_each(files, retain, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+
+    connection.run_with_client(apply)
+    what = plural(len(changed), "file") if recursive else path
+    text = "no retention" if until_ms is None else f"{mode} until {format_retain_until(until_ms)}"
+    output.result({"paths": sorted(changed), "retain_until_ms": until_ms}, f"{what}: {text}")
+    if skipped:
+        raise ObjectLocked(f"{plural(len(skipped), 'file')} kept the existing retention")
+
+
+@app.command()
+@connection.with_client_options
+def hold(path: File, revision: Revision = None) -> None:
+    """Place a legal hold on a version, which protects it until an administrator releases it."""
+    connection.run_with_client(lambda client: client.set_legal_hold(path, True, revision=revision))
+    output.result({"path": paths.normalize(path), "legal_hold": True}, f"placed a legal hold on {path}")
+
+
+@app.command()
+@connection.with_client_options
+def release(path: File, revision: Revision = None) -> None:
+    """Remove the legal hold from a version. Requires the admin role for the directory with object lock."""
+    connection.run_with_client(lambda client: client.set_legal_hold(path, False, revision=revision))
+    output.result({"path": paths.normalize(path), "legal_hold": False}, f"removed the legal hold from {path}")
+
+
+@app.command()
+@connection.with_client_options
+def show(
+    path: Annotated[
+        str | None, store_paths.path_argument(help="Show only the directory that covers this path.")
+    ] = None,
+) -> None:
+    """List the directories with object lock, and their default retention."""
+    if path is None:
+        _show_configs(connection.run_with_client(lambda client: client.object_lock_configs()))
+    elif found := connection.run_with_client(lambda client: client.object_lock_config(path)):
+        _show_configs([found])
+    else:
+        raise ObjectLockNotEnabled(f"object lock is not enabled for {paths.normalize(path)}")
+
+
+@app.command("list")
+@connection.with_client_options
+def list_(path: Annotated[str, store_paths.path_argument(help="A file or directory.")] = "/") -> None:
+    """List the versions that have a retention or a legal hold, including those of deleted files."""
+
+    async def fetch(client: AsyncClient) -> list[LockedVersion]:
+        page = await client.locked_versions(path)
+        versions = page.versions
+        while page.next is not None:
+            page = await client.locked_versions(path, cursor=page.next)
+            versions += page.versions
+        return versions
+
+    found = connection.run_with_client(fetch)
+    rows = [(one.revision, one.size, describe_lock(one.object_lock), one.path) for one in found]
+    output.result({"versions": found}, *output.format_table(("REVISION", "SIZE", "LOCK", "PATH"), rows, right=[0, 1]))
+
+
+def _require_period_with_mode(mode: str, period: str | None, name: str) -> None:
+    if (mode == "none") != (period is None):
+        raise typer.BadParameter(f"the mode {mode} {'takes no' if period else 'requires'} {name}")
+
+
+def _parse_until(text: str) -> int:
+    """Return the time in milliseconds for a period from now or a date, which is in local time unless it has a zone."""
+    years = re.fullmatch(r"([0-9]{1,9})y", text)
+    seconds = int(years[1]) * _YEAR_S if years else amounts.parse_duration(text)
+    try:
+        until_s = datetime.fromisoformat(text).timestamp() if seconds is None else time.time() + seconds
+    except (ValueError, OverflowError):
+        raise typer.BadParameter(
+            f"{text!r} is neither a period, such as 30d or 7y, nor a date, such as 2030-01-31", param_hint="UNTIL"
+        ) from None
+    if not time.time() < until_s <= limits.RETAIN_UNTIL_MS_MAX / 1000:
+        raise typer.BadParameter(f"{text} must end in the future, and before the year 10000", param_hint="UNTIL")
+    return round(until_s * 1000)
+
+
+def _confirm_compliance(what: str) -> None:
+    warning = f"nobody, not even a root token, will be able to permanently delete {what}"
+    if not sys.stdin.isatty():
+        raise InvalidRequest(f"{warning}; pass --yes to confirm", outcome="not_applied")
+    typer.confirm(f"In compliance mode, {output.printable(warning)}. Continue?", abort=True, err=True)
+
+
+def _period_text(days: int | None, years: int | None) -> str:
+    return plural(days, "day") if days else plural(years or 0, "year")
+
+
+def _show_configs(configs: list[ObjectLockConfig]) -> None:
+    rows = [
+        (one.path, f"{one.mode} for {_period_text(one.days, one.years)}" if one.mode else "none") for one in configs
+    ]
+    output.result({"directories": configs}, *output.format_table(("DIRECTORY", "DEFAULT RETENTION"), rows))

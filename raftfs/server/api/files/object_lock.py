@@ -1,0 +1,121 @@
+"""Routes for object lock: the configuration of directories, and the retention and legal hold of versions."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from raftfs import errors, paths
+from raftfs.http import Request, Response, json_response
+from raftfs.models import object_lock as shapes
+from raftfs.server.api.protocol.json_writes import json_write_endpoint
+from raftfs.server.api.protocol.object_lock import object_lock_json, to_retention
+from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
+from raftfs.server.api.protocol.options import parse_read_options
+from raftfs.server.api.protocol.parameters import CURSOR, FRESHNESS_QUERY, LIMIT
+from raftfs.server.service import WriteOptions
+from raftfs.server.service.authorization import readable_roots
+from raftfs.server.state import (
+    DefaultRetention,
+    LockConfiguration,
+    LockedVersion,
+    Reader,
+    SetLegalHold,
+    SetLockConfiguration,
+    SetRetention,
+)
+
+_VERSION_ERRORS: Final = (errors.NotFound, errors.IsADirectory, errors.ObjectLockNotEnabled, errors.UpgradeUnfinished)
+
+
+class ObjectLockRoutes(RouteGroup):
+    @operation(
+        "GET /v1/object-lock", "List the directories in which object lock is enabled.",
+        text="The list omits directories in which you are not permitted to read anything.",
+        query=(*FRESHNESS_QUERY, Parameter("path", "List only the directory whose configuration covers this path.")),
+        responses={200: ResponseSpec("The directories, sorted by path.", shapes.ObjectLockConfigList)},
+    )  # fmt: skip
+    async def list_configurations(self, request: Request) -> Response:
+        path = paths.normalize(request.query.get("path")) if "path" in request.query else None
+
+        def read(reader: Reader) -> Response:
+            found = _visible_configurations(reader) if path is None else [reader.lock_configuration(path)]
+            return json_response({"directories": [_configuration_json(one) for one in found if one is not None]})
+
+        return (await self.service.files.query(path, parse_read_options(request), read))[0]
+
+    @json_write_endpoint(
+        "PUT /v1/object-lock/{path}", "Enable object lock for a directory, and set its default retention.",
+        text="Requires the `admin` role for the directory. Object lock cannot be disabled again. Existing versions are "
+        "not affected.",
+        body=shapes.ObjectLockConfigRequest,
+        responses={200: ResponseSpec("The new configuration.", shapes.ObjectLockConfig)},
+        raises=(errors.NotFound, errors.NotADirectory, errors.UpgradeUnfinished),
+    )  # fmt: skip
+    async def configure(self, request: Request, write: WriteOptions, body: shapes.ObjectLockConfigRequest) -> Response:
+        command = lock_configuration_command(request.path, body)
+        await self.service.proposer.write(command, write)
+        return json_response(_configuration_json(LockConfiguration(command.path, command.default)))
+
+    @operation(
+        "GET /v1/retention", "List the versions that have a retention or a legal hold.",
+        text="The list includes versions of deleted files. A page can be short, or even empty, and still be followed "
+        "by another page; check `next`.",
+        query=(
+            *FRESHNESS_QUERY, LIMIT, CURSOR,
+            Parameter("path", "List only versions at or below this path.", {"type": "string", "default": "/"}),
+        ),
+        responses={200: ResponseSpec("One page of locked versions.", shapes.LockedVersionList)},
+    )  # fmt: skip
+    async def list_locked_versions(self, request: Request) -> Response:
+        path = paths.normalize(request.query.get("path") or paths.ROOT)
+        limit, cursor = request.query.get("limit"), request.query.get("cursor")
+
+        def read(reader: Reader) -> Response:
+            found, next_cursor = reader.locked_versions(path, limit=limit, cursor=cursor)
+            return json_response({"versions": list(map(_locked_version_json, found)), "next": next_cursor})
+
+        return (await self.service.files.query(path, parse_read_options(request), read))[0]
+
+    @json_write_endpoint(
+        "POST /v1/retention", "Set, extend or remove the retention of a version.",
+        text="A retention in compliance mode can only be extended.", body=shapes.RetentionRequest,
+        responses={204: ResponseSpec("The version has the requested retention.")},
+        raises=(*_VERSION_ERRORS, errors.ObjectLocked),
+    )  # fmt: skip
+    async def set_retention(self, request: Request, write: WriteOptions, body: shapes.RetentionRequest) -> Response:
+        retention = to_retention(body.mode, body.retain_until_ms)
+        command = SetRetention(paths.normalize(body.path), body.revision, retention, body.bypass_governance)
+        await self.service.proposer.write(command, write)
+        return Response(status=204)
+
+    @json_write_endpoint(
+        "POST /v1/legal-hold", "Place or remove the legal hold on a version.", body=shapes.LegalHoldRequest,
+        responses={204: ResponseSpec("The legal hold was placed or removed.")}, raises=_VERSION_ERRORS,
+    )  # fmt: skip
+    async def set_legal_hold(self, request: Request, write: WriteOptions, body: shapes.LegalHoldRequest) -> Response:
+        command = SetLegalHold(paths.normalize(body.path), body.revision, body.legal_hold)
+        await self.service.proposer.write(command, write)
+        return Response(status=204)
+
+
+def lock_configuration_command(path: str, body: shapes.ObjectLockConfigRequest) -> SetLockConfiguration:
+    default = None if body.mode is None else DefaultRetention(body.mode, body.days, body.years)
+    return SetLockConfiguration(paths.normalize(path), default)
+
+
+def _visible_configurations(reader: Reader) -> list[LockConfiguration]:
+    tops = readable_roots()
+    return [
+        one
+        for one in reader.lock_configurations()
+        if any(paths.is_inside(one.path, top) or paths.is_inside(top, one.path) for top in tops)
+    ]
+
+
+def _configuration_json(one: LockConfiguration) -> dict[str, Any]:
+    return {"path": one.path} | {name: getattr(one.default, name, None) for name in ("mode", "days", "years")}
+
+
+def _locked_version_json(one: LockedVersion) -> dict[str, Any]:
+    stat = one.stat
+    return {"path": stat.path, "revision": stat.revision, "size": stat.size, "object_lock": object_lock_json(one.lock)}
