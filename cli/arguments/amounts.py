@@ -19,3 +19,9 @@ def parse_duration(text: str, unit: str = "") -> int | None:
     """Parse a duration such as ``12h`` into seconds, or return None. A bare number requires a default ``unit``."""
     found = re.fullmatch(r"([0-9]{1,9})([smhdw]?)", text)
     return None if found is None or not (found[2] or unit) else int(found[1]) * _SECONDS_BY_UNIT[found[2] or unit]
+
+
+def format_duration(seconds: int) -> str:
+    """Return the exact duration as ``parse_duration`` accepts it, in days at most."""
+    unit = next(unit for unit in "dhms" if seconds % _SECONDS_BY_UNIT[unit] == 0)
+    return f"{seconds // _SECONDS_BY_UNIT[unit]}{unit}"

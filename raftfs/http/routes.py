@@ -73,6 +73,8 @@ ROUTES: Final = {
     "bookmark": Route("/v1/bookmark", {"GET": RequiredAccess.RIGHTS}),
     "quotas/all": Route("/v1/quotas", _READ_ANY_GRANT),
     "quotas": Route("/v1/quotas/{path}", {**_READ_PATHS, "PUT": RequiredAccess.PATHS}),
+    "lifecycle/all": Route("/v1/lifecycle", _READ_ANY_GRANT),
+    "lifecycle": Route("/v1/lifecycle/{path}", _READ_PATHS | _by_path("PUT", "POST")),
     "snapshots": Route("/v1/snapshots", {**_READ_ANY_GRANT, "POST": RequiredAccess.PATHS}),
     "snapshot": Route("/v1/snapshots/{name}", {"DELETE": RequiredAccess.PATHS}),
     "tokens": Route("/v1/tokens", {**_READ_ANY_GRANT, "POST": RequiredAccess.PATHS}),

@@ -34,7 +34,7 @@ class LifecycleRule(_Request):
     smaller_than: _Bytes | None = None
     tags: dict[str, str] = Field(default_factory=dict)
     expire_s: _AgeS | None = None
-    expire_at_ms: int | None = Field(default=None, ge=0, le=limits.CLOCK_MS_MAX)
+    expire_at_ms: int | None = Field(default=None, ge=0, le=limits.LIFECYCLE_DATE_MS_MAX)
     noncurrent_s: _AgeS | None = None
     noncurrent_keep: int = Field(default=0, ge=0, le=limits.HISTORY_VERSIONS_MAX)
     expire_delete_markers: bool | None = None

@@ -141,6 +141,7 @@ READ_ONLY = {
     "queries/listing",
     "storage/page_checksums",
     "files/quota_list",
+    "lifecycle/scan",
     "reader",
 }
 READ_ONLY |= {"erasure/pack_wiping", "erasure/page_wiping", "erasure/remnants", "wiping"}

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 from raftfs.server.state.commands import Code, Result, SetClock
 from raftfs.server.state.formats import COMMANDS_SINCE
+from raftfs.server.state.lifecycle.ages import rewind_lifecycle_times
 from raftfs.server.state.rejections import check_range
 from raftfs.server.state.storage.schema import StateMeta
 
@@ -70,6 +71,7 @@ class SetClockHandler:
             self._db.execute("DELETE FROM minute WHERE start_ms > :now", times)
             self._db.execute("UPDATE upload SET expires_at_ms = min(expires_at_ms, :now + expires_ms)", times)
             self._adjust_leases_for_rewind(times)
+            rewind_lifecycle_times(self._db, self._meta, command.time_ms)
             self._meta.clock_ms = command.time_ms
         return Result(Code.OK, self._meta.revision)
 

@@ -23,6 +23,7 @@ from raftfs.server.state.commands import (
     Copy,
     Delegate,
     Erase,
+    Expire,
     Forget,
     LockSet,
     PatchFile,
@@ -32,6 +33,7 @@ from raftfs.server.state.commands import (
     SetClock,
     SetCorsOrigins,
     SetLegalHold,
+    SetLifecycle,
     SetLockConfiguration,
     SetPlacement,
     SetPolicy,
@@ -67,6 +69,8 @@ COMMANDS_SINCE: Final[Mapping[type[Command], int]] = {
     ReplaceChunk: 5,
     Erase: 5,
     CommitChunk: 5,
+    SetLifecycle: 5,
+    Expire: 5,
     SetPolicy: 5,
     SetCorsOrigins: 5,
     SetLockConfiguration: 5,
@@ -191,6 +195,14 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         "CREATE INDEX locked_by_content ON locked_version (content, size)",
         "CREATE INDEX locked_by_end ON locked_version (steady_end_ms) WHERE NOT legal_hold",
         "CREATE INDEX locked_by_removal ON locked_version (removed_at) WHERE removed_at IS NOT NULL",
+        # See ``lifecycle.table`` and ``lifecycle.ages``. totals and rules are MessagePack. Versions are never reused.
+        """CREATE TABLE lifecycle (
+            version INTEGER PRIMARY KEY AUTOINCREMENT, path TEXT NOT NULL UNIQUE, since INTEGER NOT NULL,
+            set_ms INTEGER NOT NULL, due_ms INTEGER NOT NULL, late_ms INTEGER NOT NULL, passed_ms INTEGER, totals BLOB,
+            rules BLOB NOT NULL)""",
+        "CREATE INDEX lifecycle_by_due ON lifecycle (due_ms)",
+        "CREATE TABLE lifecycle_hour (revision INTEGER PRIMARY KEY, time_ms INTEGER NOT NULL)",
+        "CREATE TABLE lifecycle_step (id INTEGER PRIMARY KEY, from_ms INTEGER NOT NULL, until_ms INTEGER NOT NULL)",
         # The token that created each object and the account that it counts against; see ``ownership``. 0: no token.
         """CREATE TABLE owner (
             kind TEXT NOT NULL, key BLOB NOT NULL, token INTEGER NOT NULL, account INTEGER NOT NULL,

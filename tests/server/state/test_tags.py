@@ -12,6 +12,7 @@ COMMAND_TAGS = """
     LockSet MakeDirectory NoteLag PatchFile Place Prune Remove Rename ReplaceChunk Seal SetClock SetMetadata SetQuota
     SetSettings ShareCreate ShareRevoke SnapshotCreate SnapshotDelete SwitchVersion TokenCreate TokenRevoke
     Transaction TruncateContent Undelete UploadAbort UploadBegin UploadChunk UploadCopy UploadExpire
+    Expire SetLifecycle
 """
 MESSAGE_TAGS = """
     Append AppendAck Behind PreVote PreVoteGrant Probe ProbeAck ReadIndexAnswer ReadIndexRequest RejoinAnswer

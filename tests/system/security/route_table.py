@@ -226,6 +226,10 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ("quotas/all", "GET"): [Row("/v1/quotas", any_grant)],
     ("quotas", "GET"): [Row("/v1/quotas/team", READ), Row("/v1/quotas/", READ_ALL)],
     ("quotas", "PUT"): [Row("/v1/quotas/team/moved", MANAGE, 200, {}), Row("/v1/quotas/team", ADMIN, 200, {})],
+    ("lifecycle/all", "GET"): [Row("/v1/lifecycle", any_grant)],
+    ("lifecycle", "GET"): [Row("/v1/lifecycle/team", READ), Row("/v1/lifecycle/", READ_ALL)],
+    ("lifecycle", "PUT"): [Row("/v1/lifecycle/team", WRITE, 200, {"rules": [{"id": "<n>"}]})],
+    ("lifecycle", "POST"): [Row("/v1/lifecycle/team", READ, 200, {"rules": [{"id": "a", "expire_at_ms": 0}]})],
     ("snapshots", "GET"): [Row("/v1/snapshots", any_grant)],
     ("snapshots", "POST"): [
         Row("/v1/snapshots", ADMIN, 201, {"name": "<n>"}),

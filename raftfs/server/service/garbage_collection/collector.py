@@ -138,15 +138,15 @@ class RetentionEnforcer:
     def __init__(self, context: ServiceContext, proposer: Proposer, cluster: ClusterView) -> None:
         self._proposer, self._reader, self._cluster = proposer, context.reader, cluster
         self._consensus, self._clock, self._clocks = context.consensus, context.clock, context.consensus.clocks
-        self._holds = RevisionHoldPublisher(context, proposer, cluster)
+        self.holds = RevisionHoldPublisher(context, proposer, cluster)
         self._prune_lock = asyncio.Lock()
 
     @property
-    def _may_delete_by_age(self) -> bool:
+    def may_delete_by_age(self) -> bool:
         return self._consensus.is_leader and self._clocks.is_safe_for_expiry and not self._cluster.state_time_ahead_ms
 
     async def expire_uploads(self) -> None:
-        if self._may_delete_by_age and self._reader.has_expired_uploads(self._clocks.time_ms()):
+        if self.may_delete_by_age and self._reader.has_expired_uploads(self._clocks.time_ms()):
             await self._proposer.propose(UploadExpire())
 
     async def prune_history(self) -> None:
@@ -160,11 +160,11 @@ class RetentionEnforcer:
 
     async def _prune(self) -> None:
         holds_until_s = -math.inf
-        if self._may_delete_by_age and not self._reader.is_prune_due(self._clocks.time_ms()):
-            await self._holds.update_hold_snapshots(will_prune=False)
-        while self._may_delete_by_age and self._reader.is_prune_due(self._clocks.time_ms()):
+        if self.may_delete_by_age and not self._reader.is_prune_due(self._clocks.time_ms()):
+            await self.holds.update_hold_snapshots(will_prune=False)
+        while self.may_delete_by_age and self._reader.is_prune_due(self._clocks.time_ms()):
             if self._clock.monotonic() >= holds_until_s:
-                await self._holds.update_hold_snapshots(will_prune=True)
+                await self.holds.update_hold_snapshots(will_prune=True)
                 holds_until_s = self._clock.monotonic() + _HOLDS_REFRESH_S
             started_s = self._clock.monotonic()
             await self._proposer.propose(Prune())

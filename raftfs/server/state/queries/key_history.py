@@ -4,6 +4,7 @@ within a key. S3 clients use it to list and delete old versions. A directory key
 from __future__ import annotations
 
 import sqlite3
+from collections.abc import Iterator
 from typing import NamedTuple
 
 import msgspec
@@ -94,12 +95,27 @@ class _HistoricalTree:
         return files + ([self.add_synthetic_directory(directories)] if directories else [])
 
 
+def walk_historical_keys(
+    db: sqlite3.Connection, path: str, prefix: str, after: str
+) -> Iterator[tuple[str, VersionRow]]:
+    """Yield each key that exists or existed below ``path``, with a stub that tells files from directories."""
+    tree = _HistoricalTree(db)
+    if path == paths.ROOT:
+        spans = [_InodeRevisionRange(ROOT_INODE, 0, INTEGER_MAX)]
+    else:
+        spans = [_InodeRevisionRange(*span[:3]) for span in name_bindings(db, path) if span is not None]
+    top = tree.add_synthetic_directory(
+        [span for span in spans if span.inode != PRUNED_INODE and is_directory(db, span.inode)]
+    )
+    return KeyWalk(tree, recursive=True).entries(top.inode, prefix, after)
+
+
 def read_key_history(
     db: sqlite3.Connection, path: str, prefix: str, after: str, before: int | None, limit: int, current: int
 ) -> KeyHistoryPage:
     """Return up to ``limit`` versions of the files whose keys start with ``prefix``. If ``before`` is given, start with
     the versions of the key ``after`` that are older than that revision; then continue with the keys after ``after``."""
-    tree, history = _HistoricalTree(db), PathHistory(db, current)
+    history = PathHistory(db, current)
     entries, removals = list[PastVersion](), list[Removal]()
 
     def add_versions(key: str, older: int | None = None) -> KeyHistoryPage | None:
@@ -113,14 +129,7 @@ def read_key_history(
 
     if before is not None and (full := add_versions(after, before)) is not None:
         return full
-    if path == paths.ROOT:
-        spans = [_InodeRevisionRange(ROOT_INODE, 0, INTEGER_MAX)]
-    else:
-        spans = [_InodeRevisionRange(*span[:3]) for span in name_bindings(db, path) if span is not None]
-    top = tree.add_synthetic_directory(
-        [span for span in spans if span.inode != PRUNED_INODE and is_directory(db, span.inode)]
-    )
-    for scanned, (key, version) in enumerate(KeyWalk(tree, recursive=True).entries(top.inode, prefix, after)):
+    for scanned, (key, version) in enumerate(walk_historical_keys(db, path, prefix, after)):
         if scanned >= limits.PAGE_HISTORIES_MAX:
             return KeyHistoryPage(entries, removals, after)
         if not version.is_directory:

@@ -1,0 +1,195 @@
+"""``raftfs rule``: lifecycle rules, which delete files and noncurrent versions by age."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from raftfs import limits
+from raftfs.errors import NotFound, PreconditionFailed, RaftfsError
+from raftfs.wording import plural
+from raftfs_cli.arguments import connection, store_paths
+from raftfs_cli.arguments.amounts import format_duration, parse_duration, parse_size
+from raftfs_cli.terminal import output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.models.lifecycle import Lifecycle, LifecyclePass, LifecyclePreview, LifecycleRule
+
+app = typer.Typer(help="Manage lifecycle rules, which delete files and old versions by age.", no_args_is_help=True)
+
+_OVERDUE_PAGES_MAX: Final = 10
+_Directory = Annotated[str, store_paths.path_argument(help="A directory.")]
+_DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the effect, but change nothing.")]
+
+
+@app.command("set")
+@connection.with_client_options
+def set_rule(
+    path: _Directory,
+    expire: Annotated[
+        str | None, typer.Option(metavar="AGE", help="Delete files this long after they were written, such as 7d.")
+    ] = None,
+    history: Annotated[
+        str | None,
+        typer.Option(metavar="AGE", help="Permanently delete versions this long after they were replaced or deleted."),
+    ] = None,
+    keep: Annotated[
+        int | None,
+        typer.Option(metavar="N", min=1, help="Keep a file's N newest old versions, and delete only older ones."),
+    ] = None,
+    prefix: Annotated[
+        str, typer.Option(metavar="TEXT", help="Apply only to paths that start with TEXT, relative to the directory.")
+    ] = "",
+    larger_than: Annotated[str | None, typer.Option(metavar="SIZE", help="Apply only to larger files.")] = None,
+    smaller_than: Annotated[str | None, typer.Option(metavar="SIZE", help="Apply only to smaller files.")] = None,
+    id_: Annotated[
+        str | None, typer.Option("--id", metavar="ID", help="The rule's name. Default: the prefix, or `all`.")
+    ] = None,
+    dry_run: _DryRun = False,
+) -> None:
+    """Add a lifecycle rule to a directory, or replace the rule with the same id. It also applies to existing files.
+
+    Without --history, an expired file can be restored with `raftfs undelete` for one day.
+    """
+    from raftfs.models.lifecycle import LifecycleRule
+    from raftfs.models.validation import build_model
+
+    if (expire, history, keep) == (None, None, None):
+        raise typer.BadParameter("specify at least one of --expire, --history and --keep")
+    if prefix.startswith("/") or "*" in prefix:
+        raise typer.BadParameter("must be relative to the directory and have no wildcards: app/", param_hint="--prefix")
+    rule = build_model(
+        LifecycleRule, id=id_ or prefix[: limits.LIFECYCLE_ID_CHARS_MAX] or "all", prefix=prefix,
+        expire_s=_parse_age(expire, "--expire"), noncurrent_s=_parse_age(history, "--history"),
+        noncurrent_keep=keep or 0, larger_than=_parse_size(larger_than, "--larger-than"),
+        smaller_than=_parse_size(smaller_than, "--smaller-than"),
+    )  # fmt: skip
+    if dry_run:
+        found = connection.run_with_client(lambda client: client.lifecycle_preview(path, [rule]))
+        output.result(found, f"This rule would now delete {_amounts(found)}", *(f"  {one}" for one in found.examples))
+        return
+
+    async def work(client: AsyncClient) -> Lifecycle:
+        while True:
+            present = await client.lifecycle(path)
+            rules = {one.id: one for one in present.rules} | {rule.id: rule}
+            with suppress(PreconditionFailed):
+                return await client.set_lifecycle(path, list(rules.values()), if_version=present.version)
+
+    changed = connection.run_with_client(work)
+    output.result(changed, *_rule_table([changed]))
+
+
+@app.command("list")
+@connection.with_client_options
+def list_rules(
+    path: Annotated[str, store_paths.path_argument(help="Show only the rules that affect this directory.")] = "/",
+) -> None:
+    """List lifecycle rules, with the result of the last pass over each directory and what is overdue."""
+    from raftfs.paths import is_inside, normalize
+
+    async def work(client: AsyncClient) -> tuple[list[Lifecycle], list[str]]:
+        top = normalize(path)
+        found = [one for one in await client.lifecycle_list() if is_inside(one.path, top) or is_inside(top, one.path)]
+        return found, [f"{one.path}: {await _status(client, one)}" for one in found]
+
+    found, statuses = connection.run_with_client(work)
+    output.result({"directories": found}, *([*_rule_table(found), "", *statuses] if found else []))
+
+
+@app.command("remove")
+@connection.with_client_options
+def remove_rule(
+    path: _Directory,
+    id_: Annotated[
+        str | None,
+        typer.Option("--id", metavar="ID", help="The rule to remove. Default: all of the directory's rules."),
+    ] = None,
+    dry_run: _DryRun = False,
+) -> None:
+    """Remove lifecycle rules from a directory. They delete nothing after this command has returned."""
+
+    async def work(client: AsyncClient) -> list[str]:
+        while True:
+            present = await client.lifecycle(path)
+            ids = [one.id for one in present.rules if id_ in (None, one.id)]
+            if not ids:
+                what = "lifecycle rules" if id_ is None else f"lifecycle rule {id_!r}"
+                raise NotFound(f"{present.path} has no {what}; `raftfs rule list` shows all rules")
+            with suppress(PreconditionFailed):
+                if not dry_run:
+                    others = [one for one in present.rules if one.id not in ids]
+                    await client.set_lifecycle(path, others, if_version=present.version)
+                return ids
+
+    ids = connection.run_with_client(work)
+    verb = "Would remove" if dry_run else "Removed"
+    output.result({"removed": ids, "dry_run": dry_run}, *(f"{verb} rule {one} from {path}" for one in ids))
+
+
+def _parse_age(text: str | None, option: str) -> int | None:
+    if text is None:
+        return None
+    if not (found := parse_duration(text)) or found > limits.LIFECYCLE_AGE_S_MAX:
+        raise typer.BadParameter(f"{text!r} is not an age such as 90m, 12h or 7d", param_hint=option)
+    return found
+
+
+def _parse_size(text: str | None, option: str) -> int | None:
+    if text is None:
+        return None
+    if (found := parse_size(text)) is None:
+        raise typer.BadParameter(f"{text!r} is not a size such as 500000 or 10M", param_hint=option)
+    return found
+
+
+def _rule_table(directories: list[Lifecycle]) -> list[str]:
+    rows = [
+        (one.path, rule.id + ("" if rule.enabled else " (disabled)"), _filter(rule), _expiration(rule), _history(rule))
+        for one in directories
+        for rule in one.rules
+    ]
+    return output.format_table(("PATH", "ID", "FILTER", "EXPIRE", "HISTORY"), rows)
+
+
+def _filter(rule: LifecycleRule) -> str:
+    parts = [f"{rule.prefix}*", *(f"{key}={value}" for key, value in rule.tags.items())]
+    bounds = ((">", rule.larger_than), ("<", rule.smaller_than))
+    return " ".join(parts + [f"{sign}{output.human_bytes(size)}" for sign, size in bounds if size is not None])
+
+
+def _expiration(rule: LifecycleRule) -> str:
+    parts = [] if rule.expire_s is None else [format_duration(rule.expire_s)]
+    if rule.expire_at_ms is not None:
+        parts.append(f"from {datetime.fromtimestamp(rule.expire_at_ms / 1000, UTC):%Y-%m-%d %H:%M} UTC")
+    return ", ".join(parts) or "never"
+
+
+def _history(rule: LifecycleRule) -> str:
+    parts = [] if rule.noncurrent_s is None else [format_duration(rule.noncurrent_s)]
+    return ", ".join(parts + [f"keep {rule.noncurrent_keep}"] * bool(rule.noncurrent_keep)) or "default"
+
+
+def _amounts(found: LifecyclePreview | LifecyclePass) -> str:
+    return (
+        f"{plural(found.files, 'file')} ({output.human_bytes(found.file_bytes)}) and "
+        f"{plural(found.versions, 'old version')} ({output.human_bytes(found.version_bytes)})"
+    )
+
+
+async def _status(client: AsyncClient, lifecycle: Lifecycle) -> str:
+    text = "no pass has finished yet"
+    if (last := lifecycle.last_pass) is not None:
+        text = f"the last pass, at {output.local_time(last.finished_ms)}, deleted {_amounts(last)}"
+        text += f"; object lock retains {plural(last.locked, 'more version')}" if last.locked else ""
+    if not lifecycle.overdue_s:
+        return text
+    text += f"; OVERDUE by {timedelta(seconds=lifecycle.overdue_s)}"
+    with suppress(RaftfsError):  # for example, if there is no leader
+        due = await client.lifecycle_preview(lifecycle.path, lifecycle.rules, pages_max=_OVERDUE_PAGES_MAX)
+        text += f", with {'' if due.next is None else 'at least '}{_amounts(due)} to delete"
+    return f"{text}. Run `raftfs doctor`"

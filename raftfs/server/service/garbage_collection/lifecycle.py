@@ -1,0 +1,110 @@
+"""Runs the passes of lifecycle rules on the leader. The schedule is in the replicated state, so a new leader only
+repeats the passes that were in progress."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import Counter
+from collections.abc import Awaitable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import TypeVar
+
+from raftfs import limits
+from raftfs.errors import Overloaded, PreconditionFailed, StorageFull
+from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.garbage_collection.collector import RetentionEnforcer
+from raftfs.server.service.proposals import Proposer
+from raftfs.server.state.commands import Expire, SourceFile
+from raftfs.server.state.lifecycle.scan import scan_stored_rules
+from raftfs.server.state.lifecycle.table import list_due_passes
+from raftfs.server.state.lifecycle_records import PassTotals
+
+_log = logging.getLogger(__name__)
+T = TypeVar("T")
+
+
+@dataclass
+class _Pass:
+    """A pass in progress. ``after``: the last key that it has handled. ``totals``: by field of ``PassTotals``.
+    ``blocked``: why some expired files could not be deleted. ``resume_s``: the monotonic end of a pause."""
+
+    path: str
+    version: int
+    after: str = ""
+    totals: Counter[str] = field(default_factory=Counter)
+    blocked: str = ""
+    resume_s: float = 0.0
+
+
+class LifecycleWorker:
+    def __init__(self, context: ServiceContext, proposer: Proposer, retention: RetentionEnforcer) -> None:
+        self._reader, self._housekeeping, self._proposer = context.reader, context.housekeeping, proposer
+        self._clock, self._clocks, self._retention = context.clock, context.consensus.clocks, retention
+        self._passes: list[_Pass] = []
+
+    async def run_round(self) -> None:
+        """Advance the due passes in turn, so that a large directory does not hold up the others. After an error, the
+        next round repeats the page."""
+        while passes := self._runnable_passes():
+            for one in passes:
+                with suppress(PreconditionFailed):  # the rules have changed, so the pass is no longer due
+                    await self._run_page(one)
+
+    def _runnable_passes(self) -> list[_Pass]:
+        due = []
+        if self._retention.may_delete_by_age:
+            due = self._reader.run_query(list_due_passes, self._clocks.time_ms(), limits.LIFECYCLE_PASSES_MAX)
+        known = {one.version: one for one in self._passes}
+        self._passes = [known.get(version) or _Pass(path, version) for path, version in due]
+        return [one for one in self._passes if one.resume_s <= self._clock.monotonic()]
+
+    async def _run_page(self, one: _Pass) -> None:
+        if not self._retention.may_delete_by_age:
+            return
+        arguments = (one.path, one.after, self._clocks.time_ms())
+        page = await self._paced(
+            self._housekeeping.call(lambda reader: reader.run_query(scan_stored_rules, *arguments))
+        )
+        await self._delete_versions(one, page.histories)
+        await self._expire_files(one, page.files)
+        one.totals["locked"] += page.locked
+        one.after = page.next or ""
+        if page.next is not None:
+            return
+        if one.blocked:  # the pass stays due, and so becomes overdue
+            _log.warning("cannot delete the expired files in %s: %s", one.path, one.blocked)
+            one.blocked, one.resume_s = "", self._clock.monotonic() + limits.LIFECYCLE_RETRY_S
+            del one.totals["locked"]
+            return
+        self._passes.remove(one)
+        await self._proposer.propose(Expire(one.path, one.version, totals=PassTotals(**one.totals)))
+
+    async def _delete_versions(self, one: _Pass, histories: list[str]) -> None:
+        if histories:
+            await self._retention.holds.update_hold_snapshots(will_prune=True)
+        while histories:
+            command = Expire(one.path, one.version, histories=histories[: limits.LIFECYCLE_BATCH_PATHS_MAX])
+            result = await self._paced(self._proposer.propose(command))
+            one.totals.update(
+                versions=len(result.operations), version_bytes=sum(each.size for each in result.operations)
+            )
+            histories = histories[result.pruned :]
+
+    async def _expire_files(self, one: _Pass, files: list[SourceFile]) -> None:
+        for first in range(0, len(files), limits.LIFECYCLE_BATCH_PATHS_MAX):
+            command = Expire(one.path, one.version, files[first : first + limits.LIFECYCLE_BATCH_PATHS_MAX])
+            try:
+                result = await self._paced(self._proposer.propose(command))
+            except (StorageFull, Overloaded) as error:  # continue with the versions, whose deletion frees space
+                one.blocked = error.detail
+                return
+            one.totals.update(files=len(result.operations), file_bytes=sum(each.size for each in result.operations))
+
+    async def _paced(self, work: Awaitable[T]) -> T:
+        """Await ``work``, then pause so that requests get most of the time."""
+        started_s = self._clock.monotonic()
+        result = await work
+        await asyncio.sleep(limits.PRUNE_REST_TIMES * (self._clock.monotonic() - started_s))
+        return result

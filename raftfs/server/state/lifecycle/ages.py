@@ -1,0 +1,88 @@
+"""Measures ages for lifecycle rules. Where a time is uncertain, the age is too low, never too high.
+
+Two tables are filled, and only while rules exist. ``lifecycle_step`` has the intervals that the cluster time skipped,
+which do not count towards any age. ``lifecycle_hour`` dates a revision every hour: names have a revision but no time,
+and the events that could date them are pruned long before most rules apply.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from typing import Final
+
+from raftfs import paths
+from raftfs.server.state.commands import ClockStep, SetLifecycle
+from raftfs.server.state.formats import COMMANDS_SINCE
+from raftfs.server.state.storage.schema import ROOT_INODE, StateMeta
+
+LIFECYCLE_SINCE: Final = COMMANDS_SINCE[SetLifecycle]
+
+
+class Ages:
+    def __init__(self, db: sqlite3.Connection, now_ms: int) -> None:
+        self._db, self._now_ms = db, now_ms
+        self._steps = db.execute("SELECT from_ms, until_ms FROM lifecycle_step").fetchall()
+
+    def has_passed(self, start_ms: int, end_ms: int) -> bool:
+        """Return True if a period is over, after extending it by the clock steps since its start."""
+        return end_ms <= self._now_ms and end_ms <= self._now_ms - sum(
+            until_ms - max(from_ms, start_ms) for from_ms, until_ms in self._steps if until_ms > start_ms
+        )
+
+    def time_of_revision(self, revision: int) -> int:
+        """Return the earliest time at which the revision is known to have existed."""
+        found = self._db.execute(
+            "SELECT (SELECT time_ms FROM event WHERE revision >= :at ORDER BY revision LIMIT 1),"
+            " (SELECT time_ms FROM lifecycle_hour WHERE revision >= :at ORDER BY revision LIMIT 1)",
+            {"at": revision},
+        ).fetchone()
+        return min((one for one in found if one is not None), default=self._now_ms)
+
+
+def arrival_revision(db: sqlite3.Connection, path: str) -> int | None:
+    """Return the revision at which the entry at a path was created, moved or restored there, by itself or with a
+    directory. Return None if there is no entry."""
+    inode, arrived = ROOT_INODE, 0
+    for name in paths.components(path):
+        row = db.execute("SELECT inode, rev_from FROM dirent WHERE parent = ? AND name = ?", (inode, name)).fetchone()
+        if row is None:
+            return None
+        inode, arrived = row[0], max(arrived, row[1])
+    return arrived
+
+
+def date_current_revision(db: sqlite3.Connection, meta: StateMeta) -> None:
+    last = db.execute("SELECT time_ms FROM lifecycle_hour ORDER BY revision DESC LIMIT 1").fetchone()
+    if last is None or meta.clock_ms >= last[0] + meta.rules.lifecycle_interval_ms_max:
+        db.execute("INSERT OR IGNORE INTO lifecycle_hour VALUES (?, ?)", (meta.revision, meta.clock_ms))
+
+
+def record_skipped_time(db: sqlite3.Connection, meta: StateMeta, time_ms: int, step: ClockStep | None) -> None:
+    """Record the step, if any, by which the state's time is about to advance to ``time_ms``. A leader can fail before
+    it reports a step, so a gap that regular passes would not have left counts as one, too."""
+    if time_ms - meta.clock_ms > 2 * meta.rules.lifecycle_interval_ms_max:
+        skipped = meta.clock_ms, time_ms
+    elif step is not None and meta.clock_ms <= step.from_ms:
+        skipped = step.from_ms, step.from_ms + step.length_ms
+    else:
+        return
+    if meta.format >= LIFECYCLE_SINCE and db.execute("SELECT 1 FROM lifecycle LIMIT 1").fetchone():
+        db.execute("INSERT INTO lifecycle_step VALUES (NULL, ?, ?)", skipped)
+        db.execute(
+            "DELETE FROM lifecycle_step WHERE id <= (SELECT max(id) FROM lifecycle_step) - ?",
+            (meta.rules.lifecycle_clock_steps_max,),
+        )
+
+
+def rewind_lifecycle_times(db: sqlite3.Connection, meta: StateMeta, now_ms: int) -> None:
+    """Clamp all times to ``now_ms``, to which ``SetClock`` rewinds the state's time."""
+    if meta.format < LIFECYCLE_SINCE:
+        return
+    for statement in (
+        "DELETE FROM lifecycle_step WHERE from_ms >= :now",
+        "UPDATE lifecycle_step SET until_ms = :now WHERE until_ms > :now",
+        "UPDATE lifecycle_hour SET time_ms = :now WHERE time_ms > :now",
+        "UPDATE lifecycle SET set_ms = min(set_ms, :now), passed_ms = min(passed_ms, :now),"
+        " late_ms = late_ms - due_ms + :now, due_ms = :now WHERE due_ms > :now",
+    ):
+        db.execute(statement, {"now": now_ms})

@@ -1,0 +1,141 @@
+"""``Expire``: deletes the files and noncurrent versions that the leader has nominated, if they are still due.
+
+A file is deleted by an ordinary ``Remove``. A version is deleted as pruning would delete it. Unlike ``Forget``, this
+never makes an older version current, and requests no secure erasure, which scans whole tables for each batch.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from raftfs import paths
+from raftfs.server.state.commands import AppliedOperation, Code, Command, Expire, Remove, Result, SourceFile
+from raftfs.server.state.files.quotas import Usage
+from raftfs.server.state.files.snapshots import load_pinned_read_revision
+from raftfs.server.state.files.tree import FileTree
+from raftfs.server.state.lifecycle.selection import Selection
+from raftfs.server.state.lifecycle.table import LifecycleTable, lifecycle_version, load_lifecycle
+from raftfs.server.state.lifecycle_records import Lifecycle
+from raftfs.server.state.queries.path_history import VersionSpan
+from raftfs.server.state.queries.removed_names import find_removed_name
+from raftfs.server.state.rejections import Rejected, check_path, check_range
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.batch_insert import InsertBuffer
+from raftfs.server.state.storage.forgotten import add_forgotten_version
+from raftfs.server.state.storage.namespace import VersionRow
+from raftfs.server.state.storage.revision_spans import first_revision_of_command
+
+
+class Expirer:
+    """``execute`` applies a command with all its checks and events, and returns its result even if it is rejected."""
+
+    def __init__(
+        self, tree: FileTree, rows: InsertBuffer, table: LifecycleTable, execute: Callable[[Command], Result]
+    ) -> None:
+        self._tree, self._rows, self._table, self._execute = tree, rows, table, execute
+        self._db, self._meta = tree.db, tree.meta
+
+    def expire(self, command: Expire) -> Result:
+        meta, nominated = self._meta, [*(one.path for one in command.files), *command.histories]
+        check_range("number of paths", len(nominated), 0, meta.rules.prune_rows_max)
+        for path in (command.path, *nominated):
+            check_path(path, meta.rules)
+        lifecycle = load_lifecycle(self._db, command.path)
+        if lifecycle is None and not nominated:
+            self._table.delete_ended(command.path)
+            return Result(Code.OK, meta.revision)
+        if lifecycle is None or not self._is_same_version(lifecycle, command):
+            raise Rejected(Code.PRECONDITION_FAILED, f"the lifecycle rules of {command.path} have changed")
+        if nominated and load_pinned_read_revision(self._db) is not None:
+            raise Rejected(Code.CATCHING_UP, "this standby cluster is applying a large replicated change: try again")
+        selection = Selection(self._db, lifecycle, meta)
+        files = [one for one in command.files if self._is_due(one, selection)]
+        done, finished = self._delete_versions(command.histories, selection)
+        done += self._remove_files(files, selection)
+        if command.totals is not None:
+            self._table.finish_pass(lifecycle, command.totals)
+        return Result(Code.OK, meta.revision, pruned=finished, operations=done)
+
+    def _is_same_version(self, lifecycle: Lifecycle, command: Expire) -> bool:
+        return lifecycle.version == command.version
+
+    def _is_due(self, file: SourceFile, selection: Selection) -> bool:
+        found = namespace.find(self._db, file.path)
+        if found is None or found.is_directory or found.rev_from != file.revision:
+            return False
+        return selection.is_file_due(file.path, found)
+
+    def _remove_files(self, files: Sequence[SourceFile], selection: Selection) -> list[AppliedOperation]:
+        self._rows.prefetcher.expect_paths(one.path for one in files)
+        removed = [stat for one in files if (stat := self._execute(Remove(one.path, "file")).stat) is not None]
+        self._rows.flush()
+        budget = self._meta.rules.copy_entries_max  # names to look up; only absurdly deep paths use it up
+        for parent in sorted({paths.split(stat.path)[0] for stat in removed}, reverse=True):
+            for directory in (parent, *paths.ancestors(parent)):
+                if budget <= 0 or not self._is_disposable(directory, selection):
+                    break
+                budget -= directory.count("/")
+                self._execute(Remove(directory, "directory"))
+        return [AppliedOperation(Code.OK, False, stat.inode, stat.size, stat.revision) for stat in removed]
+
+    def _is_disposable(self, path: str, selection: Selection) -> bool:
+        """Return True for an empty directory with no settings of its own, which S3 clients would see as a key."""
+        found = namespace.find(self._db, path)
+        return (
+            found is not None
+            and found.metadata is None
+            and namespace.is_directory_empty(self._db, found.inode)
+            and not lifecycle_version(self._db, path)
+            and not self._db.execute("SELECT 1 FROM quota WHERE inode = ?", (found.inode,)).fetchone()
+            and not selection.is_replicated(path)
+        )
+
+    def _delete_versions(self, histories: Sequence[str], selection: Selection) -> tuple[list[AppliedOperation], int]:
+        """Delete a bounded number of versions. Return them, and the number of leading paths that have no more."""
+        done, scanned, bounds = list[AppliedOperation](), 0, self._meta.rules
+        before = self._meta.revision
+        for finished, path in enumerate(histories):
+            if scanned >= bounds.undelete_rows_max:
+                return done, finished
+            due = selection.examine_history(path)
+            scanned += due.scanned
+            for span in due.versions:
+                if len(done) >= bounds.prune_rows_max:
+                    return done, finished
+                self._delete_version(path, span, before)
+                done.append(AppliedOperation(Code.OK, False, span.version.inode, span.version.size, span.revision))
+            for revision in due.markers:
+                add_forgotten_version(self._db, path, revision, revision)
+        return done, len(histories)
+
+    def _delete_version(self, path: str, span: VersionSpan, before: int) -> None:
+        assert span.until is not None, "it is noncurrent"
+        # Earlier versions from the same command were never readable, so no history lists them.
+        rows = self._db.execute(
+            "SELECT inode, rev_from, content FROM version_past WHERE inode = ? AND rev_from BETWEEN ? AND ?",
+            (span.version.inode, first_revision_of_command(self._db, span.revision), span.revision),
+        ).fetchall()
+        for inode, revision, content in rows:
+            self._db.execute("DELETE FROM version_past WHERE inode = ? AND rev_from = ?", (inode, revision))
+            self._tree.contents.release(content)
+        if span.revision not in (row[1] for row in rows):
+            self._delete_removed_file(path, span.version, span.until, before)
+        self._db.execute("UPDATE pruning SET whole = max(whole, ?)", (span.until,))
+
+    def _delete_removed_file(self, path: str, version: VersionRow, removed_at: int, before: int) -> None:
+        """Delete the last version of a deleted file, which is still among the live rows."""
+        found = find_removed_name(self._db, path, removed_at)
+        assert found is not None, "the selection has checked it"
+        if found.directories:
+            # The name must not reappear if its directory is restored. It ends at a new revision rather than with the
+            # directory, because pruning handles all rows of one revision in a single step.
+            revision = self._meta.allocate_revision() if self._meta.revision == before else self._meta.revision
+            namespace.retire_name(self._db, found.parent, found.name, revision, self._meta.clock_ms, moved=True)
+            self._tree.quotas.add_usage_to_directories(found.directories, Usage(-1, -version.size))
+        else:
+            self._db.execute(
+                "UPDATE dirent_past SET gone = 0 WHERE parent = ? AND name = ? AND rev_to = ?",
+                (found.parent, found.name, removed_at),
+            )
+        self._db.execute("DELETE FROM version WHERE inode = ?", (version.inode,))
+        self._tree.contents.release(version.content)

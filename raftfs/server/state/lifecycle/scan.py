@@ -1,0 +1,93 @@
+"""Searches a directory for what its lifecycle rules delete, one bounded page per read transaction. There is no index by
+age, because every write would pay for it."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+
+from raftfs import limits, paths
+from raftfs.errors import InvalidRequest
+from raftfs.server.state.commands import SourceFile
+from raftfs.server.state.lifecycle.selection import Selection
+from raftfs.server.state.lifecycle.table import check_rules, load_lifecycle
+from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule
+from raftfs.server.state.queries.key_history import walk_historical_keys
+from raftfs.server.state.rejections import Rejected
+from raftfs.server.state.storage.schema import load_meta
+from raftfs.server.state.storage.steady_time import load_steady_ms
+
+
+@dataclass
+class DuePage:
+    """The ``files`` that have expired, and the paths whose ``histories`` have something to delete. ``next``: the key
+    after which the next page starts; None at the end."""
+
+    files: list[SourceFile] = field(default_factory=list)
+    file_bytes: int = 0
+    histories: list[str] = field(default_factory=list)
+    versions: int = 0
+    version_bytes: int = 0
+    locked: int = 0
+    next: str | None = None
+
+
+def scan_stored_rules(db: sqlite3.Connection, path: str, after: str, now_ms: int) -> DuePage:
+    lifecycle = load_lifecycle(db, path)
+    return DuePage() if lifecycle is None else _scan(db, lifecycle, after, now_ms)
+
+
+def scan_proposed_rules(
+    db: sqlite3.Connection, path: str, rules: list[LifecycleRule], after: str, now_ms: int
+) -> DuePage:
+    """Scan as the first pass would if ``rules`` were set now. Raises InvalidRequest."""
+    meta, present = load_meta(db), load_lifecycle(db, path)
+    try:
+        check_rules(rules, meta.rules)
+    except Rejected as rejection:
+        raise InvalidRequest(rejection.detail) from None
+    return _scan(
+        db, Lifecycle(path, 0, rules, meta.revision if present is None else present.since, now_ms), after, now_ms
+    )
+
+
+def _scan(db: sqlite3.Connection, lifecycle: Lifecycle, after: str, now_ms: int) -> DuePage:
+    meta, page, scanned = load_meta(db), DuePage(), 0
+    meta.clock_ms, meta.steady_ms = now_ms, load_steady_ms(db, now_ms, meta.rules)
+    selection = Selection(db, lifecycle, meta)
+    for number, key in enumerate(_keys(db, lifecycle.path, lifecycle.rules, after)):
+        if number >= limits.LIFECYCLE_PAGE_FILES_MAX or scanned >= limits.LIFECYCLE_PAGE_ROWS_MAX:
+            page.next = after
+            break
+        after, path = key, paths.join(lifecycle.path, key)
+        if key.endswith("/") or len(path.encode()) > meta.rules.path_bytes_max:  # no command can name such a file
+            continue
+        due = selection.examine_history(path)
+        scanned += due.scanned
+        page.locked += due.locked
+        if due.current is not None and selection.is_file_due(path, due.current):
+            page.files.append(SourceFile(path, due.current.rev_from))
+            page.file_bytes += due.current.size
+        if due.versions or due.markers:
+            page.histories.append(path)
+            page.versions += len(due.versions)
+            page.version_bytes += sum(span.version.size for span in due.versions)
+    return page
+
+
+def _keys(db: sqlite3.Connection, path: str, rules: Sequence[LifecycleRule], after: str) -> Iterator[str]:
+    """Yield the present and past keys after ``after`` that have the prefix of an enabled rule, in order."""
+    last = None
+    for prefix in sorted({rule.prefix for rule in rules if rule.enabled}):
+        if last is not None and prefix.startswith(last):
+            continue
+        last = prefix
+        if after > prefix and not after.startswith(prefix):
+            continue
+        directory, slash, name = prefix.rpartition("/")
+        base = directory + slash
+        if base != "/":
+            top = paths.join(path, directory) if directory else path
+            start = after[len(base) :] if after.startswith(prefix) else ""
+            yield from (base + key for key, _ in walk_historical_keys(db, top, name, start))

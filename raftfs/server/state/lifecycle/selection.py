@@ -1,0 +1,164 @@
+"""Decides which files and which noncurrent versions a directory's lifecycle rules delete at a given time."""
+
+from __future__ import annotations
+
+import sqlite3
+from bisect import bisect_left
+from itertools import islice
+from typing import Final, NamedTuple
+
+from raftfs import paths
+from raftfs.lifecycle_rules import end_of_age_ms, matches
+from raftfs.server.state.files.standby import are_standby_paths_read_only, load_standby_marker, read_only_reason
+from raftfs.server.state.lifecycle.ages import Ages, arrival_revision
+from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule
+from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan
+from raftfs.server.state.queries.removed_names import find_removed_name
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.locked_versions import has_locked_versions, is_version_locked, origin_of
+from raftfs.server.state.storage.namespace import VersionRow
+from raftfs.server.state.storage.schema import ROOT_INODE, StateMeta
+
+_VERSIONING_KEY: Final = "s3:versioning"
+
+
+class DueHistory(NamedTuple):
+    """The ``versions`` of a path that are due, oldest first, and the revisions of the delete ``markers`` that are due
+    once those are deleted. ``locked``: the versions that object lock retains. ``scanned``: the rows read."""
+
+    current: VersionRow | None
+    versions: list[VersionSpan]
+    markers: list[int]
+    locked: int
+    scanned: int
+
+
+class Selection:
+    """Valid for one read transaction or one command."""
+
+    def __init__(self, db: sqlite3.Connection, lifecycle: Lifecycle, meta: StateMeta) -> None:
+        self._db, self._lifecycle, self._meta, self._bounds = db, lifecycle, meta, meta.rules
+        self._ages, self._history = Ages(db, meta.clock_ms), PathHistory(db, meta.revision)
+        self._has_locks = has_locked_versions(db)
+        self._snapshots = [row[0] for row in db.execute("SELECT revision FROM snapshot ORDER BY revision")]
+        stored = load_standby_marker(db)
+        self._standby = stored.marker if stored and are_standby_paths_read_only(db, stored.marker) else None
+        self._versioned: dict[str, bool] = {}
+
+    def is_file_due(self, path: str, version: VersionRow) -> bool:
+        """Return True if the current file at a path has expired."""
+        rules = [rule for rule in self._matching_rules(path, version) if self._has_expired(rule, version.modified_ms)]
+        if not rules or self.is_replicated(path):
+            return False
+        arrived = arrival_revision(self._db, path) or 0
+        if arrived <= max(origin_of(version), self._lifecycle.since):
+            return True
+        arrived_ms = self._ages.time_of_revision(arrived)
+        return any(self._has_expired(rule, arrived_ms) for rule in rules)
+
+    def is_replicated(self, path: str) -> bool:
+        return self._standby is not None and read_only_reason(self._standby, path) is not None
+
+    def examine_history(self, path: str) -> DueHistory:
+        rows = list(islice(self._history.iter_versions_and_deletions(path), self._bounds.undelete_rows_max))
+        items = [one for one in rows if isinstance(one, Removal) or (isinstance(one, VersionSpan) and one.is_file)]
+        current, versions, markers, locked = None, list[VersionSpan](), list[int](), 0
+        ranks = dict[int, int]()  # revision of a content → 0 if it is current, 1 for the newest noncurrent one, ...
+        noncurrent = 0
+        for one in items:
+            if isinstance(one, Removal):
+                markers.append(one.revision)
+                continue
+            written = origin_of(one.version)
+            if one.until is None:
+                current, ranks[written] = one.version, 0
+                continue
+            if written not in ranks:
+                ranks[written] = noncurrent = noncurrent + 1
+            if self._is_version_due(path, one, ranks[written]):
+                if self._is_locked(path, written):
+                    locked += 1
+                elif self._is_deletable(path, one):
+                    versions.append(one)
+                    continue
+            markers.clear()  # they hide a version that stays
+        if len(rows) == self._bounds.undelete_rows_max:
+            markers.clear()
+        elif markers:
+            markers = self._due_markers(path, markers, items[0])
+        return DueHistory(current, versions[::-1], markers, locked, len(rows))
+
+    def _matching_rules(self, path: str, version: VersionRow) -> list[LifecycleRule]:
+        if path == self._lifecycle.path or not paths.is_inside(path, self._lifecycle.path):
+            return []
+        key, metadata = paths.relative_to(path, self._lifecycle.path), namespace.decode_metadata(version.metadata)[0]
+        return [rule for rule in self._lifecycle.rules if matches(rule, key, version.size, metadata)]
+
+    def _has_expired(self, rule: LifecycleRule, written_ms: int) -> bool:
+        if rule.expire_at_ms is not None and self._ages.has_passed(self._lifecycle.set_ms, rule.expire_at_ms):
+            return True
+        return rule.expire_s is not None and self._ages.has_passed(written_ms, end_of_age_ms(rule.expire_s, written_ms))
+
+    def _is_version_due(self, path: str, span: VersionSpan, rank: int) -> bool:
+        assert span.ended_ms is not None, "it is noncurrent"
+        for rule in self._matching_rules(path, span.version):
+            if rule.noncurrent_keep and rank <= rule.noncurrent_keep:
+                continue
+            if rule.noncurrent_s is not None or rule.noncurrent_keep:
+                age_s = rule.noncurrent_s or 0
+            elif self._has_expired(rule, span.version.modified_ms) and not self._is_versioned(paths.split(path)[0]):
+                age_s = self._bounds.lifecycle_expired_history_s
+            else:
+                continue
+            if self._ages.has_passed(span.ended_ms, span.ended_ms + age_s * 1000):
+                return True
+        return False
+
+    def _is_deletable(self, path: str, span: VersionSpan) -> bool:
+        """Return False if a snapshot includes the version, or if it lived on after a rename or an undelete."""
+        assert span.until is not None, "it is noncurrent"
+        at = bisect_left(self._snapshots, span.revision)
+        if at < len(self._snapshots) and self._snapshots[at] < span.until:
+            return False
+        row = self._db.execute(
+            "SELECT rev_to FROM version_past WHERE inode = ?1 AND rev_from = ?2 UNION ALL"
+            " SELECT NULL FROM version WHERE inode = ?1 AND rev_from = ?2",
+            (span.version.inode, span.revision),
+        ).fetchone()
+        if row is None:  # only an ended object lock still has it, and pruning deletes that
+            return False
+        return find_removed_name(self._db, path, span.until) is not None if row[0] is None else row[0] == span.until
+
+    def _is_locked(self, path: str, origin: int) -> bool:
+        return self._has_locks and is_version_locked(self._db, path, origin, self._meta.clock_ms, self._meta.steady_ms)
+
+    def _due_markers(self, path: str, markers: list[int], newest: Removal | VersionSpan) -> list[int]:
+        """Choose among delete markers that hide no version. Only S3 shows them, so outside versioned buckets they are
+        left to pruning, unless a rule asks otherwise."""
+        if not paths.is_inside(path, self._lifecycle.path):
+            return []
+        key = paths.relative_to(path, self._lifecycle.path)
+        rules = [rule for rule in self._lifecycle.rules if matches(rule, key, 0, {})]
+        if any(rule.expire_delete_markers for rule in rules):
+            return markers
+        if not self._is_versioned(paths.split(path)[0]):
+            return []
+        has_noncurrent = any(rule.noncurrent_s or rule.noncurrent_keep for rule in rules)
+        is_old = isinstance(newest, Removal) and any(self._has_expired(rule, newest.removed_ms) for rule in rules)
+        return [revision for revision in markers if (is_old if revision == newest.revision else has_noncurrent)]
+
+    def _is_versioned(self, directory: str) -> bool:
+        """Return True if the directory is in a bucket whose S3 versioning is enabled or suspended."""
+        if directory not in self._versioned:
+            version, is_versioned = namespace.current_version(self._db, ROOT_INODE), False
+            for name in paths.components(directory):
+                is_versioned |= _has_versioning(version)
+                if (inode := namespace.lookup_inode(self._db, version.inode, name)) is None:
+                    break
+                version = namespace.current_version(self._db, inode)
+            self._versioned[directory] = is_versioned or _has_versioning(version)
+        return self._versioned[directory]
+
+
+def _has_versioning(directory: VersionRow) -> bool:
+    return _VERSIONING_KEY in namespace.decode_metadata(directory.metadata)[0]

@@ -1,0 +1,163 @@
+"""The ``lifecycle`` table: the rules of each directory, and the schedule of its passes.
+
+Rules end when their directory leaves its path. Deleting and renaming do not look at this table, so such a row stays
+until its next pass is due. It is recognized by a name on its path that is newer than the row.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+from typing import Any, Final
+
+import msgspec
+
+from raftfs.server.state.commands import Code, Result, SetLifecycle
+from raftfs.server.state.files.tree import require_existing
+from raftfs.server.state.history.settings import load_settings
+from raftfs.server.state.lifecycle.ages import LIFECYCLE_SINCE, arrival_revision, date_current_revision
+from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule, PassTotals
+from raftfs.server.state.rejections import Rejected, check_path, check_range
+from raftfs.server.state.rules import Rules
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.schema import StateMeta
+
+_encode: Final = msgspec.msgpack.Encoder(order="deterministic").encode
+_decode_rules: Final = msgspec.msgpack.Decoder(list[LifecycleRule]).decode
+_decode_totals: Final = msgspec.msgpack.Decoder(PassTotals).decode
+
+
+def _rows_in_effect(db: sqlite3.Connection, columns: str, clauses: str, *values: object) -> Iterator[Any]:
+    """Yield (path, *columns) for the rows whose directory is still at its path."""
+    if not _has_table(db):
+        return
+    with closing(db.execute(f"SELECT since, path, {columns} FROM lifecycle WHERE {clauses}", values)) as rows:
+        for since, path, *others in rows:
+            if (arrived := arrival_revision(db, path)) is not None and arrived <= since:
+                yield path, *others
+
+
+def _has_table(db: sqlite3.Connection) -> bool:
+    return bool(db.execute("PRAGMA user_version").fetchone()[0] >= LIFECYCLE_SINCE)
+
+
+def load_lifecycle(db: sqlite3.Connection, path: str) -> Lifecycle | None:
+    columns = "version, rules, totals, since, set_ms, due_ms, late_ms, passed_ms"
+    for _, version, rules, totals, *times in list(_rows_in_effect(db, columns, "path = ?", path)):
+        since, set_ms, due_ms, late_ms, passed_ms = times
+        return Lifecycle(
+            path, version, _decode_rules(rules), since, set_ms, due_ms, late_ms, passed_ms,
+            totals and _decode_totals(totals),
+        )  # fmt: skip
+    return None
+
+
+def lifecycle_version(db: sqlite3.Connection, path: str) -> int:
+    """Return the version of a directory's rules; 0 if it has none."""
+    return int(dict(_rows_in_effect(db, "version", "path = ?", path)).get(path, 0))
+
+
+def list_lifecycle_paths(db: sqlite3.Connection, after: str) -> list[str]:
+    return [path for path, _ in _rows_in_effect(db, "version", "path > ? ORDER BY path", after)]
+
+
+def longest_overdue_ms(db: sqlite3.Connection, now_ms: int) -> int:
+    for _, late_ms in _rows_in_effect(db, "late_ms", "due_ms < ?1 AND late_ms < ?1 ORDER BY late_ms", now_ms):
+        return int(now_ms - late_ms)
+    return 0
+
+
+def list_due_passes(db: sqlite3.Connection, now_ms: int, limit: int) -> list[tuple[str, int]]:
+    """Return (path, version) of the rows whose pass is due, even if their directory is gone."""
+    query = "SELECT path, version FROM lifecycle WHERE due_ms <= ? ORDER BY due_ms LIMIT ?"
+    return db.execute(query, (now_ms, limit)).fetchall() if _has_table(db) else []
+
+
+class LifecycleTable:
+    """Applies ``SetLifecycle``, which does not change the tree's revision, and records the ends of passes."""
+
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
+        self._db, self._meta = db, meta
+
+    def set(self, command: SetLifecycle) -> Result:
+        path, meta = command.path, self._meta
+        check_path(path, meta.rules)
+        if not require_existing(path, namespace.find(self._db, path)).is_directory:
+            raise Rejected(Code.NOT_A_DIRECTORY, f"{path} is a file")
+        present = load_lifecycle(self._db, path)
+        version, old_rules = (0, []) if present is None else (present.version, present.rules)
+        if command.if_version not in (None, version):
+            raise Rejected(
+                Code.PRECONDITION_FAILED,
+                f"the lifecycle rules of {path} have version {version}, but {command.if_version} was expected",
+            )
+        if command.rules == old_rules:
+            return Result(Code.OK, meta.revision)
+        check_rules(command.rules, meta.rules)
+        self._require_within_retention([rule for rule in command.rules if rule not in old_rules])
+        others = self._db.execute("SELECT count(*) FROM lifecycle WHERE path != ?", (path,)).fetchone()[0]
+        if command.rules and others >= meta.rules.lifecycle_directories_max:
+            raise Rejected(
+                Code.INVALID,
+                f"{others} directories have lifecycle rules, which is the limit: set rules with prefixes on a common "
+                "parent instead",
+            )
+        self._db.execute("DELETE FROM lifecycle WHERE path = ?", (path,))
+        if command.rules:
+            since = meta.revision if present is None else present.since
+            times = self._schedule(command.rules, meta.clock_ms + meta.rules.lifecycle_first_pass_ms)
+            self._db.execute(
+                "INSERT INTO lifecycle VALUES (NULL, ?, ?, ?, ?, ?, NULL, NULL, ?)",
+                (path, since, meta.clock_ms, *times, _encode(command.rules)),
+            )
+        return Result(Code.OK, meta.revision)
+
+    def _require_within_retention(self, rules: Sequence[LifecycleRule]) -> None:
+        """Reject rules that promise to keep more history than pruning leaves."""
+        settings = load_settings(self._db, self._meta.rules)
+        for rule in rules:
+            for setting, value in (("history_age_s", rule.noncurrent_s), ("history_versions", rule.noncurrent_keep)):
+                if value is not None and value > settings[setting]:
+                    raise Rejected(
+                        Code.INVALID,
+                        f"rule {rule.id!r} keeps more noncurrent versions than the cluster does ({setting} is "
+                        f"{settings[setting]}): shorten the rule, or run `raftfs cluster settings {setting}={value}`",
+                    )
+
+    def finish_pass(self, lifecycle: Lifecycle, totals: PassTotals) -> None:
+        now_ms = self._meta.clock_ms
+        dates = [rule.expire_at_ms for rule in lifecycle.rules if rule.expire_at_ms and rule.expire_at_ms > now_ms]
+        times = self._schedule(lifecycle.rules, min([now_ms + self._interval_ms(lifecycle.rules), *dates]))
+        self._db.execute(
+            "UPDATE lifecycle SET due_ms = ?, late_ms = ?, passed_ms = ?, totals = ? WHERE version = ?",
+            (*times, now_ms, _encode(totals), lifecycle.version),
+        )
+        date_current_revision(self._db, self._meta)
+
+    def delete_ended(self, path: str) -> None:
+        self._db.execute("DELETE FROM lifecycle WHERE path = ?", (path,))
+
+    def _schedule(self, rules: Sequence[LifecycleRule], due_ms: int) -> tuple[int, int]:
+        """Return ``due_ms`` and the time by which that pass should be complete."""
+        return due_ms, due_ms + max(self._interval_ms(rules), self._meta.rules.lifecycle_pass_ms_min)
+
+    def _interval_ms(self, rules: Sequence[LifecycleRule]) -> int:
+        bounds = self._meta.rules
+        ages_s = [age_s for rule in rules if rule.enabled for age_s in (rule.expire_s, rule.noncurrent_s) if age_s]
+        intervals_ms = [age_s * 1000 // bounds.lifecycle_passes_per_age for age_s in ages_s]
+        return max(bounds.lifecycle_interval_ms_min, min([bounds.lifecycle_interval_ms_max, *intervals_ms]))
+
+
+def check_rules(rules: Sequence[LifecycleRule], bounds: Rules) -> None:
+    check_range("number of lifecycle rules", len(rules), 0, bounds.lifecycle_rules_max)
+    ids = set[str]()
+    for rule in rules:
+        if rule.id in ids:
+            raise Rejected(Code.INVALID, f"two lifecycle rules have the id {rule.id!r}")
+        ids.add(rule.id)
+        for name, age_s in (("expire_s", rule.expire_s), ("noncurrent_s", rule.noncurrent_s)):
+            if age_s is not None:
+                check_range(name, age_s, 1, bounds.lifecycle_age_s_max)
+        check_range("expire_at_ms", rule.expire_at_ms or 0, 0, bounds.clock_ms_max)
+        check_range("noncurrent_keep", rule.noncurrent_keep, 0, bounds.settings["history_versions"].high)

@@ -1,0 +1,53 @@
+"""The records of lifecycle rules that commands carry and the state stores."""
+
+from __future__ import annotations
+
+from raftfs.server.state.standby_markers import _ReplicationRecord
+
+
+class LifecycleRule(_ReplicationRecord, frozen=True):
+    """One rule. ``raftfs.models.lifecycle.LifecycleRule`` describes the fields."""
+
+    id: str
+    enabled: bool = True
+    prefix: str = ""
+    larger_than: int | None = None
+    smaller_than: int | None = None
+    tags: dict[str, str] = {}
+    expire_s: int | None = None
+    expire_at_ms: int | None = None
+    noncurrent_s: int | None = None
+    noncurrent_keep: int = 0
+    expire_delete_markers: bool | None = None
+    abort_uploads_s: int | None = None
+    s3_form: str = ""
+
+
+class PassTotals(_ReplicationRecord, frozen=True):
+    """What a pass has deleted, and the number of files and versions that object lock kept from it."""
+
+    files: int = 0
+    file_bytes: int = 0
+    versions: int = 0
+    version_bytes: int = 0
+    locked: int = 0
+
+
+class Lifecycle(_ReplicationRecord, frozen=True):
+    """The rules of a directory.
+
+    - ``version``: unique to this setting of the rules, which happened at ``set_ms``.
+    - ``since``: the revision from which the directory has had rules without interruption.
+    - ``due_ms``, ``late_ms``: when the next pass should start, and when it counts as overdue.
+    - ``passed_ms``, ``totals``: the end and the result of the last pass with these rules.
+    """
+
+    path: str
+    version: int
+    rules: list[LifecycleRule]
+    since: int
+    set_ms: int
+    due_ms: int = 0
+    late_ms: int = 0
+    passed_ms: int | None = None
+    totals: PassTotals | None = None

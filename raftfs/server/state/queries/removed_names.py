@@ -1,0 +1,43 @@
+"""Finds the name of a deleted file whose rows are still live, because pruning has not reached the deletion yet."""
+
+from __future__ import annotations
+
+import sqlite3
+from typing import NamedTuple
+
+from raftfs import paths
+from raftfs.errors import Pruned
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.schema import ROOT_INODE
+
+
+class RemovedName(NamedTuple):
+    """The ``name`` of a deleted file in the directory ``parent``. If it was deleted with an ancestor, ``directories``
+    has the inodes from that ancestor down to ``parent``."""
+
+    parent: int
+    name: str
+    directories: list[int]
+
+
+def find_removed_name(db: sqlite3.Connection, path: str, revision: int) -> RemovedName | None:
+    """Return the name of the file that left ``path`` at ``revision``; None if it was renamed, restored or pruned."""
+    parent, name, directory, directories, was_removed = ROOT_INODE, "", ROOT_INODE, list[int](), False
+    for name in paths.components(path):
+        if was_removed:
+            directories.append(directory)
+        else:
+            ended = db.execute(
+                "SELECT gone FROM dirent_past WHERE parent = ? AND name = ? AND rev_to = ?", (directory, name, revision)
+            ).fetchone()
+            if ended is not None and not ended[0]:
+                return None
+            was_removed = ended is not None
+        try:
+            inode = namespace.lookup_inode_at(db, directory, name, revision - 1)
+        except Pruned:
+            return None
+        if inode is None:
+            return None
+        parent, directory = directory, inode
+    return RemovedName(parent, name, directories) if was_removed else None
