@@ -260,10 +260,10 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ("shares", "POST"): [Row("/v1/shares", WRITE, 201, _SHARE)],
     ("share", "DELETE"): [Row("/v1/shares/<name>", WRITE, 204, None, [("POST", "/v1/shares", _SHARE)])],
     ("policy", "GET"): [Row("/v1/policies/team", READ)],
-    ("policy", "PUT"): [Row("/v1/policies/team", WRITE, 204, {"document": '{"Statement": []}'})],
+    ("policy", "PUT"): [Row("/v1/policies/team", WRITE, 200, {"document": '{"Statement": []}'})],
     ("policy", "DELETE"): [Row("/v1/policies/team", WRITE, 204)],
     ("cluster/cors", "GET"): [Row("/v1/cluster/cors", any_grant)],
-    ("cluster/cors", "PUT"): [Row("/v1/cluster/cors", ADMIN, 204, {"origins": []})],
+    ("cluster/cors", "PUT"): [Row("/v1/cluster/cors", ADMIN, 200, {"origins": []})],
     ("leases", "GET"): [Row("/v1/leases", any_grant)],
     ("leases", "POST"): [
         Row("/v1/leases", WRITE, 201, _NEW_LEASE),

@@ -39,7 +39,7 @@ class PolicyRoutes(RouteGroup):
         text="Requires the `writer` role on the bucket. The policy expires no later than your access token.",
         body=PolicyRequest,
         raises=(NotFound,),
-        responses={204: ResponseSpec("The policy was set.")},
+        responses={200: ResponseSpec("The policy was set.", PolicyEntry)},
     )
     async def set(self, request: Request, write: WriteOptions, body: PolicyRequest) -> Response:
         path = _bucket_path(request)
@@ -48,7 +48,8 @@ class PolicyRoutes(RouteGroup):
             access = parse_policy(body.document, path[1:])
         except ValueError as error:
             raise InvalidRequest(str(error), outcome="not_applied") from None
-        return await self._replace(path, Policy(body.document, access.readable, access.listable), write)
+        await self._replace(path, Policy(body.document, access.readable, access.listable), write)
+        return json_response({"document": body.document})
 
     @json_write_endpoint(
         "DELETE /v1/policies/{name}",
@@ -56,12 +57,12 @@ class PolicyRoutes(RouteGroup):
         responses={204: ResponseSpec("The bucket has no policy now.")},
     )
     async def delete(self, request: Request, write: WriteOptions) -> Response:
-        return await self._replace(_bucket_path(request), None, write)
+        await self._replace(_bucket_path(request), None, write)
+        return Response(status=204)
 
-    async def _replace(self, path: str, policy: Policy | None, write: WriteOptions) -> Response:
+    async def _replace(self, path: str, policy: Policy | None, write: WriteOptions) -> None:
         creator = "" if (caller := current_caller()) is None else caller.name
         await self.service.proposer.write(SetPolicy(f"policy-{public_share_name(path)}", path, policy, creator), write)
-        return Response(status=204)
 
 
 def _bucket_path(request: Request) -> str:

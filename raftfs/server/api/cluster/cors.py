@@ -24,8 +24,8 @@ class CorsRoutes(RouteGroup):
         "Set the origins that S3 gateways allow for buckets without CORS rules.",
         text="Requires the `admin` role on `/`.",
         body=CorsRequest,
-        responses={204: ResponseSpec("The origins were set.")},
+        responses={200: ResponseSpec("The origins were set.", CorsOrigins)},
     )
     async def set(self, request: Request, write: WriteOptions, body: CorsRequest) -> Response:
         await self.service.proposer.write(SetCorsOrigins(body.origins), write)
-        return Response(status=204)
+        return json_response({"origins": body.origins})
