@@ -190,6 +190,24 @@ groups:
             Nothing expires by age until the cluster time is set back. See "Clock skew" on the Troubleshooting page of
             the manual.
 
+      - alert: RaftfsSnapshotOverdue
+        expr: min by (cluster) (raftfs_snapshot_overdue_seconds) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The next scheduled snapshot of cluster {{ $labels.cluster }} is {{ $value | humanizeDuration }} overdue
+          description: >-
+            Recent changes are in no snapshot. Make sure that the cluster accepts writes, and check the leader's log.
+
+      - alert: RaftfsSettingChanged
+        expr: max by (cluster, name) (changes(raftfs_setting[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The setting {{ $labels.name }} of cluster {{ $labels.cluster }} was changed
+          description: >-
+            If no operator changed it, an admin token may have been stolen. See "Recovering from ransomware" in the
+            manual.
+
       - alert: RaftfsDiskFull
         expr: raftfs_disk_full == 1
         for: 1m

@@ -171,6 +171,9 @@ _STANDBY_DIVERGED: Final = ProblemTemplate(
 _ERASURE_BLOCKED: Final = ProblemTemplate(
     "warning", "erasure", "fix the cause; `raftfs cluster wait --erased` shows the progress"
 )
+_SNAPSHOT_OVERDUE: Final = ProblemTemplate(
+    "warning", "snapshots", "make sure that the cluster accepts writes; the leader's log says why the snapshot failed"
+)
 _NOT_READY: Final = ProblemTemplate("warning", "ready", "check its log")
 _CERT_EXPIRY: Final = ProblemTemplate(
     "warning",
@@ -342,6 +345,9 @@ def find_problems(first: ClusterStatus, probes: list[MemberProbe], goal: int | N
     if best.slots_short:
         what = f"{best.slots_short} of 256 placement slots are under-replicated (too few complete replicas)"
         findings.append(_UNDER_REPLICATED.make_problem("cluster", what))
+    if best.snapshot_overdue_ms:
+        what = f"the next scheduled snapshot is {timedelta(seconds=best.snapshot_overdue_ms // 1000)} overdue"
+        findings.append(_SNAPSHOT_OVERDUE.make_problem("cluster", what))
     if best.time_ahead_ms:
         ahead = timedelta(seconds=best.time_ahead_ms // 1000)
         what = f"the cluster time is {ahead} ahead of the members' clocks, so age-based expiry is suspended"

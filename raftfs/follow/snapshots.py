@@ -12,7 +12,7 @@ from typing import Final
 from raftfs.backup.pin import pinned_revision
 from raftfs.client import AsyncClient
 from raftfs.client.synchronization.tree_comparison import RemoteTree
-from raftfs.errors import AlreadyExists, InvalidRequest, Pruned, SnapshotNotFound
+from raftfs.errors import AlreadyExists, InvalidRequest, ObjectLocked, Pruned, SnapshotNotFound
 from raftfs.follow.contents import SourceReader
 from raftfs.follow.step import ReplicationStep, undo_unpublished_changes
 from raftfs.follow.target import Standby
@@ -41,8 +41,8 @@ async def snapshot_for_role_change(client: AsyncClient, occasion: str, revision:
 
 
 async def list_user_snapshots(source: AsyncClient) -> list[SnapshotEntry]:
-    """Return the snapshots to replicate, ordered by revision."""
-    found = await source.snapshot_list()
+    """Return the snapshots to replicate, ordered by revision. A standby has its own schedule and its own locks."""
+    found = [one for one in await source.snapshot_list() if not one.scheduled]
     found = [
         one for one in found if not one.name.startswith(HOLD_PREFIX) and not _ROLE_SNAPSHOT_NAME.fullmatch(one.name)
     ]
@@ -59,7 +59,7 @@ class SnapshotReplicator:
         target, revisions = self._target, {one.name: one.revision for one in listed}
         for name, revision in target.status.copied.snapshots.items():
             if revisions.get(name) != revision:
-                with suppress(SnapshotNotFound):
+                with suppress(SnapshotNotFound, ObjectLocked):  # the standby may have locked its copy
                     await target.client.snapshot_delete(name)
                 await self._record_snapshot_state(name, None)
         self._handled = {name: one for name, one in self._handled.items() if name in revisions}
@@ -92,7 +92,7 @@ class SnapshotReplicator:
                 await self._rewind_standby_invisibly(entry.revision)
             revision = target.status.newest if present is None else present
             await target.client.snapshot_create(entry.name, revision=revision, expires_s=left_s)
-        except (AlreadyExists, InvalidRequest, Pruned) as error:
+        except (AlreadyExists, InvalidRequest, ObjectLocked, Pruned) as error:
             log.warning("the snapshot %s is not replicated: %s", entry.name, error)
         if target.status.is_hidden:
             await undo_unpublished_changes(target, marker)

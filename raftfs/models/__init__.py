@@ -700,6 +700,7 @@ class ClusterStatus(_Response):
       null if too few members are reachable.
     - ``forgotten_in_snapshots``: the number of permanently deleted versions (``raftfs forget``) that cannot be erased
       yet because snapshots still contain them.
+    - ``snapshot_overdue_ms``: how late the next scheduled snapshot is, if more than a minute; normally 0.
     - ``identity``: an identifier that is generated once and distinguishes clusters with the same ``cluster_id``; null
       before data format 5.
     """
@@ -717,6 +718,7 @@ class ClusterStatus(_Response):
     time_ahead_ms: int = 0
     slots_short: int = 0
     forgotten_in_snapshots: int = 0
+    snapshot_overdue_ms: int = 0
     total_bytes: int | None = None
     free_bytes: int | None = None
     identity: str | None = None
@@ -942,23 +944,27 @@ class Forgotten(_Response):
 
 class SnapshotRequest(_Request):
     """The body of ``POST /v1/snapshots``, which preserves the file tree as of ``revision`` (null for the current
-    revision). The snapshot is kept for ``expires_s`` seconds or, if that is omitted, until it is deleted.
+    revision). The snapshot is kept for ``expires_s`` seconds or, if that is omitted, until it is deleted. With
+    ``locked``, which requires ``expires_s``, nobody can delete the snapshot or shorten its lifetime.
     """
 
     name: str
     revision: _Revision | None = None
     expires_s: _Seconds | None = None
+    locked: bool | None = None
 
 
 class SnapshotEntry(_Response):
     """A named snapshot of the file tree at ``revision``. It is deleted at ``expires_ms``, which is null if the snapshot
-    never expires.
+    never expires. ``locked``: it cannot be deleted before then. ``scheduled``: the cluster's schedule created it.
     """
 
     name: str
     revision: int
     created_ms: int
     expires_ms: int | None
+    locked: bool = False
+    scheduled: bool = False
 
 
 class SnapshotList(_Response):
@@ -968,13 +974,21 @@ class SnapshotList(_Response):
 
 
 class Settings(_Response):
-    """The cluster-wide settings. Overwritten and deleted versions are retained for ``history_age_s`` seconds, up to a
-    maximum of ``history_versions`` versions per file. Object lock accepts no retention of more than
-    ``retention_days_max`` days; that setting is absent before data format 5.
+    """The cluster-wide settings. All but the first two are null before data format 5.
+
+    - ``history_age_s``, ``history_versions``: overwritten and deleted versions are retained for this many seconds, up
+      to this many versions per file.
+    - ``snapshot_every_s``: the interval of scheduled snapshots in seconds; 0 turns them off.
+    - ``snapshot_keep_s``: the lifetime of each scheduled snapshot in seconds, from 2 to 1,000 intervals.
+    - ``snapshot_locked``: 1 if scheduled snapshots are locked, otherwise 0.
+    - ``retention_days_max``: the longest period for which a version or a snapshot can be locked.
     """
 
     history_age_s: int
     history_versions: int
+    snapshot_every_s: int | None = None
+    snapshot_keep_s: int | None = None
+    snapshot_locked: int | None = None
     retention_days_max: int | None = None
 
 
@@ -983,6 +997,9 @@ class SettingsPatch(_Request):
 
     history_age_s: int | None = Field(default=None, ge=0, le=limits.HISTORY_AGE_S_MAX)
     history_versions: int | None = Field(default=None, ge=0, le=limits.HISTORY_VERSIONS_MAX)
+    snapshot_every_s: int | None = Field(default=None, ge=0, le=limits.HISTORY_AGE_S_MAX)
+    snapshot_keep_s: int | None = Field(default=None, ge=1, le=limits.HISTORY_AGE_S_MAX)
+    snapshot_locked: int | None = Field(default=None, ge=0, le=1)
     retention_days_max: int | None = Field(default=None, ge=0, le=limits.RETENTION_DAYS_MAX)
 
 

@@ -13,6 +13,7 @@ from raftfs import limits
 from raftfs.errors import DeadlineExceeded, InvalidRequest, NotFound, Unavailable
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection
+from raftfs_cli.arguments.amounts import parse_duration
 from raftfs_cli.arguments.deadline import WaitDeadline
 from raftfs_cli.commands.erasure_wait import wait_until_erased
 from raftfs_cli.terminal import output
@@ -226,10 +227,11 @@ def settings(
         list[str] | None, typer.Argument(metavar="NAME=NUMBER...", help="Settings to change. NAME= restores a default.")
     ] = None,
 ) -> None:
-    """Show or change the history retention settings.
+    """Show or change the settings for retention and scheduled snapshots.
 
-    Overwritten and deleted versions are kept for history_age_s seconds, up to history_versions versions per file.
-    retention_days_max is the longest retention that object lock accepts.
+    Overwritten and deleted versions are kept for history_age_s, up to history_versions versions per file. A snapshot is
+    created every snapshot_every_s (0: never) and kept for snapshot_keep_s; with snapshot_locked=1, nobody can delete it
+    before then. retention_days_max limits new locks. Settings that end in _s take seconds, or a duration such as 6h.
     """
     updates = dict(map(_parse_setting, changes or []))
     found = connection.run_with_client(
@@ -240,8 +242,12 @@ def settings(
 
 def _parse_setting(text: str) -> tuple[str, int | None]:
     name, equals, value = text.partition("=")
+    if name.endswith("_s") and (seconds := parse_duration(value)) is not None:
+        return name, seconds
     if not equals or (value and not (value.isascii() and value.isdigit())):
-        raise InvalidRequest(f"{text!r} is not of the form NAME=NUMBER, such as history_age_s=86400")
+        raise InvalidRequest(
+            f"{text!r} is not of the form NAME=NUMBER, such as history_age_s=86400 (or 1d)"
+        )
     return name, int(value) if value else None
 
 

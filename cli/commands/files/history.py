@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -9,6 +10,7 @@ import typer
 from raftfs.errors import NotFound, Pruned
 from raftfs.limits import PAGE_ENTRIES_MAX
 from raftfs_cli.arguments import connection, revisions, store_paths
+from raftfs_cli.arguments.amounts import parse_duration
 from raftfs_cli.commands.erasure_wait import wait_until_erased
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.object_lock import describe_lock
@@ -158,16 +160,30 @@ def create(
     ] = None,
     at: revisions.AtOption = None,
     expires: Annotated[
-        float | None, typer.Option(metavar="SECONDS", min=1, help="Delete the snapshot automatically after this time.")
+        str | None,
+        typer.Option(metavar="TIME", help="Delete the snapshot after this time: seconds, or a duration such as 14d."),
     ] = None,
+    locked: Annotated[
+        bool, typer.Option("--locked", help="Let nobody delete the snapshot before it expires. This cannot be undone.")
+    ] = False,
 ) -> None:
     """Create a snapshot of the whole file tree. To read from it, pass its name to --at or --revision."""
+    if locked and expires is None:
+        raise typer.BadParameter("this option requires --expires, such as --expires 14d", param_hint="--locked")
+    expires_s = None if expires is None else _parse_lifetime(expires)
 
     async def take(client: AsyncClient) -> SnapshotEntry:
         chosen = await revisions.resolve_revision(client, revision, at)
-        return await client.snapshot_create(name, revision=chosen, expires_s=expires)
+        return await client.snapshot_create(name, revision=chosen, expires_s=expires_s, locked=locked)
 
     _show_snapshots([connection.run_with_client(take)])
+
+
+def _parse_lifetime(text: str) -> float:
+    with suppress(ValueError):
+        if (seconds := parse_duration(text) or float(text)) >= 1:
+            return seconds
+    raise typer.BadParameter(f"{text!r} is not a duration such as 3600, 12h or 14d", param_hint="--expires")
 
 
 @snapshot_app.command("list")
@@ -179,11 +195,15 @@ def list_() -> None:
 
 def _show_snapshots(snapshots: list[SnapshotEntry]) -> None:
     rows = [
-        (one.name, one.revision, output.local_time(one.created_ms), output.local_time(one.expires_ms))
+        (one.name, one.revision, output.local_time(one.created_ms), output.local_time(one.expires_ms), _flags_text(one))
         for one in snapshots
     ]
-    table = output.format_table(("NAME", "REVISION", "CREATED", "EXPIRES"), rows, right=[1])
+    table = output.format_table(("NAME", "REVISION", "CREATED", "EXPIRES", ""), rows, right=[1])
     output.result({"snapshots": snapshots}, *table)
+
+
+def _flags_text(snapshot: SnapshotEntry) -> str:
+    return ", ".join(["scheduled"] * snapshot.scheduled + ["locked"] * snapshot.locked)
 
 
 @snapshot_app.command()

@@ -153,17 +153,19 @@ class HistoryMixin(ListingMixin):
         revision: int | None = None,
         at: Moment | None = None,
         expires_s: float | None = None,
+        locked: bool = False,
         timeout: float | None = None,
     ) -> SnapshotEntry:
         """Create a named snapshot of the whole file tree, as it is now or as it was at ``revision`` or at the time
         ``at``. The ``revision`` of the result remains readable until the snapshot is deleted.
 
         ``expires_s``: delete the snapshot automatically after this many seconds. If a snapshot with the same name and
-        revision exists, its expiry is updated. Raises AlreadyExists if the name is in use for a different revision, and
-        Pruned.
+        revision exists, its expiry is updated. ``locked``: nobody can delete the snapshot or shorten its lifetime,
+        which can be at most 366 days. Raises AlreadyExists if the name is in use for a different revision, ObjectLocked
+        and Pruned.
         """
         resolved = await self._resolve_revision(revision, at, timeout)
-        body = build_model(SnapshotRequest, name=name, revision=resolved, expires_s=expires_s)
+        body = build_model(SnapshotRequest, name=name, revision=resolved, expires_s=expires_s, locked=locked or None)
         return await self._fetch_json(json_request("POST", "/v1/snapshots", body, timeout), SnapshotEntry)
 
     async def snapshot_list(self, *, timeout: float | None = None) -> builtins.list[SnapshotEntry]:
@@ -171,7 +173,8 @@ class HistoryMixin(ListingMixin):
         return (await self._fetch_json(Request("GET", "/v1/snapshots", timeout_s=timeout), SnapshotList)).snapshots
 
     async def snapshot_delete(self, name: str, *, timeout: float | None = None) -> None:
-        """Delete a snapshot, and the old versions that only this snapshot retains. Raises SnapshotNotFound."""
+        """Delete a snapshot, and the old versions that only this snapshot retains. Raises SnapshotNotFound, and
+        ObjectLocked for a locked snapshot."""
         await self._send_delete(f"/v1/snapshots/{quote(name, safe='')}", timeout)
 
     async def quota(self, path: StorePath = "/", *, timeout: float | None = None) -> Quota:

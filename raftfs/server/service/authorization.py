@@ -455,7 +455,9 @@ class AccessControl:
         """Return True if the command creates or deletes a backup's temporary snapshot, which any reader of the whole
         tree may do. Such a snapshot has a reserved name and lasts at most HOLD_S_MAX. A longer-lived snapshot with such
         a name was created by an administrator, and only an administrator may change it."""
-        if not command.name.startswith(HOLD_PREFIX):
+        if not command.name.startswith(HOLD_PREFIX) or (
+            isinstance(command, commands.SnapshotCreate) and command.locked
+        ):
             return False
         longest_ms = limits.HOLD_S_MAX * 1000
         lasts_ms = command.expires_ms if isinstance(command, commands.SnapshotCreate) else 0

@@ -11,7 +11,7 @@ import sqlite3
 from typing import Final, NamedTuple
 
 from raftfs.server.state.commands import Code, Result, SetClock
-from raftfs.server.state.formats import COMMANDS_SINCE
+from raftfs.server.state.formats import COMMANDS_SINCE, STEADY_TIME_SINCE
 from raftfs.server.state.lifecycle.ages import rewind_lifecycle_times
 from raftfs.server.state.rejections import check_range
 from raftfs.server.state.storage.schema import StateMeta
@@ -67,6 +67,11 @@ class SetClockHandler:
                     f"UPDATE {table} SET expires_at_ms = expires_at_ms - created_ms + :now, created_ms = :now"
                     " WHERE created_ms > :now",
                     times,
+                )
+            if self._meta.format >= STEADY_TIME_SINCE:  # for locks that were extended while the clocks were ahead
+                self._db.execute(
+                    "UPDATE snapshot SET expires_at_ms = min(expires_at_ms, ?) WHERE steady_end_ms IS NOT NULL",
+                    (command.time_ms + self._meta.rules.snapshot_lock_s_max * 1000,),
                 )
             self._db.execute("DELETE FROM minute WHERE start_ms > :now", times)
             self._db.execute("UPDATE upload SET expires_at_ms = min(expires_at_ms, :now + expires_ms)", times)

@@ -21,6 +21,7 @@ from raftfs.server.state.commands import (
     CompactAppends,
     CompactPatches,
     Copy,
+    CreateScheduledSnapshot,
     Delegate,
     Erase,
     Expire,
@@ -40,6 +41,7 @@ from raftfs.server.state.commands import (
     SetRetention,
     ShareCreate,
     ShareRevoke,
+    SnapshotCreate,
     SwitchFormat,
     TokenCreate,
     TokenRevoke,
@@ -71,6 +73,7 @@ COMMANDS_SINCE: Final[Mapping[type[Command], int]] = {
     CommitChunk: 5,
     SetLifecycle: 5,
     Expire: 5,
+    CreateScheduledSnapshot: 5,
     SetPolicy: 5,
     SetCorsOrigins: 5,
     SetLockConfiguration: 5,
@@ -96,6 +99,7 @@ FIELDS_SINCE: Final[Mapping[type[Command], Mapping[str, int]]] = {
     CompactAppends: {"held_by": 4},
     TokenCreate: {"s3_secret": 2, "is_secret_chosen": 5, "replace": 5},
     Transaction: {"marker": 4},
+    SnapshotCreate: {"locked": 5},
     LockSet: {"inode": 5},
     Delegate: {"inode": 5},
     ReturnDelegation: {"inode": 5},
@@ -181,6 +185,9 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         "INSERT INTO erasure VALUES (1, 0, 0)",
         "CREATE TABLE content_truncated (content INTEGER PRIMARY KEY)",
         "ALTER TABLE meta ADD COLUMN steady_ms INTEGER NOT NULL DEFAULT 0",
+        # steady_end_ms: the steady time until which a snapshot is locked, or NULL; see ``files.snapshots``.
+        "ALTER TABLE snapshot ADD COLUMN steady_end_ms INTEGER",
+        "ALTER TABLE snapshot ADD COLUMN is_scheduled INTEGER NOT NULL DEFAULT 0",
         # Object lock; see ``storage.locked_versions``. The columns from inode to metadata are those of ``version``.
         "CREATE TABLE lock_configuration (path TEXT PRIMARY KEY, mode TEXT, days INTEGER, years INTEGER)",
         """CREATE TABLE locked_version (

@@ -52,7 +52,7 @@ _LIVE_KEYS_SQL: Final = {
     " AND (inode IS NULL OR inode IN (SELECT inode FROM version))",
     "token": "SELECT id AS key FROM token WHERE coalesce(expires_at_ms > :now, 1)",
     "quota": "SELECT inode AS key FROM quota",
-    "snapshot": f"SELECT name AS key FROM snapshot WHERE name NOT GLOB '{READ_HOLD_PREFIX}*'",
+    "snapshot": f"SELECT name AS key FROM snapshot WHERE name NOT GLOB '{READ_HOLD_PREFIX}*' AND NOT is_scheduled",
 }
 """For each kind of object (also its table name), a query for the keys of the objects that count towards its limit."""
 _KEY_COLUMNS: Final = {"lease": "token", "share": "id", "token": "id", "quota": "inode", "snapshot": "name"}
@@ -219,6 +219,8 @@ class OwnershipGuard:
         """Create or delete a snapshot, and record the owner of a new one. An administrator may change any snapshot. A
         token that may only read the whole tree (such as a backup job's) may not change other tokens' snapshots."""
         if self._is_caller_limited():
+            if isinstance(command, SnapshotCreate) and command.locked:
+                raise Rejected(Code.FORBIDDEN, "locking a snapshot requires admin:/")
             if self._db.execute("SELECT 1 FROM snapshot WHERE name = ?", (command.name,)).fetchone() is None:
                 if isinstance(command, SnapshotCreate):
                     self._enforce_fair_share("snapshot", self._meta.rules.snapshots_max)

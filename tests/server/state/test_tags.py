@@ -8,6 +8,7 @@ from raftfs.server.consensus.messages import Message
 from raftfs.server.state import Command
 
 COMMAND_TAGS = """
+    CreateScheduledSnapshot
     Append CommitChunk CommitFile Copy Delegate Erase FoldPatches Forget GiveBack LeaseAcquire LeaseRelease LeaseRenew
     LockSet MakeDirectory NoteLag PatchFile Place Prune Remove Rename ReplaceChunk Seal SetClock SetMetadata SetQuota
     SetSettings ShareCreate ShareRevoke SnapshotCreate SnapshotDelete SwitchVersion TokenCreate TokenRevoke

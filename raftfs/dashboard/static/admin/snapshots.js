@@ -11,10 +11,12 @@ import {fillTable, labelled, expiryField, loadTable, tableView} from "../common/
 
 const body = make("tbody");
 
-function makeRow({name, revision, created_ms, expires_ms}) {
+function makeRow({name, revision, created_ms, expires_ms, locked, scheduled}) {
+  const canDelete = hasRole("admin", "/") && !locked;
   return make("tr", {}, make("th", {scope: "row"}, name), make("td", {}, formatCount(revision)), make("td", {}, formatTime(created_ms)),
     make("td", {}, expires_ms === null ? "never" : formatTime(expires_ms)),
-    make("td", {}, hasRole("admin", "/") ? make("button", {"aria-label": `Delete ${name}`, onclick: () => askToDelete(name)}, "Delete") : null));
+    make("td", {}, (scheduled ? "Scheduled" : "Manual") + (locked ? ", locked" : "")),
+    make("td", {}, canDelete ? make("button", {"aria-label": `Delete ${name}`, onclick: () => askToDelete(name)}, "Delete") : null));
 }
 
 const reload = () =>
@@ -39,7 +41,7 @@ function askNewSnapshot() {
 
 const newButton = make("button", {class: "main", onclick: askNewSnapshot}, "New");
 
-export const snapshotsView = tableView("snapshots", "Snapshots", newButton, ["Name", "Revision", "Created", "Expires", ""], body,
+export const snapshotsView = tableView("snapshots", "Snapshots", newButton, ["Name", "Revision", "Created", "Expires", "Type", ""], body,
   emptyState("snapshot", "No snapshots yet",
     "A snapshot preserves the current state of all files, even if they are later changed or deleted. Create one before a risky change.",
     make("button", {onclick: askNewSnapshot}, "Create snapshot")));

@@ -28,6 +28,10 @@ class NodeMetrics(Collector):
             yield from _node_metrics(self.status)
             yield from _member_metrics(self.status)
             yield from _replication_lag_metrics(self._service, shows_standbys=self.shows_standbys)
+            settings = GaugeMetricFamily("raftfs_setting", "Value of the cluster setting", labels=["name"])
+            for name, value in self._service.reader.settings().items():
+                settings.add_metric([name], value)
+            yield settings
         chunks, scrub, report = self._replicas.counters, self._scrub, self._scrub.report()
         for name, text, value in (
             ("chunks_damaged", "Chunks found corrupt on this node", chunks.corrupt),
@@ -77,6 +81,11 @@ def _node_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
             "forgotten_in_snapshots",
             "Permanently deleted versions that cannot be erased because snapshots still contain them",
             status.forgotten_in_snapshots,
+        ),
+        (
+            "snapshot_overdue_seconds",
+            "Seconds by which the next scheduled snapshot is late, if more than a minute",
+            status.snapshot_overdue_ms / 1e3,
         ),
         (
             "cluster_size_bytes",

@@ -50,6 +50,7 @@ from raftfs.server.state import (
     SnapshotDelete,
 )
 from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX
+from raftfs.server.state.rules import min_format_for_settings
 
 
 class HistoryRoutes(RouteGroup):
@@ -161,7 +162,7 @@ class HistoryRoutes(RouteGroup):
 
     @json_write_endpoint(
         "POST /v1/snapshots", "Create a snapshot of the whole file tree, at the current or an earlier revision.",
-        body=models.SnapshotRequest, raises=(AlreadyExists, Pruned),
+        body=models.SnapshotRequest, raises=(AlreadyExists, Pruned, ObjectLocked),
         responses={
             201: ResponseSpec("The snapshot was created.", models.SnapshotEntry),
             200: ResponseSpec("The snapshot already existed, and its expiry time was updated.", models.SnapshotEntry),
@@ -169,21 +170,21 @@ class HistoryRoutes(RouteGroup):
     )  # fmt: skip
     async def create_snapshot(self, request: Request, write: WriteOptions, body: models.SnapshotRequest) -> Response:
         expires_ms = None if body.expires_s is None else max(1, round(body.expires_s * 1000))
-        command = SnapshotCreate(_check_snapshot_name(body.name), body.revision, expires_ms)
+        command = SnapshotCreate(_check_snapshot_name(body.name), body.revision, expires_ms, bool(body.locked))
         result = await self.service.proposer.write(command, write)
         assert result.snapshot is not None, "the state machine answers this command with the snapshot"
         return json_response(_snapshot_json(result.snapshot), status=201 if result.code is Code.CREATED else 200)
 
     @json_write_endpoint(
         "DELETE /v1/snapshots/{name}", "Delete a snapshot.",
-        responses={204: ResponseSpec("The snapshot was deleted.")}, raises=(SnapshotNotFound,),
+        responses={204: ResponseSpec("The snapshot was deleted.")}, raises=(SnapshotNotFound, ObjectLocked),
     )  # fmt: skip
     async def delete_snapshot(self, request: Request, write: WriteOptions) -> Response:
         await self.service.proposer.write(SnapshotDelete(_check_snapshot_name(request.path)), write)
         return Response(status=204)
 
     @operation(
-        "GET /v1/cluster/settings", "Get the cluster settings, which control history retention.",
+        "GET /v1/cluster/settings", "Get the cluster settings, which control retention and scheduled snapshots.",
         responses={200: ResponseSpec("The current settings.", models.Settings)},
     )  # fmt: skip
     async def settings(self, request: Request) -> Response:
@@ -198,6 +199,7 @@ class HistoryRoutes(RouteGroup):
     )
     async def change_settings(self, request: Request, write: WriteOptions, body: models.SettingsPatch) -> Response:
         command = SetSettings(body.model_dump(exclude_unset=True))
+        self.service.proposer.require_data_format(min_format_for_settings(command.values))
         await self.service.proposer.write(command, write)
         return json_response(self.service.reader.settings())
 
@@ -216,5 +218,6 @@ def _version_json(one: PastVersion, lock: ObjectLock | None) -> dict[str, Any]:
 
 def _snapshot_json(one: Snapshot) -> dict[str, Any]:
     return {
-        "name": one.name, "revision": one.revision, "created_ms": one.created_ms, "expires_ms": one.expires_at_ms
+        "name": one.name, "revision": one.revision, "created_ms": one.created_ms, "expires_ms": one.expires_at_ms,
+        "locked": one.is_locked, "scheduled": one.is_scheduled,
     }  # fmt: skip

@@ -34,6 +34,7 @@ ALLOWED_WHEN_FULL = (
     commands.LeaseRelease, commands.LockSet, commands.SetClock, commands.ShareCreate, commands.ShareRevoke,
     commands.SetPlacement, commands.Delegate, commands.ReturnDelegation, commands.ReportReplicationLag, commands.Erase,
     commands.TruncateContent, commands.ReplaceChunk, commands.CommitChunk,
+    commands.CreateScheduledSnapshot,
     commands.SetPolicy, commands.SetCorsOrigins,
     commands.SetLockConfiguration, commands.SetRetention, commands.SetLegalHold,
 )  # fmt: skip

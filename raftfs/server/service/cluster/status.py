@@ -115,6 +115,7 @@ class ClusterView:
         commit = max(one.commit_index for one in reachable.values())
         total = {name: one.total_bytes for name, one in reachable.items() if one.total_bytes is not None}
         free = {name: one.free_bytes for name, one in reachable.items() if one.free_bytes is not None}
+        overdue_ms = self._reader.snapshot_overdue_ms(self._consensus.clocks.time_ms())
         return models.ClusterStatus(
             cluster_id=self._config.cluster_id,
             identity=self.identity,
@@ -131,6 +132,7 @@ class ClusterView:
             total_bytes=cluster_capacity(table, voters, total),
             free_bytes=cluster_capacity(table, voters, free),
             node=self.node_report(),
+            snapshot_overdue_ms=overdue_ms if overdue_ms > limits.SNAPSHOT_OVERDUE_S_MAX * 1000 else 0,
             forgotten_in_snapshots=self.erasure.versions_in_snapshots,
         )
 

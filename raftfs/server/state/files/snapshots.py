@@ -1,16 +1,32 @@
-"""Snapshots: named revisions of the whole tree. Pruning never deletes a row that is visible in a snapshot."""
+"""Snapshots: named revisions of the whole tree. Pruning never deletes a row that is visible in a snapshot.
+
+A *locked* snapshot cannot be deleted or shortened. It expires once the state's time has reached ``expires_at_ms`` and
+steady time (see ``steady_time``) has reached ``steady_end_ms``, so setting the clocks does not shorten it either.
+"""
 
 from __future__ import annotations
 
 import sqlite3
+from datetime import timedelta
 from typing import Final
+
+import msgspec
 
 from raftfs import paths
 from raftfs.errors import Pruned, SnapshotNotFound
 from raftfs.server.state.commands import Code, Result, Snapshot, SnapshotCreate, SnapshotDelete
+from raftfs.server.state.files.snapshot_schedule import (
+    next_snapshot_time_ms,
+    require_lock_duration_allowed,
+    scheduled_snapshot_name,
+)
+from raftfs.server.state.formats import STEADY_TIME_SINCE
 from raftfs.server.state.rejections import Rejected, check_path, check_range
+from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.revision_spans import effective_read_revision
 from raftfs.server.state.storage.schema import StateMeta
+from raftfs.server.state.storage.settings import load_settings
+from raftfs.server.state.storage.steady_time import is_tick_due, load_steady_ms
 
 SHOWN_SNAPSHOT: Final = "/shown"
 """The reserved name of the snapshot that readers see while later changes are hidden (see ``standby``)."""
@@ -21,9 +37,41 @@ are not listed, and do not count towards the snapshot limit."""
 READ_HOLDS_SINCE: Final = 5
 
 
+def _supports_locks(db: sqlite3.Connection) -> bool:
+    return bool(db.execute("PRAGMA user_version").fetchone()[0] >= STEADY_TIME_SINCE)
+
+
+def _select_snapshots(db: sqlite3.Connection, clauses: str, *parameters: object) -> list[Snapshot]:
+    """Return the snapshots that the SQL after WHERE selects. The expiry of a locked one includes later clock steps."""
+    columns = "expires_at_ms"
+    if _supports_locks(db):
+        columns = (
+            "max(expires_at_ms, coalesce(steady_end_ms + (SELECT clock_ms - steady_ms FROM meta), 0)),"
+            " steady_end_ms IS NOT NULL, is_scheduled"
+        )
+    rows = db.execute(f"SELECT name, revision, created_ms, {columns} FROM snapshot WHERE {clauses}", parameters)
+    return msgspec.convert(rows.fetchall(), list[Snapshot], strict=False)
+
+
+def _find_expired(db: sqlite3.Connection, now_ms: int, steady_ms: int | None) -> list[tuple[str, int]]:
+    """Return the name and revision of each expired snapshot. ``steady_ms`` is None in formats without locks."""
+    condition = "expires_at_ms <= :now" + ("" if steady_ms is None else " AND coalesce(steady_end_ms <= :steady, 1)")
+    query = f"SELECT name, revision FROM snapshot WHERE {condition} ORDER BY name"
+    return db.execute(query, {"now": now_ms, "steady": steady_ms}).fetchall()
+
+
+def do_snapshots_need_prune(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
+    """Return True if a snapshot has expired, or if a locked one needs a command so that steady time advances."""
+    if not _supports_locks(db):
+        return bool(_find_expired(db, now_ms, None))
+    if is_tick_due(db, now_ms, rules) and db.execute("SELECT 1 FROM snapshot WHERE steady_end_ms").fetchone():
+        return True
+    return bool(_find_expired(db, now_ms, load_steady_ms(db, now_ms, rules)))
+
+
 def load_snapshots(db: sqlite3.Connection) -> list[Snapshot]:
     """Return all snapshots that clients have created, sorted by name."""
-    return [Snapshot(*row) for row in db.execute("SELECT * FROM snapshot WHERE name NOT LIKE '/%' ORDER BY name")]
+    return _select_snapshots(db, "name NOT LIKE '/%' ORDER BY name")
 
 
 def load_read_hold_snapshot_names(db: sqlite3.Connection) -> set[str]:
@@ -43,10 +91,9 @@ def delete_snapshot(db: sqlite3.Connection, name: str, revision: int) -> None:
 
 
 def find_snapshot(db: sqlite3.Connection, name: str) -> Snapshot:
-    row = db.execute("SELECT * FROM snapshot WHERE name = ?", (name,)).fetchone()
-    if row is None:
+    if not (found := _select_snapshots(db, "name = ?", name)):
         raise SnapshotNotFound(f"there is no snapshot {name!r}: it was deleted, has expired, or never existed")
-    return Snapshot(*row)
+    return found[0]
 
 
 def require_revision_not_pruned(db: sqlite3.Connection, revision: int, *, whole: bool = False) -> None:
@@ -67,40 +114,104 @@ class Snapshots:
 
     def create(self, command: SnapshotCreate) -> Result:
         self._validate_snapshot_name(command.name)
-        expires_at_ms = None
         if command.expires_ms is not None:
             check_range("expires_ms", command.expires_ms, 1, self._meta.rules.clock_ms_max)
-            expires_at_ms = self._meta.clock_ms + command.expires_ms
-        revision = load_pinned_read_revision(self._db) if command.revision is None else command.revision
-        revision = self._meta.revision if revision is None else revision
-        check_range("revision", revision, 0, self._meta.revision)
-        revision = effective_read_revision(self._db, revision)
-        existing = self._db.execute("SELECT * FROM snapshot WHERE name = ?", (command.name,)).fetchone()
+        revision = self._resolve_revision(command.revision)
+        existing = next(iter(_select_snapshots(self._db, "name = ?", command.name)), None)
+        if command.locked:
+            self._check_lock(command, existing)
         if existing is not None:
-            return self._update_expiry(Snapshot(*existing), revision, expires_at_ms)
-        maximum = self._meta.rules.snapshots_max
-        count = self._db.execute(
-            "SELECT count(*) FROM snapshot WHERE name NOT GLOB ?", (f"{READ_HOLD_PREFIX}*",)
-        ).fetchone()[0]
-        if count >= maximum and not command.name.startswith(READ_HOLD_PREFIX):
-            raise Rejected(Code.INVALID, f"the limit of {maximum} snapshots has been reached")
+            return self._update_expiry(command, existing, revision)
+        is_read_hold = command.name.startswith(READ_HOLD_PREFIX)
+        if not is_read_hold:
+            self._require_free_slot()
         try:
-            require_revision_not_pruned(self._db, revision, whole=not command.name.startswith(READ_HOLD_PREFIX))
+            require_revision_not_pruned(self._db, revision, whole=not is_read_hold)
         except Pruned as error:
             raise Rejected(Code.PRUNED, error.detail) from None
-        created = Snapshot(command.name, revision, self._meta.clock_ms, expires_at_ms)
-        self._db.execute(
-            "INSERT INTO snapshot VALUES (?, ?, ?, ?)", (created.name, revision, created.created_ms, expires_at_ms)
-        )
-        return Result(Code.CREATED, self._meta.revision, snapshot=created)
+        self._insert(command.name, revision)
+        return self._store_lifetime(command, Code.CREATED)
 
-    def _update_expiry(self, existing: Snapshot, revision: int, expires_at_ms: int | None) -> Result:
+    def create_scheduled_if_due(self) -> Result:
+        settings, now_ms = load_settings(self._db, self._meta.rules), self._meta.clock_ms
+        due_ms = next_snapshot_time_ms(self._db, settings, now_ms)
+        if due_ms is None or due_ms > now_ms:
+            return Result(Code.OK, self._meta.revision)
+        name = scheduled_snapshot_name(self._db, now_ms)
+        self._insert(name, self._resolve_revision(None))
+        lifetime = SnapshotCreate(name, None, settings["snapshot_keep_s"] * 1000, bool(settings["snapshot_locked"]))
+        return self._store_lifetime(lifetime, Code.CREATED, is_scheduled=True)
+
+    def _resolve_revision(self, requested: int | None) -> int:
+        revision = load_pinned_read_revision(self._db) if requested is None else requested
+        revision = self._meta.revision if revision is None else revision
+        check_range("revision", revision, 0, self._meta.revision)
+        return effective_read_revision(self._db, revision)
+
+    def _check_lock(self, command: SnapshotCreate, existing: Snapshot | None) -> None:
+        rules = self._meta.rules
+        if command.expires_ms is None or command.name.startswith(READ_HOLD_PREFIX):
+            raise Rejected(Code.INVALID, "a locked snapshot needs an expiry, because it cannot be deleted")
+        require_lock_duration_allowed(command.expires_ms, load_settings(self._db, rules), rules)
+        is_counted = existing is not None and existing.is_locked and not existing.is_scheduled
+        if not is_counted and self._count_unscheduled("steady_end_ms IS NOT NULL") >= rules.locked_snapshots_max:
+            raise Rejected(
+                Code.INVALID,
+                f"the limit of {rules.locked_snapshots_max} locked snapshots has been reached: wait until one expires, "
+                "or use scheduled snapshots, which do not count",
+            )
+
+    def _require_free_slot(self) -> None:
+        if self._count_unscheduled(f"name NOT GLOB '{READ_HOLD_PREFIX}*'") >= self._meta.rules.snapshots_max:
+            raise Rejected(Code.INVALID, f"the limit of {self._meta.rules.snapshots_max} snapshots has been reached")
+
+    def _count_unscheduled(self, condition: str) -> int:
+        if self._meta.format >= STEADY_TIME_SINCE:
+            condition += " AND NOT is_scheduled"
+        return int(self._db.execute(f"SELECT count(*) FROM snapshot WHERE {condition}").fetchone()[0])
+
+    def _update_expiry(self, command: SnapshotCreate, existing: Snapshot, revision: int) -> Result:
         if existing.revision != revision:
             raise Rejected(
                 Code.ALREADY_EXISTS, f"snapshot {existing.name!r} already exists, at revision {existing.revision}"
             )
-        self._db.execute("UPDATE snapshot SET expires_at_ms = ? WHERE name = ?", (expires_at_ms, existing.name))
-        return Result(Code.OK, self._meta.revision, snapshot=find_snapshot(self._db, existing.name))
+        if not command.locked or (command.expires_ms or 0) < self._remaining_lock_ms(existing):
+            self._require_unlocked(existing)
+        if existing.is_scheduled:  # with another lifetime, the schedule no longer bounds it
+            self._require_free_slot()
+        return self._store_lifetime(command, Code.OK)
+
+    def _insert(self, name: str, revision: int) -> None:
+        self._db.execute(
+            "INSERT INTO snapshot (name, revision, created_ms) VALUES (?, ?, ?)", (name, revision, self._meta.clock_ms)
+        )
+
+    def _store_lifetime(self, command: SnapshotCreate, code: Code, *, is_scheduled: bool = False) -> Result:
+        meta, name, lifetime_ms = self._meta, command.name, command.expires_ms
+        expires_at_ms = None if lifetime_ms is None else meta.clock_ms + lifetime_ms
+        self._db.execute("UPDATE snapshot SET expires_at_ms = ? WHERE name = ?", (expires_at_ms, name))
+        if meta.format >= STEADY_TIME_SINCE:
+            steady_end_ms = meta.steady_ms + lifetime_ms if command.locked and lifetime_ms else None
+            self._db.execute(
+                "UPDATE snapshot SET steady_end_ms = ?, is_scheduled = ? WHERE name = ?",
+                (steady_end_ms, is_scheduled, name),
+            )
+        return Result(code, meta.revision, snapshot=find_snapshot(self._db, name))
+
+    def _remaining_lock_ms(self, snapshot: Snapshot) -> int:
+        if not snapshot.is_locked:
+            return 0
+        # The row of ``meta`` is written only at the end of a log entry, so ``snapshot.expires_at_ms`` may be outdated.
+        query = "SELECT max(0, expires_at_ms - ?, steady_end_ms - ?) FROM snapshot WHERE name = ?"
+        return int(self._db.execute(query, (self._meta.clock_ms, self._meta.steady_ms, snapshot.name)).fetchone()[0])
+
+    def _require_unlocked(self, snapshot: Snapshot) -> None:
+        if remaining_ms := self._remaining_lock_ms(snapshot):
+            raise Rejected(
+                Code.OBJECT_LOCKED,
+                f"snapshot {snapshot.name!r} is locked for another {timedelta(seconds=-(-remaining_ms // 1000))}: "
+                "until then, nobody can delete, shorten or unlock it",
+            )
 
     def delete(self, command: SnapshotDelete) -> Result:
         self._validate_snapshot_name(command.name)
@@ -108,14 +219,14 @@ class Snapshots:
             existing = find_snapshot(self._db, command.name)
         except SnapshotNotFound as error:
             raise Rejected(Code.SNAPSHOT_NOT_FOUND, error.detail) from None
+        self._require_unlocked(existing)
         delete_snapshot(self._db, existing.name, existing.revision)
         return Result(Code.OK, self._meta.revision, snapshot=existing)
 
     def delete_expired_snapshots(self) -> int:
-        expired = self._db.execute(
-            "SELECT * FROM snapshot WHERE expires_at_ms <= ? ORDER BY name", (self._meta.clock_ms,)
-        ).fetchall()
-        for name, revision, *_ in expired:
+        meta = self._meta
+        expired = _find_expired(self._db, meta.clock_ms, meta.steady_ms if meta.format >= STEADY_TIME_SINCE else None)
+        for name, revision in expired:
             delete_snapshot(self._db, name, revision)
         return len(expired)
 

@@ -166,7 +166,8 @@ class StandbyState:
         )
         if change.is_hidden:
             self._db.execute(
-                "INSERT OR IGNORE INTO snapshot VALUES (?, ?, ?, NULL)", (SHOWN_SNAPSHOT, before, self._meta.clock_ms)
+                "INSERT OR IGNORE INTO snapshot (name, revision, created_ms) VALUES (?, ?, ?)",
+                (SHOWN_SNAPSHOT, before, self._meta.clock_ms),
             )
         elif (retained := load_pinned_read_revision(self._db)) is not None:
             delete_snapshot(self._db, SHOWN_SNAPSHOT, retained)

@@ -24,8 +24,7 @@ from typing import NamedTuple
 
 from raftfs.server.state.commands import Code, Prune, Result
 from raftfs.server.state.files.quotas import Quotas
-from raftfs.server.state.files.snapshots import Snapshots
-from raftfs.server.state.history.settings import load_settings
+from raftfs.server.state.files.snapshots import Snapshots, do_snapshots_need_prune
 from raftfs.server.state.queries.deleted_entries import prune_removals
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage import namespace
@@ -40,6 +39,7 @@ from raftfs.server.state.storage.forgotten import (
 from raftfs.server.state.storage.namespace import PRUNED_INODE
 from raftfs.server.state.storage.revision_spans import prune_revision_spans
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
+from raftfs.server.state.storage.settings import load_settings
 from raftfs.server.state.storage.time_index import MINUTES_SINCE, prune_minute_index
 
 _SELECT_PAST_ROWS = (
@@ -88,10 +88,11 @@ def _compute_cutoff_times(db: sqlite3.Connection, now_ms: int, rules: Rules) -> 
 def is_prune_due(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
     waiting = (
         "SELECT EXISTS (SELECT 1 FROM content_freed) OR EXISTS (SELECT 1 FROM directory_gone)"
-        " OR EXISTS (SELECT 1 FROM snapshot WHERE expires_at_ms <= ?)"
         " OR COALESCE((SELECT last FROM jump ORDER BY first LIMIT 1) <= (SELECT oldest FROM pruning), 0)"
     )
-    if db.execute(waiting, (now_ms,)).fetchone()[0] or (has_forgotten_rows(db) and has_obsolete_forgotten_rows(db)):
+    if do_snapshots_need_prune(db, now_ms, rules):
+        return True
+    if db.execute(waiting).fetchone()[0] or (has_forgotten_rows(db) and has_obsolete_forgotten_rows(db)):
         return True
     cutoffs = _compute_cutoff_times(db, now_ms, rules)
     oldest, by_age, by_number = db.execute("SELECT oldest, by_age, by_number FROM pruning").fetchone()

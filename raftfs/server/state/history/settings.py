@@ -5,22 +5,18 @@ from __future__ import annotations
 import sqlite3
 
 from raftfs.server.state.commands import Code, Result, SetSettings
+from raftfs.server.state.files.snapshot_schedule import require_valid_schedule
+from raftfs.server.state.files.snapshots import Snapshots
 from raftfs.server.state.rejections import Rejected, check_range
-from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import StateMeta
-
-
-def load_settings(db: sqlite3.Connection, rules: Rules) -> dict[str, int]:
-    stored = dict(db.execute("SELECT name, value FROM setting").fetchall())
-    return {name: stored.get(name, setting.default) for name, setting in rules.settings.items()}
+from raftfs.server.state.storage.settings import load_settings
 
 
 class SettingsCommandHandler:
     """Applies ``SetSettings``, which does not change the tree's revision."""
 
-    def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
-        self._db = db
-        self._meta = meta
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta, snapshots: Snapshots) -> None:
+        self._db, self._meta, self._snapshots = db, meta, snapshots
 
     def set(self, command: SetSettings) -> Result:
         known = self._meta.rules.settings
@@ -29,6 +25,8 @@ class SettingsCommandHandler:
                 raise Rejected(Code.INVALID, f"there is no setting {name!r}; the settings are {', '.join(known)}")
             if value is not None:
                 check_range(name, value, known[name].low, known[name].high)
+        changed = {name: known[name].default if value is None else value for name, value in command.values.items()}
+        require_valid_schedule(load_settings(self._db, self._meta.rules) | changed, self._meta.rules)
         for name, value in sorted(command.values.items()):
             if value is None:
                 self._db.execute("DELETE FROM setting WHERE name = ?", (name,))
@@ -36,4 +34,5 @@ class SettingsCommandHandler:
                 self._db.execute("REPLACE INTO setting VALUES (?, ?)", (name, value))
         # The version limit may be lower now, also for files that never change again, so pruning must rescan all rows.
         self._db.execute("UPDATE pruning SET by_number = min(by_number, oldest)")
+        self._snapshots.create_scheduled_if_due()  # a new schedule protects the files at once
         return Result(Code.OK, self._meta.revision)

@@ -15,13 +15,13 @@ import msgspec
 
 from raftfs.server.state.commands import Code, Result, SetLifecycle
 from raftfs.server.state.files.tree import require_existing
-from raftfs.server.state.history.settings import load_settings
 from raftfs.server.state.lifecycle.ages import LIFECYCLE_SINCE, arrival_revision, date_current_revision
 from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule, PassTotals
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.schema import StateMeta
+from raftfs.server.state.storage.settings import load_settings
 
 _encode: Final = msgspec.msgpack.Encoder(order="deterministic").encode
 _decode_rules: Final = msgspec.msgpack.Decoder(list[LifecycleRule]).decode

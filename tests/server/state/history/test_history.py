@@ -321,7 +321,7 @@ def test_snapshots_are_extended_and_expire(driver: Driver) -> None:
 
 def test_settings_can_be_changed_validated_and_reset(driver: Driver) -> None:
     defaults = driver.reader.settings()
-    assert defaults == {"history_age_s": 30 * 24 * 3600, "history_versions": 20}
+    assert defaults.items() >= {"history_age_s": 30 * 24 * 3600, "history_versions": 20, "snapshot_every_s": 0}.items()
     driver.do(SetSettings({"history_age_s": 5}))
     assert driver.reader.settings() == {**defaults, "history_age_s": 5}
     driver.assert_rejected(SetSettings({"history_versions": 1, "colour": 3}), Code.INVALID)

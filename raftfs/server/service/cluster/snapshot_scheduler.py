@@ -1,0 +1,12 @@
+"""Proposes scheduled snapshots. The state machine decides whether one is due, so two leaders create only one."""
+
+from __future__ import annotations
+
+from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.proposals import Proposer
+from raftfs.server.state.commands import CreateScheduledSnapshot
+
+
+async def create_snapshot_if_due(context: ServiceContext, proposer: Proposer) -> None:
+    if context.consensus.is_leader and context.reader.snapshot_overdue_ms(context.consensus.clocks.time_ms()):
+        await proposer.propose(CreateScheduledSnapshot())
