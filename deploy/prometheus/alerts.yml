@@ -170,6 +170,17 @@ groups:
             Corruption may go undetected. Increase the node's `scrub_mb_per_s` setting, or check its log to see what is
             delaying the scrub.
 
+      # Use the lowest value, because a partitioned node does not see the passes finish.
+      - alert: RaftfsLifecycleOverdue
+        expr: min by (cluster) (raftfs_lifecycle_overdue_seconds) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Lifecycle rules of {{ $labels.cluster }} are {{ $value | humanizeDuration }} overdue
+          description: >-
+            Expired files and old versions are not being deleted in time. `raftfs rule list` shows the directories, and
+            `raftfs doctor` and the leader's log show the cause.
+
       - alert: RaftfsClockWrong
         expr: max by (cluster, member) (abs(raftfs_member_clock_ahead_seconds)) > 10
         for: 1m

@@ -92,6 +92,11 @@ _NO_LEADER_CONTACT: Final = ProblemTemplate(
     "leader",
     "check that it can reach the peer ports of the other members, and that they can reach its peer port",
 )
+_LIFECYCLE_OVERDUE: Final = ProblemTemplate(
+    "warning",
+    "lifecycle",
+    "resolve any findings about clocks and full disks, which pause lifecycle rules, and check the leader's log",
+)
 _SINGLE_MEMBER: Final = ProblemTemplate("warning", "redundancy", "add two members with `raftfs cluster add`")
 _EVEN_VOTERS: Final = ProblemTemplate("warning", "redundancy", "add or remove a member to get an odd number of voters")
 _LEARNER: Final = ProblemTemplate(
@@ -255,7 +260,8 @@ async def _diagnose_once(
     probes = await probe_members(client, first.members)
     endpoints = await _find_unresponsive_endpoints(client) if len(client.options.endpoints) > 1 else []
     replication = await _find_stopped_replication(client) if first.quorum else []
-    findings = [*extra, *endpoints, *replication, *find_problems(first, probes, goal)]
+    lifecycle = await _find_overdue_lifecycle_rules(client) if first.quorum else []
+    findings = [*extra, *endpoints, *replication, *lifecycle, *find_problems(first, probes, goal)]
     findings.sort(key=lambda finding: finding.severity)  # "critical" comes before "warning"
     applied = max((member.applied_index or 0 for member in first.members), default=0)
     return Diagnosis(first.cluster_id, tuple(findings), tuple(probes)), applied
@@ -274,6 +280,19 @@ async def _find_stopped_replication(client: AsyncClient) -> list[HealthProblem]:
         for one in status.lags
         if one.lag.is_diverged
     ]
+
+
+async def _find_overdue_lifecycle_rules(client: AsyncClient) -> list[HealthProblem]:
+    try:
+        late = [one for one in await client.lifecycle_list(timeout=limits.DOCTOR_ASK_S_MAX) if one.overdue_s]
+    except RaftfsError:  # a token without permissions, or a problem that another finding reports
+        return []
+    if not late:
+        return []
+    worst = max(late, key=lambda one: one.overdue_s)
+    what = f"the lifecycle rules of {worst.path} are overdue by {timedelta(seconds=worst.overdue_s)}"
+    others = f"; `raftfs rule list` shows {len(late) - 1} more" if len(late) > 1 else ""
+    return [_LIFECYCLE_OVERDUE.make_problem("cluster", what + others)]
 
 
 async def probe_members(client: AsyncClient, members: Iterable[Member]) -> list[MemberProbe]:

@@ -402,6 +402,10 @@ class AccessControl:
                 # Whether the change also needs an administrator depends on the version's lock, so the state machine
                 # decides that. The same holds for ``Forget.bypass_governance``.
                 yield "writer", command.path
+            case commands.SetLifecycle():
+                yield "writer", command.path
+                if not has_role("admin", paths.ROOT):  # as for ``Forget``: rules also delete a standby's history
+                    self._reject_if_standby(command.path)
             case commands.SetQuota():
                 yield "admin", paths.split(command.path)[0]
             case commands.Transaction(conditions=[], operations=[], marker=None):

@@ -53,6 +53,11 @@ def test_long_random_history_matches_the_reference_model(seed: int) -> None:
     run_random_history(Comparison, seed)
 
 
+@pytest.mark.parametrize("seed", quick_first(1, range(SEED_COUNT)))
+def test_lifecycle_rules_match_the_reference_model(seed: int) -> None:
+    run_random_history(Comparison, seed, has_rules=True)
+
+
 @dataclass(frozen=True)
 class SqlBug:
     """A planted bug: SQL that corrupts the tables ``before`` a command, or ``after`` it if it succeeds."""

@@ -12,6 +12,7 @@ from prometheus_client.utils import floatToGoString
 from raftfs import models
 from raftfs.disk import fsync
 from raftfs.server.service.service import Service
+from raftfs.server.state.lifecycle.table import longest_overdue_ms
 
 
 class NodeMetrics(Collector):
@@ -32,6 +33,7 @@ class NodeMetrics(Collector):
             for name, value in self._service.reader.settings().items():
                 settings.add_metric([name], value)
             yield settings
+            yield _lifecycle_metric(self._service)
         chunks, scrub, report = self._replicas.counters, self._scrub, self._scrub.report()
         for name, text, value in (
             ("chunks_damaged", "Chunks found corrupt on this node", chunks.corrupt),
@@ -192,6 +194,12 @@ def _replication_lag_metrics(service: Service, *, shows_standbys: bool) -> Itera
         for one, value in zip(reports, values, strict=True):
             family.add_metric([one.source, one.target], value)
         yield family
+
+
+def _lifecycle_metric(service: Service) -> Metric:
+    overdue_ms = service.reader.run_query(longest_overdue_ms, service.context.consensus.clocks.time_ms())
+    text = "Seconds by which the most delayed pass of lifecycle rules is overdue; 0 if none is"
+    return GaugeMetricFamily("raftfs_lifecycle_overdue_seconds", text, value=overdue_ms / 1000)
 
 
 def _fsync_latency_histogram() -> Metric:

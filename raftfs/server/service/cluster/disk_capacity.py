@@ -37,6 +37,7 @@ ALLOWED_WHEN_FULL = (
     commands.CreateScheduledSnapshot,
     commands.SetPolicy, commands.SetCorsOrigins,
     commands.SetLockConfiguration, commands.SetRetention, commands.SetLegalHold,
+    commands.SetLifecycle, commands.Expire,
 )  # fmt: skip
 """These commands free space, are needed by clients to free space safely, or reference data that is already stored."""
 
@@ -52,7 +53,7 @@ def needs_free_space(command: Command) -> bool:
 def _is_deletion(command: Command) -> bool:
     if isinstance(command, commands.Transaction):
         return any(map(_is_deletion, command.operations))
-    return isinstance(command, commands.Remove)
+    return isinstance(command, commands.Remove) or (isinstance(command, commands.Expire) and bool(command.files))
 
 
 def _is_needed_to_promote_standby(command: Command) -> bool:

@@ -66,12 +66,12 @@ def forget(model: Model, command: Forget) -> Expected:
     done = [one for _, one in sorted(requested.items()) if one.revision in reported or not model.may_be_pruned(one)]
     for revision, one in requested.items():
         model.forgotten[names, revision] = before
-        if one.node is not None and _was_removed_as(model, names, one.node):
+        if one.node is not None and was_removed_as(model, names, one.node):
             model.ended.add(one.node.identity)
     return replace(result, done=tuple(Expected(Code.OK, 0, node=one.node or _removal_entry(one)) for one in done))
 
 
-def _was_removed_as(model: Model, names: Names, last: ModelEntry) -> bool:
+def was_removed_as(model: Model, names: Names, last: ModelEntry) -> bool:
     """Return True if the file had this version and this path when it was removed."""
     for tree in reversed(model.history):
         for path, node in tree.items():

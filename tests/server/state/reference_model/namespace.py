@@ -40,7 +40,8 @@ from raftfs.server.state import (
     UploadCopy,
     UploadExpire,
 )
-from tests.server.state.reference_model import entries
+from raftfs.server.state.commands import Expire, SetLifecycle
+from tests.server.state.reference_model import entries, lifecycle
 from tests.server.state.reference_model import history as history_model
 from tests.server.state.reference_model.entries import (
     Content,
@@ -79,6 +80,8 @@ class Model:
     """(path, revision) of a version → the revision at which forgetting its successors made it current again, and the
     revisions at which it had become current before"""
     ended: set[int] = field(default_factory=set)  # identities of removed files whose last version was forgotten
+    lifecycles: dict[Names, lifecycle.ModelLifecycle] = field(default_factory=dict)
+    expired_until: int = 0  # the end of the last version that a lifecycle rule has deleted
     actual: Result = field(default_factory=lambda: Result(Code.OK, 0))  # the machine's result; see ``apply``
     copied: tuple[ChunkRef, ...] = ()  # the chunks of the next UploadCopy, whose content ids only the machine knows
 
@@ -144,6 +147,8 @@ class Model:
             SnapshotDelete: self.snapshot_delete,
             SetSettings: self.set_settings,
             SetQuota: self.set_quota,
+            SetLifecycle: lambda command: lifecycle.set_lifecycle(self, command),
+            Expire: lambda command: lifecycle.expire(self, command),
         }
         return handlers[type(command)](command)
 

@@ -21,11 +21,14 @@ from raftfs.server.state import (
     SetSettings,
     SnapshotCreate,
     SnapshotDelete,
+    SourceFile,
     Transaction,
     Undelete,
     UploadBegin,
 )
-from tests.server.state.reference_model.comparison import Comparison
+from raftfs.server.state.commands import Expire, SetLifecycle
+from raftfs.server.state.lifecycle_records import LifecycleRule
+from tests.server.state.reference_model.comparison import Comparison, joined_path
 
 STEPS = 150
 
@@ -81,21 +84,38 @@ def random_command(run: Comparison, rng: random.Random) -> Command:
     return draw_weighted(makers, rng)
 
 
+def apply_lifecycle_rules(run: Comparison, rng: random.Random) -> None:
+    """Perhaps change a rule, and then apply one to the files of a recent revision, as a slow leader would."""
+    if not run.model.lifecycles or rng.random() < 0.4:
+        ages = {name: rng.choice([None, 1, 100]) for name in ("expire_s", "noncurrent_s")}
+        rule = LifecycleRule("r", prefix=rng.choice(["", "", "a", "b/"]), **ages)
+        run.apply_command(SetLifecycle(rng.choice(["/", "/", "/a", "/a/b"]), [rule]))
+    if not run.model.lifecycles:
+        return
+    top, lifecycle = rng.choice(sorted(run.model.lifecycles.items()))
+    path, version = joined_path(top), lifecycle.version - (rng.random() < 0.1)
+    tree = run.model.history[max(0, run.model.revision - rng.randrange(20))]
+    files = [SourceFile(joined_path(names), node.revision) for names, node in sorted(tree.items())]
+    for file in files:
+        run.apply_command(Expire(path, version, histories=[file.path]))
+    run.apply_command(Expire(path, version, rng.sample(files, min(3, len(files)))))
+
+
 def draw_weighted(makers: Sequence[tuple[int, Callable[[], T]]], rng: random.Random) -> T:
     (make,) = rng.choices([make for _, make in makers], [weight for weight, _ in makers])
     return make()
 
 
-def run_random_history(kind: type[Comparison], seed: int) -> None:
+def run_random_history(kind: type[Comparison], seed: int, *, has_rules: bool = False) -> None:
     """Run a long random history, and compare all of it periodically and at the end."""
     run = kind()
     try:
-        _run_steps(run, random.Random(seed))
+        _run_steps(run, random.Random(seed), has_rules=has_rules)
     finally:
         run.close()
 
 
-def _run_steps(run: Comparison, rng: random.Random) -> None:
+def _run_steps(run: Comparison, rng: random.Random, *, has_rules: bool) -> None:
     for step in range(STEPS):
         if run.model.uploads and rng.random() < 0.3:
             run.send_chunk(rng.randrange(9), rng.randint(1, 3))
@@ -107,6 +127,8 @@ def _run_steps(run: Comparison, rng: random.Random) -> None:
             run.compact_appends(rng.randrange(9), rng.choice([50, 100]))
         if rng.random() < 0.1:
             run.forget(rng.randrange(99), rng.randrange(99), rng.randint(1, 4))
+        if has_rules and rng.random() < 0.15:
+            apply_lifecycle_rules(run, rng)
         run.apply_command(random_command(run, rng), rng.choice(["k1", "k2", "k3"]) if rng.random() < 0.1 else None)
         if rng.random() < 0.3:
             run.prune(rng.choice([0, 50_000, 400_000]), whole=rng.random() < 0.3)

@@ -135,7 +135,7 @@ class RetentionGuarantee:
     def check(self, reader: Reader, model: Model) -> None:
         """Assert that no revision was pruned early, and that the newest versions of current files still exist."""
         assert model.oldest == 0 or model.times[model.oldest] <= self.age_ms
-        assert model.whole == 0 or model.times[model.whole] <= self.read_ms
+        assert model.whole <= model.expired_until or model.times[model.whole] <= self.read_ms
         replaced: dict[int, list[int]] = {}
         for revision in range(1, model.revision + 1):
             for names, node in model.history[revision - 1].items():

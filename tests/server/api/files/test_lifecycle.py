@@ -1,0 +1,54 @@
+"""Lifecycle rules through the HTTP API and the client library."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from raftfs import AsyncClient, LifecycleRule, errors, limits
+from raftfs.client import Transaction
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+
+
+async def test_rules_are_returned_unchanged_and_replaced_conditionally(url: str) -> None:
+    rule = LifecycleRule(
+        id="ä b", enabled=False, prefix="ü/", larger_than=0, smaller_than=9, tags={"k": ""}, expire_s=1, expire_at_ms=0,
+        noncurrent_s=2, noncurrent_keep=3, expire_delete_markers=False, abort_uploads_s=4, s3_form="and",
+    )  # fmt: skip
+    many = [LifecycleRule(id=str(number)) for number in range(limits.LIFECYCLE_RULES_MAX)]
+    async with AsyncClient(url) as client:
+        await client.mkdir("/a b?")
+        assert (await client.lifecycle("/a b?")).version == 0
+        first = await client.set_lifecycle("/a b?", [rule], if_version=0)
+        assert (first.rules, first) == ([rule], await client.lifecycle("/a b?"))
+        with pytest.raises(errors.PreconditionFailed):
+            await client.set_lifecycle("/a b?", [], if_version=0)
+        with pytest.raises(errors.NotFound):
+            await client.lifecycle("/typo")
+        await client.set_lifecycle("/", many)
+        assert [one.rules for one in await client.lifecycle_list()] == [many, [rule]]
+        assert (await client.set_lifecycle("/a b?", [], if_version=first.version)).version == 0
+
+
+async def test_preview_counts_all_pages_and_changes_nothing(url: str) -> None:
+    count, rules = limits.LIFECYCLE_PAGE_FILES_MAX + 2, [LifecycleRule(id="all", expire_at_ms=0)]
+    async with AsyncClient(url) as client:
+        for half in "ab":
+            transaction = Transaction()
+            for number in range(count // 2):
+                transaction.write(f"/logs/{half}{number:04}", b"12", parents=True)
+            await client.commit(transaction)
+        found = await client.lifecycle_preview("/logs", rules)
+        assert (found.files, found.file_bytes, found.examples[0], found.next) == (count, 2 * count, "/logs/a0000", None)
+        assert (await client.lifecycle_preview("/logs", rules, pages_max=1)).next is not None
+        assert ((await client.quota("/logs")).files, await client.lifecycle_list()) == (count, [])
+
+
+async def test_format_4_has_no_rules_and_accepts_none(tmp_path: Path) -> None:
+    async with InProcessCluster(tmp_path, nodes=1, version=4) as cluster, AsyncClient(cluster.urls[0]) as client:
+        assert ((await client.lifecycle("/")).rules, await client.lifecycle_list()) == ([], [])
+        await cluster.nodes["n1"].service.lifecycle.run_round()
+        for call in (client.set_lifecycle, client.lifecycle_preview):
+            with pytest.raises(errors.UpgradeUnfinished):
+                await call("/", [LifecycleRule(id="all", expire_s=1)])
