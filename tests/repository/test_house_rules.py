@@ -156,6 +156,7 @@ EXEMPT_CONSTANTS = {
         "STATE_TRANSACTION_BYTES", "STATE_TRANSACTION_ROWS",
     },
     "storage/time_index": {"_MINUTE_MS"},  # never changes
+    "object_lock/versions": {"_DAY_MS"},  # never changes
     "storage/name_prefetch": {"BATCH_MAX"},
     "storage/batch_insert": {"_ROWS_PER_INSERT"},
     "storage/namespace": {"PRUNED_INODE", "_JOINED_NAMES_MAX"},  # the first is a reserved value, like ROOT_INODE

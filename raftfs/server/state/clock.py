@@ -14,6 +14,7 @@ from raftfs.server.state.commands import Code, Result, SetClock
 from raftfs.server.state.formats import COMMANDS_SINCE, STEADY_TIME_SINCE
 from raftfs.server.state.lifecycle.ages import rewind_lifecycle_times
 from raftfs.server.state.rejections import check_range
+from raftfs.server.state.storage.locked_versions import OBJECT_LOCK_SINCE
 from raftfs.server.state.storage.schema import StateMeta
 
 SET_CLOCK_SINCE: Final = COMMANDS_SINCE[SetClock]
@@ -59,9 +60,7 @@ class SetClockHandler:
         times = {"now": command.time_ms, "was": self._meta.clock_ms}
         if times["now"] < times["was"]:
             for table, columns in _TIMESTAMP_COLUMNS.items():
-                dates = ", ".join(f"{column} = min({column}, :now)" for column in columns)
-                later = " OR ".join(f"{column} > :now" for column in columns)
-                self._db.execute(f"UPDATE {table} SET {dates} WHERE {later}", times)
+                self._clamp(table, columns, times)
             for table in _EXPIRING_TABLES:
                 self._db.execute(
                     f"UPDATE {table} SET expires_at_ms = expires_at_ms - created_ms + :now, created_ms = :now"
@@ -76,9 +75,26 @@ class SetClockHandler:
             self._db.execute("DELETE FROM minute WHERE start_ms > :now", times)
             self._db.execute("UPDATE upload SET expires_at_ms = min(expires_at_ms, :now + expires_ms)", times)
             self._adjust_leases_for_rewind(times)
+            if self._meta.format >= OBJECT_LOCK_SINCE:
+                self._adjust_locked_versions_for_rewind(times)
             rewind_lifecycle_times(self._db, self._meta, command.time_ms)
             self._meta.clock_ms = command.time_ms
         return Result(Code.OK, self._meta.revision)
+
+    def _adjust_locked_versions_for_rewind(self, times: dict[str, int]) -> None:
+        """Clamp the timestamps of locked versions like those of the history. A default retention that was computed from
+        the wrong time gets the date at which it ends by steady time, so it still lasts its whole period."""
+        self._clamp("locked_version", ("created_ms", "modified_ms", "ended_ms", "removed_ms"), times)
+        self._db.execute(
+            "UPDATE locked_version SET retain_until_ms = min(retain_until_ms, :now + max(0, steady_end_ms - :steady)),"
+            " default_from_ms = :now WHERE default_from_ms > :now",
+            {**times, "steady": self._meta.steady_ms},
+        )
+
+    def _clamp(self, table: str, columns: tuple[str, ...], times: dict[str, int]) -> None:
+        dates = ", ".join(f"{column} = min({column}, :now)" for column in columns)
+        later = " OR ".join(f"{column} > :now" for column in columns)
+        self._db.execute(f"UPDATE {table} SET {dates} WHERE {later}", times)
 
     def _adjust_leases_for_rewind(self, times: dict[str, int]) -> None:
         """Before the clock is rewound, delete expired leases and shift the others so that they keep their remaining

@@ -196,7 +196,7 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
             size INTEGER NOT NULL, created_ms INTEGER NOT NULL, modified_ms INTEGER NOT NULL, content INTEGER NOT NULL,
             content_type TEXT, metadata BLOB, mode TEXT, retain_until_ms INTEGER NOT NULL,
             steady_end_ms INTEGER NOT NULL, default_from_ms INTEGER, legal_hold INTEGER NOT NULL)""",
-        "CREATE UNIQUE INDEX locked_by_path ON locked_version (path, since)",
+        "CREATE INDEX locked_by_path ON locked_version (path, since)",
         "CREATE INDEX locked_by_origin ON locked_version (origin)",
         "CREATE INDEX locked_by_revision ON locked_version (rev_from)",
         "CREATE INDEX locked_by_content ON locked_version (content, size)",

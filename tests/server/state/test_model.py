@@ -16,7 +16,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from raftfs.errors import Pruned
-from raftfs.fault_injection.simulation.planted.catalog import skip_transaction_rollback
+from raftfs.fault_injection.simulation.planted.catalog import owner_of_guarded_handler, skip_transaction_rollback
 from raftfs.server.state import (
     Append,
     Code,
@@ -97,11 +97,11 @@ def ignore_preconditions(machine: StateMachine) -> None:
 
 def never_fork_shared_content(machine: StateMachine) -> None:
     """Append after the bytes of another version of the same content, where no reader sees the new data."""
-    machine._handlers[Append].__self__._needs_content_fork = lambda old: False  # type: ignore[attr-defined]
+    owner_of_guarded_handler(machine, Append)._needs_content_fork = lambda old: False
 
 
 def forget_versions_in_snapshots(machine: StateMachine) -> None:
-    machine._handlers[Forget].__self__._find_snapshot_in_range = lambda since, until: None  # type: ignore[attr-defined]
+    owner_of_guarded_handler(machine, Forget)._find_snapshot_in_range = lambda since, until: None
 
 
 def drop_rename_events(machine: StateMachine) -> None:

@@ -265,14 +265,20 @@ class TrustsLeaderClock(ClusterClock):
         return ClusterTimeBounds(self._wall_ms(), self._wall_ms())
 
 
+def owner_of_guarded_handler(machine: StateMachine, command: type) -> Any:
+    """Return the object that applies a command whose handler was wrapped by a guard's ``wrap_handlers``."""
+    guarded: Any = machine._handlers[command]
+    return guarded.args[-1].__self__
+
+
 def skip_transaction_rollback(machine: StateMachine) -> None:
     """Planted bug: a rejected transaction keeps the changes that it made before the error."""
-    override(machine._handlers[Transaction].__self__, _roll_back=lambda before: None)  # type: ignore[attr-defined]
+    override(owner_of_guarded_handler(machine, Transaction), _roll_back=lambda before: None)
 
 
 def keep_forgotten_current_version(machine: StateMachine) -> None:
     """Planted bug: deleting the current version of a file from history leaves that version in place."""
-    forgetting = machine._handlers[Forget].__self__  # type: ignore[attr-defined]
+    forgetting = owner_of_guarded_handler(machine, Forget)
     override(forgetting, _restore_previous=lambda *_: Result(Code.OK, machine._meta.revision))
 
 
@@ -287,8 +293,7 @@ def skip_delegation_recall(service: Service) -> None:
 
 def ignore_delegations(machine: StateMachine) -> None:
     """Planted bug: the state machine grants locks on a file whose locks are delegated."""
-    guarded: Any = machine._handlers[LockSet]  # see OwnershipGuard.wrap_handlers
-    override(guarded.args[-1].__self__, _reject_if_delegated=lambda _: None)
+    override(owner_of_guarded_handler(machine, LockSet), _reject_if_delegated=lambda _: None)
 
 
 def drop_delegated_locks(machine: StateMachine) -> None:

@@ -17,6 +17,7 @@ from raftfs.server.state.commands import Code, Erase, ReplaceChunk, Result, Trun
 from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.rejections import Rejected, check_range
 from raftfs.server.state.storage.contents import ContentRefCounts, drop_content_chunk_refs
+from raftfs.server.state.storage.locked_versions import locked_size_of_content
 from raftfs.server.state.storage.namespace import VersionRow, decode_metadata
 from raftfs.server.state.storage.patches import find_patched
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
@@ -116,6 +117,8 @@ class ErasureCommandHandler:
         check_range("size", command.size, 1, self._meta.rules.file_bytes_max)
         if not self._db.execute("SELECT 1 FROM erasure_queue WHERE content = ?", (content,)).fetchone():
             raise Rejected(Code.NOT_FOUND, f"content {content} does not belong to a permanently deleted version")
+        if locked_size_of_content(self._db, content) > command.size:
+            raise Rejected(Code.OBJECT_LOCKED, f"a locked version needs more than {command.size} bytes of {content}")
         beyond = self._db.execute(
             "SELECT offset FROM content_chunk WHERE content = :id AND offset >= :size UNION ALL"
             " SELECT offset FROM content_appended WHERE content = :id AND offset >= :size"

@@ -81,7 +81,8 @@ def find_unreachable_content_tails(db: sqlite3.Connection, batch: Sequence[Queue
         return {}
     rows = db.execute(
         "SELECT content, max(size) FROM ("
-        "SELECT content, size FROM version UNION ALL SELECT content, size FROM version_past)"
+        "SELECT content, size FROM version UNION ALL SELECT content, size FROM version_past"
+        " UNION ALL SELECT content, size FROM locked_version)"
         " WHERE content IN (SELECT value FROM json_each(?)) AND content NOT IN (SELECT base FROM series)"
         " GROUP BY content",
         (json.dumps(list(sizes)),),

@@ -27,6 +27,7 @@ from raftfs.server.state.standby_markers import (
     StandbyMarkerChange,
     StoredMarker,
 )
+from raftfs.server.state.storage.locked_versions import has_locked_versions
 from raftfs.server.state.storage.schema import StateMeta
 from raftfs.server.state.storage.timelines import TIMELINES_SINCE
 
@@ -164,6 +165,13 @@ class StandbyState:
                 for one in change.timestamps
             ],
         )
+        if has_locked_versions(self._db):
+            self._db.execute(
+                "UPDATE locked_version SET (created_ms, modified_ms) ="
+                " (SELECT created_ms, modified_ms FROM version WHERE inode = locked_version.inode)"
+                " WHERE rev_from > ? AND until IS NULL",
+                (before,),
+            )
         if change.is_hidden:
             self._db.execute(
                 "INSERT OR IGNORE INTO snapshot (name, revision, created_ms) VALUES (?, ?, ?)",

@@ -71,6 +71,7 @@ class FileTree:
         self.quotas = quotas
         self._uploads = uploads
         self.copied_entries = 0  # files, directories and pieces that the current command has copied
+        self.revision_before_command = 0  # reads never see the revisions between this and the command's last one
         self.is_replicating = False  # during a replicator's transaction, whose files are exact copies
         self._chain_cache: dict[str, tuple[int, ...]] = {}  # directory → inodes from the root to it
 

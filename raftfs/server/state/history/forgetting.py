@@ -84,7 +84,7 @@ class VersionForgetter:
         ]
         before = self._meta.revision
         result = self._restore_previous(path, resolved, requested, past)
-        if self._meta.revision != before and bindings[0].until == INTEGER_MAX:
+        if self._meta.revision != before and bindings and bindings[0].until == INTEGER_MAX:
             bindings[0] = bindings[0]._replace(until=self._meta.revision, ended_ms=self._meta.clock_ms)
         done = {end: AppliedOperation(Code.OK, False, 0, 0, end) for end in removals}
         for end in removals:

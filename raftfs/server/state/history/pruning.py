@@ -36,6 +36,12 @@ from raftfs.server.state.storage.forgotten import (
     has_obsolete_forgotten_rows,
     pop_pending_deletion,
 )
+from raftfs.server.state.storage.locked_versions import (
+    OBJECT_LOCK_SINCE,
+    delete_locked_row,
+    do_locks_need_pruning,
+    find_ended_rows,
+)
 from raftfs.server.state.storage.namespace import PRUNED_INODE
 from raftfs.server.state.storage.revision_spans import prune_revision_spans
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
@@ -94,6 +100,8 @@ def is_prune_due(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
         return True
     if db.execute(waiting).fetchone()[0] or (has_forgotten_rows(db) and has_obsolete_forgotten_rows(db)):
         return True
+    if do_locks_need_pruning(db, now_ms, rules):
+        return True
     cutoffs = _compute_cutoff_times(db, now_ms, rules)
     oldest, by_age, by_number = db.execute("SELECT oldest, by_age, by_number FROM pruning").fetchone()
     first = next(_history_rows_ended_after(db, by_age, 1), None)
@@ -133,6 +141,7 @@ class HistoryPruner:
         step.save_progress()
         step.prune_revision_spans()
         step.prune_forgotten_table()
+        step.release_ended_locks(self._meta.clock_ms, self._meta.steady_ms)
         return Result(Code.OK, self._meta.revision, pruned=expired + step.rows_done)
 
 
@@ -168,6 +177,12 @@ class _PruneStep:
     def prune_forgotten_table(self) -> None:
         if self._has_forgotten:
             self.rows_done += delete_obsolete_forgotten_rows(self._db, self._remaining_row_budget)
+
+    def release_ended_locks(self, now_ms: int, steady_ms: int) -> None:
+        if self._version >= OBJECT_LOCK_SINCE:
+            for row in find_ended_rows(self._db, now_ms, steady_ms, self._remaining_row_budget):
+                delete_locked_row(self._db, self._contents, row)
+                self.rows_done += 1
 
     def delete_unreferenced_contents(self) -> None:
         self.rows_done += self._contents.delete_unreferenced(self._remaining_row_budget)

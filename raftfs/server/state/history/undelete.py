@@ -8,6 +8,8 @@ its old path is copied too; otherwise, forgetting its versions at the new path w
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from raftfs import paths
 from raftfs.errors import Pruned
 from raftfs.server.state.access.tokens import token_has_role
@@ -21,14 +23,19 @@ from raftfs.server.state.queries.path_history import name_bindings
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.forgotten import FORGOTTEN_SINCE, has_forgotten_rows, load_forgotten_versions
+from raftfs.server.state.storage.locked_versions import find_locked_version_at, has_locked_versions, iter_rows_of_path
 from raftfs.server.state.storage.namespace import PRUNED_INODE, VersionRow
 from raftfs.server.state.storage.revision_spans import effective_read_revision, last_revision_before_command
 from raftfs.server.state.storage.schema import INTEGER_MAX
 
 
 class Undeleter:
-    def __init__(self, tree: FileTree, copier: RenameAndCopyHandler) -> None:
-        self._tree, self._copier = tree, copier
+    """``check_relink`` rejects putting a removed entry at a path, where that takes more than constant time."""
+
+    def __init__(
+        self, tree: FileTree, copier: RenameAndCopyHandler, check_relink: Callable[[str, VersionRow], None]
+    ) -> None:
+        self._tree, self._copier, self._check_relink = tree, copier, check_relink
         self._db, self._meta = tree.db, tree.meta
 
     def undelete(self, command: Undelete) -> Result:
@@ -40,7 +47,21 @@ class Undeleter:
         try:
             return self._restore(command, target)
         except Pruned as error:
-            raise Rejected(Code.PRUNED, f"{command.path} cannot be restored: {error.detail}") from None
+            if (locked := self._find_locked_version(command)) is None:
+                raise Rejected(Code.PRUNED, f"{command.path} cannot be restored: {error.detail}") from None
+        resolved = self._tree.resolve(target, command.parents)
+        require_target_replaceable(command.path, locked, target, resolved.present, replace=command.replace)
+        restored = self._copier.copy_entry_within_quota(target, locked, resolved)
+        return Result(resolved.write_result_code, self._meta.revision, namespace.to_stat(target, restored))
+
+    def _find_locked_version(self, command: Undelete) -> VersionRow | None:
+        """Return the locked version that stands in for a pruned one: without a revision, the last that has ended."""
+        if not has_locked_versions(self._db):
+            return None
+        if command.revision is not None:
+            return find_locked_version_at(self._db, command.path, command.revision)
+        rows = iter_rows_of_path(self._db, command.path, INTEGER_MAX)
+        return next((row.version for row in rows if row.until is not None), None)
 
     def _restore(self, command: Undelete, target: str) -> Result:
         if command.revision is None:
@@ -59,6 +80,7 @@ class Undeleter:
             restored = self._copier.copy_entry_within_quota(target, found, resolved, revision)
         else:
             self._tree.check_quota(target, resolved, self._tree.quotas.usage_of(found))
+            self._check_relink(target, found)
             restored = self._relink_removed_entry(found, removed, resolved)
         return Result(resolved.write_result_code, self._meta.revision, namespace.to_stat(target, restored))
 
@@ -90,6 +112,8 @@ class Undeleter:
                 if binding.inode == PRUNED_INODE or binding.until <= oldest:
                     raise Pruned("its last version was pruned from the history; specify the revision to restore")
                 return binding.until - 1
+        if self._find_locked_version(Undelete(path)) is not None:
+            raise Pruned("its last version was pruned from the history")
         raise Rejected(Code.NOT_FOUND, f"the history contains no deleted file or directory at {path}")
 
     def _find_removed_name(self, path: str, revision: int) -> tuple[int, str, int] | None:

@@ -10,6 +10,7 @@ import sqlite3
 from collections.abc import Iterable, Set
 from typing import Literal, NamedTuple
 
+from raftfs.server.state.storage.locked_versions import has_locked_versions
 from raftfs.server.state.storage.patches import supports_patches
 from raftfs.server.state.storage.schema import ROOT_INODE
 
@@ -87,9 +88,7 @@ def _find_uses_of_ranges(
                 ranges[content] = shown + ranges.get(content, [])
     found = []
     for inode, revision, size, content, live in db.execute(_VERSIONS_SQL):
-        # After appends, an old version covers only a prefix of the content.
-        lengths = [min(length, size - offset) for offset, length in ranges.get(content, ()) if offset < size]
-        if lengths:
+        if lengths := _used_lengths(ranges.get(content, ()), size):
             found.append((inode, content, revision, size, live, lengths))
     names = _load_dirents(db, {row[0] for row in found})
     uses = []
@@ -100,11 +99,22 @@ def _find_uses_of_ranges(
         if not path:
             path = _resolve_path(names, inode, _first_revision_with_path(names, inode, revision)) or f"inode {inode}"
         uses.append((content, ChunkUse(kind, path, size, revision, len(lengths), sum(lengths))))
+    if has_locked_versions(db):
+        listed = {(use.path, use.revision) for _, use in uses}
+        for path, revision, size, content in db.execute("SELECT path, rev_from, size, content FROM locked_version"):
+            if (lengths := _used_lengths(ranges.get(content, ()), size)) and (path, revision) not in listed:
+                listed.add((path, revision))
+                uses.append((content, ChunkUse("version", path, size, revision, len(lengths), sum(lengths))))
     for upload, path, offset in db.execute("SELECT id, path, offset FROM upload"):
         if upload in ranges:
             lengths = [length for _, length in ranges[upload]]
             uses.append((upload, ChunkUse("upload", path, offset, 0, len(lengths), sum(lengths))))
     return uses
+
+
+def _used_lengths(ranges: Iterable[tuple[int, int]], size: int) -> list[int]:
+    """Return how much of each (offset, length) a version uses: after appends, it covers a prefix of its content."""
+    return [min(length, size - offset) for offset, length in ranges if offset < size]
 
 
 def _load_dirents(db: sqlite3.Connection, inodes: Iterable[int]) -> dict[int, list[_Dirent]]:

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import heapq
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing
+from itertools import groupby
+from operator import itemgetter
 from typing import Final
+
+import msgspec
 
 from raftfs import limits, paths
 from raftfs.server.state.commands import SetClock
@@ -13,7 +18,14 @@ from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.queries.events import iter_stored_events
 from raftfs.server.state.queries.key_history import KeyHistoryPage
 from raftfs.server.state.queries.path_history import HistoryPage, PastVersion, PathHistory, name_bindings
+from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
+from raftfs.server.state.storage.locked_versions import (
+    BELOW_SQL,
+    next_locked_path,
+    rows_of_revision,
+    select_locked_rows,
+)
 from raftfs.server.state.storage.schema import INTEGER_MAX
 
 REMOVALS_SINCE: Final = COMMANDS_SINCE[SetClock]
@@ -25,13 +37,40 @@ def list_deleted_entries(
     """Return a page of the entries deleted from ``path``, whose inode is ``directory``: the last version of each name
     after ``after`` that no longer exists and was not renamed. ``current``: the current revision."""
     history, found = PathHistory(db, current), list[PastVersion]()
-    for scanned, (name, is_removed) in enumerate(_iter_former_names(db, directory, path, after)):
+    names = _iter_former_names(db, directory, path, after)
+    if history.has_locked_versions:
+        merged = heapq.merge(names, _iter_locked_names(db, directory, path, after))
+        names = (max(same) for _, same in groupby(merged, key=itemgetter(0)))
+    for scanned, (name, is_removed) in enumerate(names):
         if len(found) == limit or scanned == limits.PAGE_SCAN_ENTRIES_MAX:
             return KeyHistoryPage(found, [], after)
         after = name
         if is_removed:
-            found += [one for one in history.read_page(paths.join(path, name), 1).entries if one.removed]
+            found += _last_version_if_deleted(db, history, paths.join(path, name))
     return KeyHistoryPage(found, [])
+
+
+def _last_version_if_deleted(db: sqlite3.Connection, history: PathHistory, path: str) -> list[PastVersion]:
+    """Return the last version of a path that does not exist. A locked version counts even if it was first replaced by a
+    version that has since been pruned."""
+    return [
+        msgspec.structs.replace(one, removed=True)
+        for one in history.read_page(path, 1).entries
+        if one.removed or (history.has_locked_versions and rows_of_revision(db, path, one.stat.revision))
+    ]
+
+
+def _iter_locked_names(db: sqlite3.Connection, directory: int, path: str, after: str) -> Iterator[tuple[str, bool]]:
+    """Yield (name, is deleted) for each file of a directory that has locked versions. A subdirectory with locked
+    versions is yielded as ("name/", False), so that the caller can bound the work."""
+    top = path.rstrip("/")
+    while True:
+        start = f"{after[:-1]}0" if after.endswith("/") else f"{after}\0"
+        if (found := next_locked_path(db, f"{top}/{start}", f"{top}0")) is None:
+            return
+        name, slash, _ = found[len(top) + 1 :].partition("/")
+        after = name + slash
+        yield after, not slash and namespace.lookup_inode(db, directory, name) is None
 
 
 def _iter_former_names(db: sqlite3.Connection, directory: int, path: str, after: str) -> Iterator[tuple[str, bool]]:
@@ -69,13 +108,39 @@ def list_recent_deletions(
     )
     before = INTEGER_MAX if before is None else before
     with closing(db.execute(query, (before,))) as rows:
-        for scanned, (revision, removed, is_gone) in enumerate(rows):
+        locked = _iter_locked_removals(db, before) if history.has_locked_versions else ()
+        merged = groupby(heapq.merge(rows, locked, key=itemgetter(0), reverse=True), key=itemgetter(0))
+        for scanned, (revision, same) in enumerate(merged):
             if len(found) == limit or scanned == limits.PAGE_SCAN_ENTRIES_MAX:
                 return HistoryPage(found, [], before)
             before = revision
-            if is_gone and paths.is_inside(removed, path):  # is_gone is false after an undelete
-                found += _version_deleted_at(history, removed, revision)
+            count = len(found)
+            for _, removed, is_gone in same:
+                if removed is None and len(found) == count:
+                    found += _locked_versions_deleted_at(db, history, path, revision, limit - count)
+                elif is_gone and paths.is_inside(removed, path):  # is_gone is false after an undelete
+                    found += _version_deleted_at(history, removed, revision)
     return HistoryPage(found, [])
+
+
+def _iter_locked_removals(db: sqlite3.Connection, before: int | None) -> Iterator[tuple[int, None, bool]]:
+    """Yield the revisions that deleted files with locked versions, newest first, like rows of ``removal``."""
+    query = "SELECT max(removed_at) FROM locked_version WHERE removed_at < ?"
+    while (before := db.execute(query, (before,)).fetchone()[0]) is not None:
+        yield before, None, False
+
+
+def _locked_versions_deleted_at(
+    db: sqlite3.Connection, history: PathHistory, top: str, revision: int, limit: int
+) -> list[PastVersion]:
+    """Return the locked versions of up to ``limit`` files below ``top`` that are missing since ``revision``."""
+    clauses = f"removed_at = :at AND {BELOW_SQL.replace('path', '+path')} LIMIT :limit"
+    return [
+        one
+        for row in select_locked_rows(db, clauses, at=revision, top=top, limit=limit)
+        for one in _last_version_if_deleted(db, history, row.path)
+        if one.since == row.since
+    ]
 
 
 def _version_deleted_at(history: PathHistory, path: str, revision: int) -> list[PastVersion]:

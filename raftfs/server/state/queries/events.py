@@ -28,6 +28,7 @@ from raftfs.server.state.commands import (
     Remove,
     Rename,
     Result,
+    SetLockConfiguration,
     SetMetadata,
     Undelete,
 )
@@ -86,7 +87,7 @@ def describe_changes(command: Command, result: Result) -> list[Change]:
             kind, code = ("created" if code is Code.CREATED else "modified"), Code.OK
         case MakeDirectory():
             kind = "created"
-        case SetMetadata():
+        case SetMetadata() | SetLockConfiguration():
             kind = "metadata"
         case Remove():
             kind = "removed"

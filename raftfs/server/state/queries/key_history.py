@@ -3,8 +3,11 @@ within a key. S3 clients use it to list and delete old versions. A directory key
 
 from __future__ import annotations
 
+import heapq
 import sqlite3
 from collections.abc import Iterator
+from itertools import groupby
+from operator import itemgetter
 from typing import NamedTuple
 
 import msgspec
@@ -14,6 +17,7 @@ from raftfs.server.state.queries.listing import KeyWalk
 from raftfs.server.state.queries.path_history import PastVersion, PathHistory, Removal, is_directory, name_bindings
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
+from raftfs.server.state.storage.locked_versions import next_locked_path
 from raftfs.server.state.storage.namespace import PRUNED_INODE, VersionRow
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 
@@ -129,7 +133,11 @@ def read_key_history(
 
     if before is not None and (full := add_versions(after, before)) is not None:
         return full
-    for scanned, (key, version) in enumerate(walk_historical_keys(db, path, prefix, after)):
+    keys = walk_historical_keys(db, path, prefix, after)
+    if history.has_locked_versions:
+        merged = heapq.merge(keys, _iter_locked_keys(db, path, prefix, after), key=itemgetter(0))
+        keys = (next(same) for _, same in groupby(merged, key=itemgetter(0)))
+    for scanned, (key, version) in enumerate(keys):
         if scanned >= limits.PAGE_HISTORIES_MAX:
             return KeyHistoryPage(entries, removals, after)
         if not version.is_directory:
@@ -141,6 +149,15 @@ def read_key_history(
                 return KeyHistoryPage(entries, removals, key)
         after = key
     return KeyHistoryPage(entries, removals)
+
+
+def _iter_locked_keys(db: sqlite3.Connection, path: str, prefix: str, after: str) -> Iterator[tuple[str, VersionRow]]:
+    """Yield the keys after ``after`` that have locked versions, whose names the history may no longer have."""
+    top = path.rstrip("/")
+    start = f"{top}/" + max(prefix, f"{after}\0")
+    while (found := next_locked_path(db, start, f"{top}0")) is not None and found.startswith(f"{top}/{prefix}"):
+        yield found[len(top) + 1 :], _FILE_STUB
+        start = f"{found}\0"
 
 
 def _find_listed_directory(db: sqlite3.Connection, path: str, current: int) -> PastVersion | None:

@@ -10,13 +10,11 @@ from raftfs.errors import InvalidRequest
 from raftfs.server.state.lock_records import ObjectLock
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.locked_versions import (
-    LockedRow,
     LockedVersion,
     rows_of_data,
     select_locked_rows,
     supports_object_lock,
 )
-from raftfs.server.state.storage.revision_spans import last_revision_before_command
 
 
 def list_locked_versions(
@@ -38,12 +36,10 @@ def list_locked_versions(
         after=max(path, f"{prefix}/"), end=f"{prefix}0", limit=limit - len(rows),
     )  # fmt: skip
     found = [
-        LockedVersion(namespace.to_stat(row.path, row.version), lock, row.since, row.until, _read_at(db, row, current))
+        LockedVersion(
+            namespace.to_stat(row.path, row.version), lock, row.since, row.until, row.read_revision(db, current)
+        )
         for row in rows
         if (lock := row.protection.to_lock()) != ObjectLock() and rows_of_data(db, row.path, row.origin)[-1] == row
     ]
     return found, f"{rows[-1].since}{rows[-1].path}" if len(rows) == limit else None
-
-
-def _read_at(db: sqlite3.Connection, row: LockedRow, current: int) -> int:
-    return current if row.until is None else last_revision_before_command(db, row.until)

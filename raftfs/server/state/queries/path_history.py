@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterator
+from itertools import chain
 from typing import NamedTuple
 
 import msgspec
@@ -18,6 +19,12 @@ from raftfs.server.state.commands import Stat
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.forgotten import has_forgotten_rows, load_forgotten_versions
+from raftfs.server.state.storage.locked_versions import (
+    LockedRow,
+    has_locked_versions,
+    iter_rows_of_path,
+    rows_of_revision,
+)
 from raftfs.server.state.storage.namespace import PRUNED_INODE, VERSION_COLUMNS, VersionRow
 from raftfs.server.state.storage.revision_spans import last_revision_before_command
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
@@ -149,6 +156,7 @@ class PathHistory:
             row[0] for row in db.execute("SELECT revision FROM snapshot ORDER BY revision DESC")
         ]
         self._has_forgotten = has_forgotten_rows(db)
+        self.has_locked_versions = has_locked_versions(db)
 
     def read_page(self, path: str, limit: int, before: int | None = None, *, only_files: bool = False) -> HistoryPage:
         """Return a page of up to ``limit`` versions older than the revision ``before`` (None: from the newest)."""
@@ -177,6 +185,43 @@ class PathHistory:
         Interspersed integers are resume points: everything that follows is older than that revision, so a caller that
         has scanned enough can start the next page there. 0 is not a valid resume point.
         """
+        unpruned = self._iter_unpruned(path, before)
+        return self._merge_locked(path, before or INTEGER_MAX, unpruned) if self.has_locked_versions else unpruned
+
+    def _merge_locked(
+        self, path: str, before: int, unpruned: Iterator[VersionSpan | Removal | int]
+    ) -> Iterator[VersionSpan | Removal | int]:
+        """Add the locked versions of a path and their deletions to its history, replacing their entries in it."""
+        locked, removals = self._iter_locked(path, before), set[int]()
+        waiting = next(locked, None)
+        for one in chain(unpruned, [None]):
+            while waiting is not None and one != 0 and (one is None or _position(waiting) >= _position(one)):
+                if isinstance(waiting, Removal):
+                    removals.add(waiting.revision)
+                yield waiting
+                waiting = next(locked, None)
+            if isinstance(one, VersionSpan):
+                rows = rows_of_revision(self._db, path, one.revision)
+                if not any(row.since <= one.since < (row.until or INTEGER_MAX) for row in rows):
+                    yield one
+            elif one is not None and not (isinstance(one, Removal) and one.revision in removals):
+                yield one
+
+    def _iter_locked(self, path: str, before: int) -> Iterator[VersionSpan | Removal]:
+        for row in iter_rows_of_path(self._db, path, before):
+            if row.removed_at is not None and row.removed_at < before:
+                yield Removal(path, row.removed_at, row.removed_ms or 0)
+            yield self.span_of_locked_row(row)
+            before = row.since
+
+    def span_of_locked_row(self, row: LockedRow) -> VersionSpan:
+        is_removed, at = (
+            row.until is not None and row.until == row.removed_at,
+            row.read_revision(self._db, self._current),
+        )
+        return VersionSpan(row.version, row.since, row.until, row.ended_ms, is_removed, at)
+
+    def _iter_unpruned(self, path: str, before: int | None) -> Iterator[VersionSpan | Removal | int]:
         forgotten = load_forgotten_versions(self._db, path) if self._has_forgotten else {}
         limit, newer = before or INTEGER_MAX, None  # newer: the revision at which the next binding started
         root = iter([NameBinding(ROOT_INODE, 0, INTEGER_MAX, None)])
@@ -250,6 +295,10 @@ class PathHistory:
             if len(rows) < _ROWS_PER_QUERY:
                 return
             limit = rows[-1][1]
+
+
+def _position(one: VersionSpan | Removal | int) -> int:
+    return one if isinstance(one, int) else one.since if isinstance(one, VersionSpan) else one.revision
 
 
 def is_directory(db: sqlite3.Connection, inode: int) -> bool:

@@ -21,14 +21,14 @@ from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.lock_records import LockConfiguration, ObjectLock, Retention, RetentionMode
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.contents import ContentRefCounts
 from raftfs.server.state.storage.namespace import VersionRow
+from raftfs.server.state.storage.revision_spans import last_revision_before_command
 from raftfs.server.state.storage.steady_time import is_tick_due, load_steady_ms
 
 OBJECT_LOCK_SINCE: Final = COMMANDS_SINCE[SetLockConfiguration]
 
-HAS_ENDED_SQL: Final = "NOT legal_hold AND steady_end_ms <= :steady AND retain_until_ms <= :now"
-"""The opposite of ``Protection.is_active``."""
 BELOW_SQL: Final = "path > rtrim(:top, '/') || '/' AND path < rtrim(:top, '/') || '0'"  # "0" follows "/"
 
 
@@ -66,6 +66,10 @@ class LockedRow(NamedTuple):
     removed_ms: int | None
     version: VersionRow
     protection: Protection
+
+    def read_revision(self, db: sqlite3.Connection, current: int) -> int:
+        """Return a revision at which a read of the path finds this version."""
+        return current if self.until is None else last_revision_before_command(db, self.until)
 
 
 class LockedVersion(msgspec.Struct, frozen=True):
@@ -137,12 +141,30 @@ def newest_row(db: sqlite3.Connection, path: str) -> LockedRow | None:
     return next(iter(select_locked_rows(db, "path = :path ORDER BY since DESC LIMIT 1", path=path)), None)
 
 
+def iter_rows_of_path(db: sqlite3.Connection, path: str, before: int) -> Iterator[LockedRow]:
+    """Yield the rows of a path that started before the revision ``before``, newest first."""
+    clauses = "path = :path AND since < :before ORDER BY since DESC LIMIT 32"
+    while rows := select_locked_rows(db, clauses, path=path, before=before):
+        raise_if_read_cancelled()
+        yield from rows
+        before = rows[-1].since
+
+
+def next_locked_path(db: sqlite3.Connection, start: str, stop: str) -> str | None:
+    """Return the first path in [``start``, ``stop``) that has a row, if any."""
+    raise_if_read_cancelled()
+    query = "SELECT min(path) FROM locked_version WHERE path >= ? AND path < ?"
+    found: str | None = db.execute(query, (start, stop)).fetchone()[0]
+    return found
+
+
 def find_locked_version_at(db: sqlite3.Connection, path: str, revision: int) -> VersionRow | None:
-    """Return the locked version that the path had at ``revision``, or else the one whose own revision that is."""
+    """Return the locked version that the path had at ``revision``, or else the one that was written then."""
     if not supports_object_lock(db):
         return None
     before = select_locked_rows(db, "path = :path AND since <= :at ORDER BY since DESC LIMIT 1", path=path, at=revision)
-    found = [row for row in before if row.until is None or revision < row.until] or rows_of_revision(db, path, revision)
+    found = [row for row in before if row.until is None or revision < row.until]
+    found = found or rows_of_revision(db, path, revision) or rows_of_data(db, path, revision)
     return found[0].version if found else None
 
 
@@ -156,8 +178,20 @@ def delete_locked_row(db: sqlite3.Connection, contents: ContentRefCounts, row: L
     contents.release(row.version.content)
 
 
+def locked_size_of_content(db: sqlite3.Connection, content: int) -> int:
+    """Return how many bytes of a content locked versions need, either directly or as the base of their patches."""
+    (size,) = db.execute(
+        "SELECT max(coalesce((SELECT max(size) FROM locked_version WHERE content = :id), 0), coalesce(("
+        "SELECT max(patched.size) FROM series JOIN patched ON patched.series = series.id WHERE base = :id"
+        " AND EXISTS (SELECT 1 FROM locked_version WHERE content = patched.content)), 0))",
+        {"id": content},
+    ).fetchone()
+    return int(size)
+
+
 def find_ended_rows(db: sqlite3.Connection, now_ms: int, steady_ms: int, limit: int) -> list[LockedRow]:
-    clauses = f"{HAS_ENDED_SQL} ORDER BY steady_end_ms, id LIMIT :limit"
+    has_ended = "NOT legal_hold AND steady_end_ms <= :steady AND retain_until_ms <= :now"
+    clauses = f"{has_ended} ORDER BY steady_end_ms, id LIMIT :limit"
     return select_locked_rows(db, clauses, now=now_ms, steady=steady_ms, limit=limit)
 
 

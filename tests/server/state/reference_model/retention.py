@@ -12,21 +12,21 @@ from tests.server.state.reference_model.namespace import Model
 _REFERENCES = {
     "the count of versions that share a content is wrong": """
         SELECT id, count(*) FROM (SELECT content AS id FROM version UNION ALL SELECT content FROM version_past
-            UNION ALL SELECT base FROM series)
+            UNION ALL SELECT content FROM locked_version UNION ALL SELECT base FROM series)
         WHERE id IS NOT NULL GROUP BY id
         HAVING count(*) != 1 + coalesce((SELECT more FROM content_share WHERE content = id), 0)""",
     "a share of a content that no version has": """
         SELECT content FROM content_share WHERE content NOT IN (
-            SELECT content FROM version WHERE content IS NOT NULL UNION
+            SELECT content FROM version WHERE content IS NOT NULL UNION SELECT content FROM locked_version UNION
             SELECT content FROM version_past WHERE content IS NOT NULL UNION SELECT base FROM series)""",
     "bytes that nobody refers to": """
         SELECT id FROM content WHERE id NOT IN (
-            SELECT content FROM version WHERE content IS NOT NULL UNION
+            SELECT content FROM version WHERE content IS NOT NULL UNION SELECT content FROM locked_version UNION
             SELECT content FROM version_past WHERE content IS NOT NULL UNION
             SELECT base FROM series UNION SELECT content FROM patch)""",
     "a patched content that no version has": """
         SELECT content FROM patched WHERE content NOT IN (
-            SELECT content FROM version WHERE content IS NOT NULL UNION
+            SELECT content FROM version WHERE content IS NOT NULL UNION SELECT content FROM locked_version UNION
             SELECT content FROM version_past WHERE content IS NOT NULL)""",
     "a series that no content shows, or over a patched one": """
         SELECT id FROM series WHERE id NOT IN (SELECT series FROM patched) OR base IN (SELECT content FROM patched)""",
@@ -36,13 +36,21 @@ _REFERENCES = {
     "chunks or appended bytes that nobody refers to": """
         SELECT content FROM (SELECT content FROM content_chunk UNION SELECT content FROM content_appended)
         WHERE content NOT IN (
-            SELECT content FROM version WHERE content IS NOT NULL UNION
+            SELECT content FROM version WHERE content IS NOT NULL UNION SELECT content FROM locked_version UNION
             SELECT content FROM version_past WHERE content IS NOT NULL UNION
             SELECT id FROM upload UNION SELECT content FROM content_freed UNION SELECT base FROM series)""",
     "the count of holds of a chunk is wrong": """
         SELECT digest FROM chunk c WHERE holds != (SELECT count(*) FROM content_chunk WHERE digest = c.digest)""",
     "a chunk that is needed and not listed": """
         SELECT digest FROM content_chunk WHERE digest NOT IN (SELECT digest FROM chunk)""",
+    "a current locked version that is not live": """
+        SELECT path FROM locked_version l WHERE until IS NULL
+        AND NOT EXISTS (SELECT 1 FROM version WHERE inode = l.inode AND rev_from = l.rev_from)""",
+    "locked versions of a path that start at the same revision": """
+        SELECT path FROM locked_version GROUP BY path, since HAVING count(*) > 1""",
+    "a locked version outside the directories with object lock": """
+        SELECT path FROM locked_version l
+        WHERE NOT EXISTS (SELECT 1 FROM lock_configuration WHERE instr(l.path, path || '/') = 1)""",
     "a live inode without a name that leads to it": """
         SELECT inode FROM version WHERE inode != 1 AND inode NOT IN (
             SELECT inode FROM dirent UNION SELECT inode FROM dirent_past WHERE gone)""",

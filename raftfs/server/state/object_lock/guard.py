@@ -1,0 +1,276 @@
+"""Wraps the handler of every command that changes the tree: it checks the command against object lock, runs the
+handler, and then records what changed in locked directories. Outside of them it runs no query."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from typing import Any
+
+import msgspec
+
+from raftfs import paths
+from raftfs.server.state import commands
+from raftfs.server.state.commands import AppliedOperation, Code, Result
+from raftfs.server.state.erasure.batches import enqueue_version_for_erasure
+from raftfs.server.state.files.standby import StandbyState
+from raftfs.server.state.files.tree import FileTree
+from raftfs.server.state.lock_records import ObjectLock
+from raftfs.server.state.object_lock.directories import LockedDirectories
+from raftfs.server.state.object_lock.versions import LockedVersions
+from raftfs.server.state.rejections import Rejected, check_path, check_range
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.batch_insert import InsertBuffer
+from raftfs.server.state.storage.locked_versions import (
+    BELOW_SQL,
+    LockedRow,
+    Protection,
+    delete_locked_row,
+    newest_row,
+    rows_of_revision,
+    select_locked_rows,
+)
+from raftfs.server.state.storage.namespace import VersionRow
+
+Handler = Callable[[Any], Result]
+
+
+class ObjectLockGuard:
+    def __init__(self, tree: FileTree, rows: InsertBuffer, standby: StandbyState) -> None:
+        self._tree, self._rows, self._db, self._meta = tree, rows, tree.db, tree.meta
+        self.directories = LockedDirectories(tree, standby)
+        self._versions = LockedVersions(tree, self.directories)
+
+    def wrap_handlers(self, handlers: Mapping[type, Handler]) -> dict[type, Handler]:
+        """Return the command handlers with those of object lock, wrapped in its checks where needed."""
+        guards: dict[type, Callable[[Handler, Any], Result]] = {
+            commands.CommitFile: self._write, commands.Append: self._write, commands.CommitChunk: self._write_part,
+            commands.PatchFile: self._write_part, commands.UploadBegin: self._begin_upload,
+            commands.SetMetadata: self._set_metadata, commands.Remove: self._remove, commands.Rename: self._rename,
+            commands.Copy: self._copy, commands.Undelete: self._undelete, commands.Forget: self._forget,
+            commands.Transaction: self._run_transaction,
+        }  # fmt: skip
+        return {
+            **handlers,
+            **{kind: partial(guard, handlers[kind]) for kind, guard in guards.items()},
+            commands.SetLockConfiguration: self.directories.configure,
+            commands.SetRetention: self._versions.set_retention,
+            commands.SetLegalHold: self._versions.set_legal_hold,
+        }
+
+    def _run_transaction(self, handler: Handler, command: commands.Transaction) -> Result:
+        before = self.directories.by_path
+        result = handler(command)
+        if result.code is not Code.OK and self.directories.by_path is not before:  # it was rolled back
+            self.directories.reload()
+        return result
+
+    # Writes
+
+    def _write(self, handler: Handler, command: commands.CommitFile | commands.Append) -> Result:
+        if command.lock is None and not (self.directories.by_path and self.directories.covering(command.path)):
+            return handler(command)
+        return self._put(partial(handler, command), command.path, command.lock, replaces_trees=False)
+
+    def _write_part(self, handler: Handler, command: commands.CommitChunk | commands.PatchFile) -> Result:
+        if command.file.lock is None and not self._concerns(command.file.path):
+            return handler(command)
+        return self._put(partial(handler, command), command.file.path, command.file.lock, replaces_trees=False)
+
+    def _begin_upload(self, handler: Handler, command: commands.UploadBegin) -> Result:
+        if command.plan is not None:  # reject the upload before its data is sent
+            self._check_requested_lock(command.path, command.plan.lock)
+        return handler(command)
+
+    def _check_requested_lock(self, path: str, lock: ObjectLock | None) -> None:
+        if lock is not None:
+            self._versions.require_enabled(path)
+            self._versions.check_retention(lock.retention)
+
+    def _put(self, apply: Callable[[], Result], path: str, lock: ObjectLock | None, *, replaces_trees: bool) -> Result:
+        """Apply a command that puts a file or directory at ``path``. ``replaces_trees``: it may replace a directory."""
+        check_path(path, self._meta.rules)
+        self._check_requested_lock(path, lock)
+        replaced, before = self._count_locked_files(path) if replaces_trees else [], self._meta.revision
+        result = apply()
+        self._rows.flush()
+        if self._meta.revision != before:
+            added = dict(self._locked_files(path))
+            for each in replaced:
+                if each not in added:
+                    self._versions.record_change(each, None, Protection())
+            for each, version in added.items():
+                self._versions.record_change(each, version, self._versions.protection_of_new_version(each, lock))
+        elif lock is not None:  # not raised, because an empty append may have consumed its upload
+            return Result(Code.INVALID, before, detail=f"the request creates no version of {path} that could be locked")
+        return result
+
+    def _set_metadata(self, handler: Handler, command: commands.SetMetadata) -> Result:
+        path = command.path
+        if self.directories.covering(path) is None or (present := self._find(path)) is None:
+            return handler(command)
+        if present.is_directory:
+            is_locked = path in self.directories.by_path
+            return handler(self.directories.keep_versioning(command, present) if is_locked else command)
+        self._versions.check_metadata_change(command, present)
+        result = handler(command)
+        if (changed := self._find(path)) != present:
+            self._versions.record_change(path, changed, Protection())
+        return result
+
+    # Deleting, moving, copying and restoring
+
+    def _remove(self, handler: Handler, command: commands.Remove) -> Result:
+        if not (self.directories.by_path and self._concerns(command.path)):
+            return handler(command)
+        self._rows.flush()
+        if directories := self.directories.at_or_below(command.path):
+            return self._remove_locked_directories(handler, command, directories)
+        present = self._find(command.path)
+        is_removable = present is not None and (command.recursive or not present.is_directory)
+        removed = self._count_locked_files(command.path) if is_removable else []
+        result = handler(command)
+        for path in removed:
+            self._versions.record_change(path, None, Protection())
+        return result
+
+    def _remove_locked_directories(self, handler: Handler, command: commands.Remove, directories: list[str]) -> Result:
+        maximum = self._meta.rules.prune_rows_max
+        rows = select_locked_rows(self._db, f"{BELOW_SQL} LIMIT :limit", top=command.path, limit=maximum + 1)
+        if len(rows) > maximum or any(self._versions.is_active(row.protection) for row in rows):
+            raise Rejected(
+                Code.OBJECT_LOCKED,
+                f"{command.path} cannot be deleted while it has locked versions, including those of deleted files",
+            )
+        result = handler(command)
+        for row in rows:
+            delete_locked_row(self._db, self._tree.contents, row)
+        self.directories.drop(directories)
+        return result
+
+    def _rename(self, handler: Handler, command: commands.Rename) -> Result:
+        source, target = command.source, command.target
+        if source == target or not (self._concerns(source) or self._concerns(target)):
+            return handler(command)
+        self._reject_if_locked_directory(source, "moved")
+        if command.replace:
+            self._reject_if_locked_directory(target, "replaced")
+        moved = self._count_locked_files(source)
+        if self.directories.covering(source) is None and (found := self._find(source)) is not None:
+            self.check_subtree_size(target, found)
+        lock = self._lock_of_unseen_version(source)
+        result = self._put(partial(handler, command), target, lock, replaces_trees=command.replace)
+        for path in moved:
+            self._versions.record_change(path, None, Protection())
+        return result
+
+    def _lock_of_unseen_version(self, path: str) -> ObjectLock | None:
+        """Return the lock that this transaction has requested for the file. If the file is moved, no version remains at
+        ``path``, so the lock must follow it."""
+        row = newest_row(self._db, path)
+        if row is None or row.until is not None or row.origin <= self._tree.revision_before_command:
+            return None
+        lock = row.protection.to_lock()
+        lock = lock if row.protection.default_from_ms is None else ObjectLock(None, lock.legal_hold)
+        return None if lock == ObjectLock() else lock
+
+    def _copy(self, handler: Handler, command: commands.Copy) -> Result:
+        if command.lock is None and (command.source == command.target or not self._concerns(command.target)):
+            return handler(command)
+        if command.replace:
+            self._reject_if_locked_directory(command.target, "replaced")
+        return self._put(partial(handler, command), command.target, command.lock, replaces_trees=command.replace)
+
+    def _undelete(self, handler: Handler, command: commands.Undelete) -> Result:
+        target = command.path if command.target is None else command.target
+        if not self._concerns(target):
+            return handler(command)
+        if command.replace:
+            self._reject_if_locked_directory(target, "replaced")
+        return self._put(partial(handler, command), target, None, replaces_trees=command.replace)
+
+    def _reject_if_locked_directory(self, path: str, verb: str) -> None:
+        if self.directories.at_or_below(path):
+            raise Rejected(
+                Code.OBJECT_LOCKED,
+                f"{path} cannot be {verb}, because it is or contains a directory with object lock: move, copy or "
+                "restore the entries in that directory instead",
+            )
+
+    # Deleting versions permanently
+
+    def _forget(self, handler: Handler, command: commands.Forget) -> Result:
+        path, rules = command.path, self._meta.rules
+        if self.directories.covering(path) is None:
+            return handler(command)
+        check_path(path, rules)
+        check_range("number of revisions", len(command.revisions), 1, rules.transaction_operations_max)
+        requested = sorted({revision for revision in command.revisions if 0 < revision <= self._meta.revision})
+        rows = [row for revision in requested for row in rows_of_revision(self._db, path, revision)]
+        for row in rows:
+            self._versions.require_deletable(row, bypass_governance=command.bypass_governance)
+        before, result = self._meta.revision, handler(command)
+        done = {one.revision: one for one in result.operations}
+        for revision in requested:
+            query = "UPDATE locked_version SET removed_at = NULL, removed_ms = NULL WHERE removed_at = ? AND +path = ?"
+            if self._db.execute(query, (revision, path)).rowcount:
+                done.setdefault(revision, AppliedOperation(Code.OK, False, 0, 0, revision))
+        for row in rows:
+            inode, revision, size, *_ = row.version
+            done.setdefault(revision, AppliedOperation(Code.OK, False, inode, size, revision))
+            self._erase(row)
+        if self._meta.revision != before and (present := self._find(path)) is not None:
+            self._versions.record_reinstatement(path, present)
+        return msgspec.structs.replace(result, operations=[done[revision] for revision in sorted(done)])
+
+    def _erase(self, row: LockedRow) -> None:
+        """Delete the row of a forgotten version, and queue the version for erasure unless the history still has it."""
+        is_in_history = self._db.execute(
+            "SELECT 1 FROM version WHERE inode = ?1 AND rev_from = ?2 UNION ALL"
+            " SELECT 1 FROM version_past WHERE inode = ?1 AND rev_from = ?2",
+            row.version[:2],
+        ).fetchone()
+        if not is_in_history:
+            enqueue_version_for_erasure(self._db, self._meta, row.version, row.version.rev_from)
+        delete_locked_row(self._db, self._tree.contents, row)
+
+    # Subtrees
+
+    def _concerns(self, path: str) -> bool:
+        """Return True if ``path`` is in or above a directory with object lock."""
+        directories = self.directories
+        return bool(directories.by_path and (directories.covering(path) or directories.at_or_below(path)))
+
+    def _find(self, path: str) -> VersionRow | None:
+        check_path(path, self._meta.rules)
+        return namespace.find(self._db, path)
+
+    def check_subtree_size(self, target: str, entry: VersionRow) -> None:
+        """Reject the command if moving ``entry`` to ``target`` could lock more files than one command may."""
+        if entry.is_directory and self.directories.covering(target):
+            list(self._walk(target, entry, is_counted=True))
+
+    def _count_locked_files(self, path: str) -> list[str]:
+        """Return the paths of ``_locked_files``. Reject the command if there are too many for one command."""
+        return [each for each, _ in self._locked_files(path, is_counted=True)]
+
+    def _locked_files(self, path: str, *, is_counted: bool = False) -> Iterator[tuple[str, VersionRow]]:
+        """Yield the files at or below ``path``, if object lock is enabled there."""
+        if self.directories.covering(path) and (found := self._find(path)) is not None:
+            yield from self._walk(path, found, is_counted=is_counted)
+
+    def _walk(self, top: str, entry: VersionRow, *, is_counted: bool) -> Iterator[tuple[str, VersionRow]]:
+        waiting, maximum = [(top, entry)], self._meta.rules.copy_entries_max
+        rejection = (
+            f"cannot move, replace or delete more than {maximum} entries at once in a directory with object lock: "
+            f"do this for the entries of {top} one by one"
+        )
+        while waiting:
+            path, version = waiting.pop()
+            if not version.is_directory:
+                yield path, version
+                continue
+            children = namespace.children(self._db, version.inode, "", maximum + 1)
+            if is_counted:
+                self._tree.count_copied_entries_or_reject(len(children), rejection)
+            waiting += [(paths.join(path, name), child) for name, child in children]
