@@ -53,6 +53,7 @@ _COMMANDS_BY_HEADING: Final = {
     "Cluster administration": {
         "dev": "commands.servers.dev.app",
         "cluster": "commands.admin.cluster.app",
+        "apply": "commands.admin.apply.apply",
         "doctor": "commands.admin.doctor.doctor",
         "follow": "commands.admin.follow.follow",
         "token": "commands.admin.tokens.app",
@@ -68,6 +69,7 @@ _COMMANDS_BY_HEADING: Final = {
         "webdav": "commands.servers.webdav.app",
     },
     "Servers": {
+        "serve": "commands.servers.serve.serve",
         "node": "commands.servers.node_and_frontend.node_app",
         "frontend": "commands.servers.node_and_frontend.frontend_app",
     },

@@ -7,6 +7,7 @@ x-server: &server
   build:
     context: ../..
     dockerfile: deploy/containers/Containerfile
+  command: ["node", "run", "--config", "/etc/raftfs/node.toml"]
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -71,11 +72,31 @@ services:
       - ./certs/frontend.crt:/etc/raftfs/tls/frontend.crt:ro
       - ./certs/frontend.key:/etc/raftfs/tls/frontend.key:ro
 
+  # Creates the buckets and keys of store.toml, and exits.
+  apply:
+    <<: *server
+    profiles: [s3]
+    command: ["apply", "/etc/raftfs/store.toml", "--wait=300"]
+    environment:
+      <<: *health
+      RAFTFS_ENDPOINTS: https://frontend:7400
+      RAFTFS_TOKEN: "@/etc/raftfs/s3.token"
+      RAFTFS_S3_SECRET: ${RAFTFS_S3_SECRET:-}
+    healthcheck:
+      disable: true
+    volumes:
+      - ./store.toml:/etc/raftfs/store.toml:ro
+      - ./s3.token:/etc/raftfs/s3.token:ro
+      - ./certs/ca.crt:/etc/raftfs/tls/ca.crt:ro
+
   # Optional S3 gateway. Create its token (see docs/operations/containers.md), then run:
   #   docker compose --profile s3 up --detach
   s3:
     <<: *server
     profiles: [s3]
+    depends_on:
+      apply:
+        condition: service_completed_successfully
     command:
       - s3
       - run

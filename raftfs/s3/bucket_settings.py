@@ -39,6 +39,11 @@ class BucketSettings(NamedTuple):
     def is_versioning_enabled(self) -> bool:
         return self.versioning == "Enabled"
 
+    def versioning_changes(self, status: str, revision: int) -> dict[str, str]:
+        """Return the metadata that gives versioning a different ``status`` for all revisions after ``revision``."""
+        added = [revision, revision] if (status, self.versioning) == ("Suspended", "") else [revision]
+        return {VERSIONING_KEY: status, VERSIONING_TOGGLES_KEY: " ".join(map(str, [*self.versioning_toggles, *added]))}
+
     def version_id_at(self, revision: int) -> str:
         """Return the id of the version or delete marker that was created at this revision."""
         return str(revision) if bisect_left(self.versioning_toggles, revision) % 2 else NULL_ID

@@ -19,6 +19,7 @@ from raftfs.config import FrontendConfig, MemberConfig, NodeConfig
 from raftfs.net.addresses import split_address
 from raftfs.server.node import Node
 from raftfs.testing.processes import raftfs_environment
+from raftfs_cli.provisioning.apply_file import load_apply_file
 from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.support.ports import free_address
 from tests.support.repository import ROOT
@@ -91,6 +92,14 @@ def test_s3_service_mounts_the_files_that_its_command_needs() -> None:
     )
     run = [*service["command"], "--help"]
     assert subprocess.run([sys.executable, "-m", "raftfs_cli", *run], capture_output=True, check=False).returncode == 0
+
+
+def test_apply_service_has_a_valid_file_and_precedes_the_gateway(monkeypatch: pytest.MonkeyPatch) -> None:
+    service = COMPOSE["services"]["apply"]
+    for name in service["environment"]:
+        monkeypatch.setenv(name, "a value of this variable")
+    assert load_apply_file(CONTAINERS_DIR / read_only_mounts("apply")[service["command"][1]]).keys
+    assert COMPOSE["services"]["s3"]["depends_on"] == {"apply": {"condition": "service_completed_successfully"}}
 
 
 def test_image_copies_exactly_the_files_that_a_wheel_needs() -> None:

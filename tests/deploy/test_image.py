@@ -1,4 +1,4 @@
-"""The container image and the services of ``compose.yaml``, run without a container engine (``harness.image``)."""
+"""The container image and the services of the Compose files, run without a container engine (``harness.image``)."""
 
 from __future__ import annotations
 
@@ -20,6 +20,10 @@ PATH = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
 MEMBER = "raftfs --endpoint https://localhost:7401 --cert /etc/raftfs/tls/node.crt --key /etc/raftfs/tls/node.key"
 CLIENT = "raftfs --endpoint https://localhost:7400 --ca certs/ca.crt --token @me.token"
 START_S_MAX = 120.0
+PUT_OBJECT = (
+    "import boto3; boto3.client('s3', endpoint_url='http://127.0.0.1:7410', aws_access_key_id='my_app', "
+    "aws_secret_access_key='{0}').put_object(Bucket='uploads', Key='{0}', Body=b'kept')"
+)
 
 
 def test_compose_services_retain_a_file_across_a_restart(fleet, tmp_path):
@@ -30,6 +34,26 @@ def test_compose_services_retain_a_file_across_a_restart(fleet, tmp_path):
 
     folder = tmp_path / "containers"
     shutil.copytree(CONTAINERS_DIR, folder)
+    check_single_container(fleet, image, folder)
+    check_three_nodes(fleet, image, folder)
+
+
+def check_single_container(fleet, image, folder):
+    project = ComposeProject(image, folder, "compose.single.yaml")
+    on_host = fleet.network.netns_exec_prefix(MACHINE_BY_SERVICE["raftfs"])
+    try:
+        for secret in ("first-secret", "second-secret"):
+            project.variables = {"RAFTFS_S3_KEY": "my_app", "RAFTFS_S3_SECRET": secret}
+            project.up()
+            wait_until_healthy(project, image)
+            subprocess.run([*on_host, sys.executable, "-c", PUT_OBJECT.format(secret)], check=True)
+            assert project.execute("raftfs", "raftfs", "--token", "@token", "cat", "/uploads/first-secret") == "kept"
+            assert project.down() == {"raftfs": 0}
+    finally:
+        project.down()
+
+
+def check_three_nodes(fleet, image, folder):
     run(folder, "raftfs certs ca certs")
     run(folder, "for name in n1 n2 n3 frontend; do raftfs certs issue certs $name --host localhost; done")
     run(folder, "chown 7400 certs/n?.key certs/frontend.key")
@@ -41,6 +65,9 @@ def test_compose_services_retain_a_file_across_a_restart(fleet, tmp_path):
         (folder / "me.token").write_text(project.execute("n1", *MEMBER.split(), "token", "create", "me", "admin:/"))
         run(folder, "chmod 600 me.token")
         run(folder, f"echo kept | {CLIENT} put - /kept.txt", *on_host)
+        run(folder, f"{CLIENT} token create s3 admin:/ > s3.token && chown 7400 s3.token", *on_host)
+        project.variables = {"RAFTFS_S3_SECRET": "first-secret"}
+        assert "key app: create" in project.execute("apply", *project.command_of("apply"))
         assert set(project.down().values()) == {0}
 
         project.up()
@@ -59,7 +86,7 @@ def run(folder, command, *inside):
 
 def wait_until_healthy(project, image):
     end = time.monotonic() + START_S_MAX
-    for name in MACHINE_BY_SERVICE:
+    for name in project.default_services:
         while True:
             try:
                 project.execute(name, *image.commands["HEALTHCHECK"])

@@ -301,7 +301,7 @@ class ClusterAdminMixin(BaseClientMixin):
         body = build_model(
             TokenRequest,
             name=name,
-            grants=_parse_grants(grants),
+            grants=parse_grants(grants),
             expires_s=expires_s,
             requests_per_s=requests_per_s,
             **credential,
@@ -388,7 +388,7 @@ def _describe_missing_chunks(member: Member, log_index: int) -> str:
     return f"{text}: it is missing {plural(member.missing_chunks, 'chunk')}" if member.missing_chunks else text
 
 
-def _parse_grants(grants: Iterable[str]) -> list[Grant]:
+def parse_grants(grants: Iterable[str]) -> list[Grant]:
     """Parse grants such as ``writer:/builds``. Raises InvalidRequest."""
     if isinstance(grants, str):
         grants = [grants]

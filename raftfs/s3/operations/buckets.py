@@ -183,17 +183,8 @@ async def put_versioning(call: S3Call) -> Response:
         return Response()
     if status == "Suspended" and await call.store.object_lock_config(call.bucket_path) is not None:
         raise S3Error("InvalidBucketState", "Versioning cannot be suspended, because the bucket has object lock")
-    # The change applies to all revisions after the current one.
     now = (await call.store.list_keys_page(call.bucket_path, limit=1)).revision
-    toggles = [
-        *current.versioning_toggles,
-        *([now, now] if (status, current.versioning) == ("Suspended", "") else [now]),
-    ]
-    changes = {
-        bucket_settings.VERSIONING_KEY: status,
-        bucket_settings.VERSIONING_TOGGLES_KEY: " ".join(map(str, toggles)),
-    }
-    return await _set_metadata_and_respond(call, changes, 200, if_match=entry.revision)
+    return await _set_metadata_and_respond(call, current.versioning_changes(status, now), 200, if_match=entry.revision)
 
 
 async def _set_metadata_and_respond(

@@ -1,4 +1,4 @@
-"""Builds an image from the Containerfile in ``deploy/containers``, and runs the services of ``compose.yaml``. Both use
+"""Builds an image from the Containerfile in ``deploy/containers``, and runs the services of a Compose file. Both use
 systemd-nspawn, because there may be no container engine.
 
 The base image is not Docker's ``python``, but a Debian of the same release with its own Python.
@@ -22,8 +22,7 @@ from tests.deploy.harness.fleet import TOOL, Fleet, nspawn_command
 from tests.deploy.harness.wheels import ROOT
 
 CONTAINERS_DIR: Final = ROOT / "deploy/containers"
-COMPOSE: Final[dict[str, Any]] = yaml.safe_load((CONTAINERS_DIR / "compose.yaml").read_text())
-MACHINE_BY_SERVICE: Final = {"n1": "n1", "n2": "n2", "n3": "n3", "frontend": "f1"}
+MACHINE_BY_SERVICE: Final = {"n1": "n1", "n2": "n2", "n3": "n3", "frontend": "f1", "apply": "f1", "raftfs": "f1"}
 """Each service uses the network of this machine of the fleet."""
 _STOP_S_MAX: Final = 30.0
 _PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -104,24 +103,31 @@ def _copy(image: ImageStage, stages: dict[str, ImageStage], words: list[str]) ->
 
 
 class ComposeProject:
-    """The services of ``compose.yaml``. ``folder`` contains that file, and the certificates in ``certs/``."""
+    """The services of the Compose file ``file``. ``folder`` contains that file, and the certificates in ``certs/``."""
 
-    def __init__(self, image: ImageStage, folder: Path) -> None:
+    def __init__(self, image: ImageStage, folder: Path, file: str = "compose.yaml") -> None:
         self._image, self._folder = image, folder
+        self._services: dict[str, Any] = yaml.safe_load((folder / file).read_text())["services"]
+        self.default_services = [name for name, service in self._services.items() if "profiles" not in service]
+        self.variables: dict[str, str] = {}
+        """The values for ``${NAME}`` in the services' environments."""
         self._running: dict[str, subprocess.Popen[bytes]] = {}
         machines = image.fleet.machines
         names = [f"{machines[place].address} {name}\n" for name, place in MACHINE_BY_SERVICE.items()]
         (folder / "hosts").write_text("".join(["127.0.0.1 localhost\n", *names]))
 
     def up(self) -> None:
-        """Start all services."""
-        words = self._image.commands
-        for name in MACHINE_BY_SERVICE:
-            command = [*words["ENTRYPOINT"], *COMPOSE["services"][name].get("command", words["CMD"])]
+        """Start all services that have no profile."""
+        for name in self.default_services:
+            command = self.command_of(name)
             with (self._folder / f"{name}.log").open("ab") as log:
                 self._running[name] = subprocess.Popen(
                     self._command(name, name, command), stdin=subprocess.DEVNULL, stdout=log, stderr=log
                 )
+
+    def command_of(self, name: str) -> list[str]:
+        words = self._image.commands
+        return [*words["ENTRYPOINT"], *self._services[name].get("command", words["CMD"])]
 
     def down(self) -> dict[str, int]:
         """Stop all services, and return their exit codes."""
@@ -139,10 +145,12 @@ class ComposeProject:
         return subprocess.run(command, capture_output=True, text=True, check=True).stdout
 
     def _command(self, name: str, container: str, words: list[str]) -> list[str]:
-        service, fleet = COMPOSE["services"][name], self._image.fleet
+        service, fleet = self._services[name], self._image.fleet
         options = [f"--network-namespace-path=/run/netns/{fleet.network.namespace_name(MACHINE_BY_SERVICE[name])}"]
         options += ["--read-only", "--drop-capability=all", "--no-new-privileges=yes", "--kill-signal=SIGTERM"]
-        options += [f"--setenv={key}={value}" for key, value in service["environment"].items()]
+        for key, text in service["environment"].items():
+            value = re.sub(r"\$\{(\w+).*\}", lambda found: self.variables[found[1]], text)
+            options.append(f"--setenv={key}={value}")
         for volume in ("./hosts:/etc/hosts:ro", *service["volumes"]):
             source, target, *read_only = volume.split(":")
             path, inside = self._folder / source, self._image.root / target[1:]

@@ -1,0 +1,83 @@
+"""``raftfs serve``: run a complete store, set up from the environment, in the foreground."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from raftfs.errors import ConfigError
+from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, LogFormat
+from raftfs_cli.process.startup import block_cryptography_import, speed_up_server_imports
+
+
+def serve(
+    dir: Annotated[
+        Path, typer.Option("--dir", help="Directory for the data and the root token, created if missing.")
+    ] = Path("raftfs-data"),
+    listen: Annotated[
+        str, typer.Option(metavar="HOST:PORT", help="Address of the HTTP API and the dashboard.")
+    ] = "127.0.0.1:7400",
+    s3_listen: Annotated[str, typer.Option(metavar="HOST:PORT", help="Address of the S3 API.")] = "127.0.0.1:7410",
+    peer_port: Annotated[int, typer.Option(min=1, max=65_535, help="Port for Raft, on loopback only.")] = 7411,
+    insecure: Annotated[
+        bool, typer.Option("--insecure", help="Allow connections from other hosts without TLS.")
+    ] = False,
+    apply: Annotated[
+        Path | None, typer.Option(metavar="FILE", envvar="RAFTFS_APPLY", help="File to apply at each start.")
+    ] = None,
+    config: Annotated[
+        Path | None,
+        typer.Option(
+            "--config", "-c", metavar="FILE", envvar="RAFTFS_NODE_CONFIG",
+            help="Node configuration, for TLS or several nodes. It replaces --listen and --peer-port.",
+        ),
+    ] = None,
+    gateway_options: Annotated[
+        list[str] | None, typer.Argument(metavar="[-- OPTION...]", help="Further options for `raftfs s3 run`.")
+    ] = None,
+    log_format: LogFormat = "plain",
+    exit_with_stdin: ExitWithStdin = False,
+) -> None:  # fmt: skip
+    """Run a node and an S3 gateway, set up from the environment.
+
+    RAFTFS_S3_KEY and RAFTFS_S3_SECRET define an S3 key with all permissions; there is no default. RAFTFS_BUCKETS lists
+    buckets to create, separated by commas. Append _FILE to a variable's name to read its value from a file.
+
+    The S3 port opens when the key and the buckets exist. The command runs until SIGTERM or SIGINT, and fails if the
+    node or the gateway does.
+    """
+    with speed_up_server_imports():
+        from raftfs_cli.process import serving
+        from raftfs_cli.provisioning.environment import load_desired_state
+
+        wanted, key_id = load_desired_state(apply)
+        with block_cryptography_import():
+            from raftfs_cli.provisioning.standalone import StandaloneServer, StoreDirectory
+
+    options = ["--listen", s3_listen, "--log-format", log_format, *["--insecure"] * insecure, *(gateway_options or [])]
+    _check_address("--s3-listen", s3_listen, insecure or any(word.startswith("--tls-cert") for word in options))
+    directory = StoreDirectory(dir.absolute())
+    if config is None:
+        _check_address("--listen", listen, insecure)
+        node = directory.single_node_config(listen, f"127.0.0.1:{peer_port}")
+    else:
+        node = directory.load_node_config(config)
+    server = StandaloneServer(directory, node, wanted, key_id=key_id, is_alone=config is None, gateway_options=options)
+    serving.set_up_logging(node.log_level, log_format, node.id)
+    serving.serve(server, StandaloneServer.wait, exit_with_stdin)
+
+
+def _check_address(option: str, address: str, may_be_exposed: bool) -> None:
+    from raftfs.net.addresses import is_loopback
+
+    try:
+        is_exposed = not is_loopback(address)
+    except ValueError as error:
+        raise typer.BadParameter(str(error), param_hint=option) from None
+    if is_exposed and not may_be_exposed:
+        raise ConfigError(
+            f"{option} {address} is reachable from other hosts: enable TLS, or pass --insecure if the network is "
+            "private and trusted"
+        )

@@ -1,0 +1,201 @@
+"""The contents of an apply file, as pydantic models. docs/how-to/apply.md describes the keys."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections import Counter
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import Annotated, Any, Final, Literal
+
+from pydantic import AfterValidator, BeforeValidator, Field, PrivateAttr
+
+from raftfs import limits, paths
+from raftfs.client.api.cluster import parse_grants
+from raftfs.config import ConfigModel
+from raftfs.errors import ConfigError
+from raftfs.models import CorsRequest, SettingsPatch
+from raftfs.models.lifecycle import LifecycleRule
+from raftfs.models.object_lock import ObjectLockConfigRequest
+from raftfs.net.tokens import CHOSEN_S3_SECRET, CHOSEN_S3_SECRET_RULE, read_secret_file
+from raftfs.s3.cors import CorsRule
+from raftfs.s3.protocol.request import is_bucket_name
+from raftfs_cli.arguments.amounts import parse_duration, parse_size
+
+KEY_ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")
+KEY_ID_RULE: Final = "must be 1 to 63 letters, digits, '.', '_', '@' or '-', starting with a letter or digit"
+
+
+def _amount(parse: Callable[[str], int | None], expected: str) -> Callable[[object], int]:
+    def convert(given: object) -> int:
+        found = parse(str(given))
+        if found is None:
+            raise ValueError(f"must be {expected}, but is {given!r}")
+        return found
+
+    return convert
+
+
+_parse_age = _amount(parse_duration, 'a duration with a unit, such as "12h" or "7d"')
+_parse_size = _amount(parse_size, 'a number or a size such as "500M" or "10G"')
+
+
+def _parse_limit(given: object) -> int | None:
+    return None if given == "unlimited" else _parse_size(given)
+
+
+def _parse_settings(given: Any) -> Any:
+    """Accept durations such as "7d" for the settings that are in seconds."""
+    if not isinstance(given, dict):
+        return given
+    return {
+        name: _parse_age(value) if name.endswith("_s") and isinstance(value, str) else value
+        for name, value in given.items()
+    }
+
+
+def _normalize_path(path: str) -> str:
+    if not path.startswith("/"):
+        raise ValueError(f"must begin with a slash, but is {path!r}")
+    return paths.normalize(path)
+
+
+def _normalize_grant(text: str) -> str:
+    [grant] = parse_grants([text])
+    return f"{grant.role}:{paths.normalize(grant.prefix)}"
+
+
+def _require_unique(what: str, names: Iterable[str]) -> None:
+    for name, count in Counter(names).items():
+        if count > 1:
+            raise ValueError(f"{what} {name} is listed more than once")
+
+
+_Age = Annotated[int, Field(ge=1, le=limits.LIFECYCLE_AGE_S_MAX), BeforeValidator(_parse_age)]
+_Bounded = Annotated[int, Field(le=limits.QUOTA_BYTES_MAX)]
+_Size = Annotated[_Bounded, BeforeValidator(_parse_size)]
+_Limit = Annotated[_Bounded | None, BeforeValidator(_parse_limit)]
+
+
+class RuleSpec(ConfigModel):
+    id: str = Field(min_length=1, max_length=limits.LIFECYCLE_ID_CHARS_MAX)
+    enabled: bool = True
+    prefix: str = Field(default="", max_length=limits.PATH_BYTES_MAX)
+    larger_than: _Size | None = None
+    smaller_than: _Size | None = None
+    tags: dict[str, str] = Field(default_factory=dict)
+    expire: _Age | None = None
+    history: _Age | None = None
+    keep_versions: int = Field(default=0, ge=0, le=limits.HISTORY_VERSIONS_MAX)
+
+    def _check(self) -> None:
+        if self.expire is None and self.history is None:
+            raise ValueError("a rule needs expire, history or both")
+        if self.keep_versions and self.history is None:
+            raise ValueError("keep_versions requires history")
+        if self.prefix.startswith("/"):
+            raise ValueError("prefix is relative to the directory: remove the leading slash")
+        if self.smaller_than is not None and self.smaller_than <= (self.larger_than or 0):
+            raise ValueError("smaller_than must be greater than larger_than and 0")
+
+    def to_rule(self) -> LifecycleRule:
+        same = self.model_dump(exclude={"expire", "history", "keep_versions"})
+        return LifecycleRule(
+            **same, expire_s=self.expire, noncurrent_s=self.history, noncurrent_keep=self.keep_versions
+        )
+
+
+class CorsSpec(ConfigModel):
+    origins: list[str] = Field(min_length=1)
+    methods: list[Literal["GET", "PUT", "POST", "DELETE", "HEAD"]] = Field(min_length=1)
+    headers: list[str] = Field(default_factory=list)
+    expose_headers: list[str] = Field(default_factory=list)
+    max_age_s: int | None = Field(default=None, ge=0)
+
+    def _check(self) -> None:
+        for text in (*self.origins, *self.headers):
+            if text.count("*") > 1:
+                raise ValueError(f"{text!r} has more than one wildcard")
+
+    def to_rule(self) -> CorsRule:
+        return CorsRule(
+            id=None, origins=self.origins, methods=[*self.methods], headers=self.headers, exposed=self.expose_headers,
+            max_age_s=self.max_age_s,
+        )  # fmt: skip
+
+
+class DirectorySpec(ConfigModel):
+    path: Annotated[str, AfterValidator(_normalize_path)]
+    versioning: bool | None = None
+    quota_bytes: _Limit = None  # None is "unlimited" only if the key is in ``model_fields_set``
+    quota_files: _Limit = None
+    public: Literal["no", "read", "list"] | None = None
+    object_lock: bool | None = None
+    default_retention: ObjectLockConfigRequest | None = None
+    rules: list[RuleSpec] = Field(default_factory=list, max_length=limits.LIFECYCLE_RULES_MAX)
+    cors: list[CorsSpec] | None = Field(default=None, max_length=limits.S3_CORS_RULES_MAX)
+
+    @property
+    def is_bucket(self) -> bool:
+        return is_bucket_name(self.path[1:])
+
+    def _check(self) -> None:
+        if (self.versioning, self.cors) != (None, None) and not self.is_bucket:
+            raise ValueError(f"versioning and cors apply only to buckets (top-level directories), not to {self.path}")
+        if self.default_retention is not None and not self.object_lock:
+            raise ValueError("default_retention requires object_lock = true")
+        if self.object_lock and self.versioning is False:
+            raise ValueError("object_lock requires versioning")
+        _require_unique("the rule", (rule.id for rule in self.rules))
+
+
+class KeySpec(ConfigModel):
+    id: str
+    grants: list[Annotated[str, AfterValidator(_normalize_grant)]] = Field(max_length=limits.TOKEN_GRANTS_MAX)
+    secret_file: str | None = None
+    secret_env: str | None = None
+    requests_per_s: int = Field(default=0, ge=0, le=limits.REQUESTS_PER_S_MAX)
+    _secret: str = PrivateAttr("")
+
+    @property
+    def secret(self) -> str:
+        return self._secret
+
+    def _check(self) -> None:
+        if not KEY_ID.fullmatch(self.id):
+            raise ValueError(f"id {KEY_ID_RULE}")
+        if (self.secret_file is None) == (self.secret_env is None):
+            raise ValueError("specify exactly one of secret_file and secret_env")
+        if self.secret_env is not None and not re.fullmatch(r"[A-Z_][A-Z0-9_]*", self.secret_env):
+            raise ValueError("secret_env must be the name of a variable, in upper case and without $")
+
+    def load_secret(self, base: Path) -> None:
+        """Read the secret. A relative ``secret_file`` is below ``base``. Raises ConfigError."""
+        if self.secret_file is not None:
+            self._secret = read_secret_file(base / self.secret_file)
+        elif secret := os.environ.get(self.secret_env or ""):
+            self._secret = secret
+        else:
+            raise ConfigError(f"key {self.id}: the environment variable {self.secret_env} is not set")
+        if not CHOSEN_S3_SECRET.fullmatch(self._secret):
+            raise ConfigError(f"key {self.id}: {self.secret_file or self.secret_env}: {CHOSEN_S3_SECRET_RULE}")
+
+
+class ApplyFile(ConfigModel):
+    settings: Annotated[SettingsPatch, BeforeValidator(_parse_settings)] = Field(default_factory=SettingsPatch)
+    default_cors: CorsRequest | None = None
+    directories: list[DirectorySpec] = Field(default_factory=list)
+    keys: list[KeySpec] = Field(default_factory=list)
+
+    def _check(self) -> None:
+        _require_unique("the directory", (directory.path for directory in self.directories))
+        _require_unique("the key", (key.id for key in self.keys))
+
+
+def load_apply_file(path: Path) -> ApplyFile:
+    """Read and validate a file and the secrets that it names. Raises ConfigError."""
+    found = ApplyFile.load(path)
+    for key in found.keys:
+        key.load_secret(path.parent)
+    return found

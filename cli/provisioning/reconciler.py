@@ -1,0 +1,204 @@
+"""Makes a cluster match an apply file. Each step reads the present state and writes only if that differs. The writes
+are idempotent or conditional, and a step that loses a race is repeated, so concurrent runs are safe."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from raftfs import errors
+from raftfs.client import AsyncClient
+from raftfs.models import Entry
+from raftfs.s3 import bucket_settings, cors
+from raftfs_cli.provisioning.apply_file import ApplyFile, DirectorySpec, KeySpec
+
+TEMPORARY_ERRORS: Final = (errors.Unavailable, errors.DeadlineExceeded, errors.UnknownOutcome)
+_RACE_ERRORS: Final = (errors.PreconditionFailed, errors.AlreadyExists)
+_ATTEMPTS_MAX: Final = 5
+_RETRY_S: Final = 0.5
+
+
+@dataclass(frozen=True)
+class Change:
+    """A change that was made, or would be in a dry run. ``target`` is "cluster", a path, or "key ID"."""
+
+    target: str
+    action: str
+
+
+class Reconciler:
+    """``on_change`` is called after each change. With ``dry_run``, nothing is written."""
+
+    def __init__(self, client: AsyncClient, on_change: Callable[[Change], None], *, dry_run: bool = False) -> None:
+        self._client, self._on_change, self._dry_run = client, on_change, dry_run
+        self._target = ""
+
+    async def apply(self, file: ApplyFile, *, wait_s: float = 0) -> None:
+        """Run all steps. While the cluster is unavailable, retry for ``wait_s``. An error names the step's target."""
+        end_s = time.monotonic() + wait_s
+        for target, step in self._steps(file):
+            self._target, races = target, 0
+            while True:
+                try:
+                    await step()
+                    break
+                except errors.RaftfsError as error:
+                    if isinstance(error, TEMPORARY_ERRORS) and time.monotonic() < end_s:
+                        await asyncio.sleep(_RETRY_S)
+                    elif not isinstance(error, _RACE_ERRORS) or (races := races + 1) == _ATTEMPTS_MAX:
+                        error.detail = f"{self._target}: {error.detail}"
+                        raise
+
+    def _steps(self, file: ApplyFile) -> Iterator[tuple[str, Callable[[], Awaitable[None]]]]:
+        """Keys come last, so that an application cannot write before its directories are protected."""
+        yield "cluster", self._await_quorum
+        yield "cluster", partial(self._apply_settings, file)
+        yield "cluster", partial(self._apply_default_cors, file)
+        steps = (
+            self._create_directory, self._apply_versioning, self._apply_object_lock, self._apply_cors,
+            self._apply_quota, self._apply_rules, self._apply_public,
+        )  # fmt: skip
+        for directory in sorted(file.directories, key=lambda one: one.path):
+            yield from ((directory.path, partial(step, directory)) for step in steps)
+        yield from ((f"key {key.id}", partial(self._apply_key, key)) for key in file.keys)
+
+    async def _change(self, action: str, write: Callable[[], Awaitable[object]]) -> None:
+        if not self._dry_run:
+            await write()
+        self._on_change(Change(self._target, action))
+
+    async def _await_quorum(self) -> None:
+        await self._client.revision()
+
+    async def _apply_settings(self, file: ApplyFile) -> None:
+        if wanted := file.settings.model_dump(exclude_unset=True):
+            present = (await self._client.cluster_settings()).model_dump()
+            if changes := {name: value for name, value in wanted.items() if present.get(name) != value}:
+                shown = ", ".join(f"{name} = {str(value).lower()}" for name, value in changes.items())
+                await self._change(f"set {shown}", partial(self._client.cluster_configure, changes))
+
+    async def _apply_default_cors(self, file: ApplyFile) -> None:
+        if file.default_cors is not None and await self._client.cluster_cors() != file.default_cors.origins:
+            await self._change("set default CORS", partial(self._client.set_cluster_cors, file.default_cors.origins))
+
+    async def _find(self, spec: DirectorySpec) -> Entry | None:
+        """Return the directory's entry. In a dry run, it may be missing in every step."""
+        try:
+            entry = await self._client.stat(spec.path)
+        except errors.NotFound:
+            return None
+        if entry.type != "directory":
+            raise errors.NotADirectory("a file has this path: move it, or choose another path")
+        return entry
+
+    async def _create_directory(self, spec: DirectorySpec) -> None:
+        if await self._find(spec) is None:
+            await self._change("create directory", partial(self._client.mkdir, spec.path, parents=True))
+
+    async def _apply_versioning(self, spec: DirectorySpec) -> None:
+        wanted = True if spec.object_lock and spec.is_bucket else spec.versioning
+        if wanted is None:
+            return
+        entry = await self._find(spec)
+        present = bucket_settings.settings_from_metadata(entry.metadata if entry else {})
+        if wanted == present.is_versioning_enabled:
+            return
+        if not wanted and await self._client.object_lock_config(spec.path) is not None:
+            raise errors.Conflict("versioning cannot be suspended, because object lock is enabled")
+        changes = present.versioning_changes("Enabled" if wanted else "Suspended", await self._client.revision())
+        write = partial(self._client.set_metadata, spec.path, changes, if_match=entry.revision if entry else None)
+        await self._change("enable versioning" if wanted else "suspend versioning", write)
+
+    async def _apply_object_lock(self, spec: DirectorySpec) -> None:
+        if spec.object_lock is None:
+            return
+        present = await self._client.object_lock_config(spec.path)
+        if not spec.object_lock:
+            if present is not None:
+                raise errors.Conflict(f"object lock is enabled for {present.path}, and cannot be disabled")
+            return
+        wanted = spec.default_retention.model_dump() if spec.default_retention else {}
+        write = partial(self._client.set_object_lock_config, spec.path, **wanted)
+        if present is None:
+            await self._change("enable object lock", write)
+        elif wanted and present.model_dump(include=set(wanted)) != wanted:
+            await self._change("set default retention", write)
+
+    async def _apply_cors(self, spec: DirectorySpec) -> None:
+        if spec.cors is None:
+            return
+        entry = await self._find(spec)
+        wanted = cors.to_json([rule.to_rule() for rule in spec.cors]) if spec.cors else None
+        if wanted != (entry.metadata.get(bucket_settings.CORS_KEY) if entry else None):
+            write = partial(self._client.set_metadata, spec.path, {bucket_settings.CORS_KEY: wanted})
+            await self._change("set CORS rules" if wanted else "remove CORS rules", write)
+
+    async def _apply_quota(self, spec: DirectorySpec) -> None:
+        given = spec.model_dump(include={"quota_files", "quota_bytes"}, exclude_unset=True)
+        if not given:
+            return
+        quota = await self._client.quota(spec.path) if await self._find(spec) else None
+        present = (quota.files_max, quota.bytes_max) if quota else (None, None)
+        files, size = given.get("quota_files", present[0]), given.get("quota_bytes", present[1])
+        if (files, size) != present:
+            await self._change("set quota", partial(self._client.set_quota, spec.path, files_max=files, bytes_max=size))
+
+    async def _apply_rules(self, spec: DirectorySpec) -> None:
+        if not spec.rules:
+            return
+        found = await self._client.lifecycle(spec.path) if await self._find(spec) else None
+        present = {rule.id: rule for rule in found.rules} if found else {}
+        if changed := {rule.id: rule.to_rule() for rule in spec.rules if present.get(rule.id) != rule.to_rule()}:
+            rules, version = [*(present | changed).values()], found.version if found else 0
+            write = partial(self._client.set_lifecycle, spec.path, rules, if_version=version)
+            await self._change(f"set lifecycle rule {', '.join(changed)}", write)
+
+    async def _apply_public(self, spec: DirectorySpec) -> None:
+        if spec.public is None:
+            return
+        shares = [one for one in await self._client.shares() if one.type == "public" and one.path == spec.path]
+        if spec.public == "no" and any(one.policy for one in shares):
+            raise errors.Conflict("a bucket policy makes it public: delete the policy, or remove the key `public`")
+        share = next((one for one in shares if not one.policy), None)
+        present = "no" if share is None else "list" if share.listing else "read"
+        if present == spec.public and (share is None or share.expires_ms is None):
+            return
+
+        async def write() -> None:
+            if share is not None and spec.public not in ("read", present):  # a share cannot be widened in place
+                with suppress(errors.NotFound):
+                    await self._client.unshare(share.name)
+            if spec.public != "no":
+                await self._client.share(spec.path, public=True, listing=spec.public == "list")
+
+        actions = {"no": "end public access", "read": "make public", "list": "make public, with listing"}
+        await self._change(actions[spec.public], write)
+
+    async def _apply_key(self, spec: KeySpec) -> None:
+        found = next((one for one in await self._client.token_list() if one.name == spec.id), None)
+        action = "create"
+        if found is not None:
+            if not found.s3:
+                raise errors.Conflict("a token that is not an S3 key has this name: revoke it, or choose another id")
+            secret = None
+            with suppress(errors.NotFound):  # it has expired
+                secret = await self._client.token_s3_secret(spec.id)
+            differences = {
+                "secret": secret != spec.secret,
+                "grants": {f"{grant.role}:{grant.prefix}" for grant in found.grants} != set(spec.grants),
+                "rate limit": found.requests_per_s != spec.requests_per_s,
+                "expiry": found.expires_ms is not None,
+            }
+            if not any(differences.values()):
+                return
+            action = f"change {', '.join(name for name, differs in differences.items() if differs)}"
+        write = partial(
+            self._client.token_create, spec.id, spec.grants, token=spec.secret, s3=True, replace=found is not None,
+            requests_per_s=spec.requests_per_s,
+        )  # fmt: skip
+        await self._change(action, write)

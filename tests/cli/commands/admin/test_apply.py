@@ -1,0 +1,176 @@
+"""``raftfs apply``, and S3 keys with a chosen secret on the command line."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from raftfs import AsyncClient, Client
+from raftfs.errors import ConfigError
+from raftfs.models.lifecycle import LifecycleRule
+from raftfs.testing import LocalCluster
+from raftfs_cli.provisioning.apply_file import load_apply_file
+from raftfs_cli.provisioning.reconciler import Change, Reconciler
+from raftfs_cli.terminal import exit_codes
+from tests.cli.conftest import CliResult, Raftfs
+from tests.docs.conftest import code_blocks
+from tests.support.repository import ROOT
+
+SECRET = "correct horse"
+KEY = '[[keys]]\nid = "app"\ngrants = []\n'
+DIRECTORY = '[[directories]]\npath = "/b"\n'
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    with LocalCluster(nodes=1, auth=True) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def fs(cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
+    monkeypatch.setenv("RAFTFS_TOKEN", f"@{cluster.token}")
+    monkeypatch.setenv("APP_SECRET", SECRET)
+    with cluster.client() as client:
+        yield client
+
+
+def apply(raftfs: Raftfs, text: str, *options: str) -> CliResult:
+    Path("store.toml").write_text(text)
+    done = raftfs("apply", "store.toml", *options)
+    assert SECRET not in done.out + done.err
+    return done
+
+
+def converge(raftfs: Raftfs, text: str) -> list[str]:
+    """Apply a file and return the actions. A dry run must predict them, and a second run must find nothing to do."""
+    runs = [apply(raftfs, text, "--json", *options) for options in (["--dry-run"], [], [])]
+    assert [run.err for run in runs] == ["", "", ""]
+    planned, made, again = (json.loads(run.out) for run in runs)
+    assert (planned["changes"], made["changed"]) == (made["changes"], True)
+    assert again == {"changed": False, "dry_run": False, "changes": []}
+    return [change["action"] for change in made["changes"]]
+
+
+def test_example_of_the_manual_is_applied_once(raftfs: Raftfs, fs: Client) -> None:
+    file, session = (block.text for block in code_blocks((ROOT / "docs/how-to/apply.md").read_text()))
+    first, second = (part.strip() for part in session.split("$ raftfs apply store.toml")[1:])
+    before = fs.revision()
+    assert apply(raftfs, file, "--dry-run").out.endswith("10 changes to make (dry run)\n")
+    assert fs.revision() == before
+    assert apply(raftfs, "\ufeff" + file.replace("\n", "\r\n")).out.strip() == first
+    revision, tokens = fs.revision(), fs.token_list()
+    assert apply(raftfs, file).out.strip() == second
+    assert (fs.revision(), fs.token_list()) == (revision, tokens)
+    assert fs.quota("/uploads").bytes_max == 50 * 2**30
+    assert fs.lifecycle("/logs").rules == [LifecycleRule(id="week", expire_s=7 * 86_400, noncurrent_s=86_400)]
+    assert fs.token_s3_secret("my_app") == SECRET
+
+
+def test_what_the_file_does_not_mention_stays(raftfs: Raftfs, fs: Client) -> None:
+    other = LifecycleRule(id="other", expire_s=10**6)
+    fs.mkdir("/kept")
+    fs.set_quota("/kept", files_max=5, bytes_max=9)
+    fs.set_lifecycle("/kept", [other])
+    fs.share("/kept", public=True)
+    converge(raftfs, '[[directories]]\npath = "/kept"\nquota_bytes = "unlimited"\nrules = [{id = "a", expire = "9d"}]')
+    assert (fs.quota("/kept").files_max, fs.quota("/kept").bytes_max) == (5, None)
+    assert fs.lifecycle("/kept").rules == [other, LifecycleRule(id="a", expire_s=9 * 86_400)]
+    assert "/kept" in [share.path for share in fs.shares()]
+
+
+def test_public_access_changes_in_every_direction(raftfs: Raftfs, fs: Client) -> None:
+    for public in ("read", "list", "read", "no", "list", "no"):
+        converge(raftfs, f'[[directories]]\npath = "/site"\npublic = "{public}"')
+        found = [share.listing for share in fs.shares() if share.path == "/site"]
+        assert found == {"read": [False], "list": [True], "no": []}[public]
+
+
+def test_changed_secret_and_grants_converge(raftfs: Raftfs, fs: Client) -> None:
+    text = '[[keys]]\nid = "rotated"\nsecret_file = "secret"\ngrants = ["{}:/a/"]'
+    Path("secret").write_text("first secret\r\n")
+    assert converge(raftfs, text.format("writer")) == ["create"]
+    assert fs.token_s3_secret("rotated") == "first secret"
+    Path("secret").write_text(SECRET)
+    assert converge(raftfs, text.format("reader")) == ["change secret, grants"]
+    assert fs.token_s3_secret("rotated") == SECRET
+
+
+def test_object_lock_is_enabled_but_never_disabled(raftfs: Raftfs, fs: Client) -> None:
+    text = '[[directories]]\npath = "/vault"\n'
+    assert converge(raftfs, text + "object_lock = true")[1:] == ["enable versioning", "enable object lock"]
+    converge(raftfs, text + 'object_lock = true\ndefault_retention = {mode = "governance", days = 3}')
+    assert apply(raftfs, text + "object_lock = true").out == "nothing to change\n"
+    assert [(one.mode, one.days) for one in fs.object_lock_configs()] == [("governance", 3)]
+    for line in ("object_lock = false", "versioning = false"):
+        assert apply(raftfs, text + line).code == exit_codes.CONFLICT
+    assert converge(raftfs, text + "object_lock = true\ndefault_retention = {}") == ["set default retention"]
+
+
+def test_cluster_wide_defaults_converge(raftfs: Raftfs, fs: Client) -> None:
+    converge(raftfs, '[settings]\nhistory_versions = 7\n[default_cors]\norigins = ["https://example.org"]')
+    assert (fs.cluster_settings().history_versions, fs.cluster_cors()) == (7, ["https://example.org"])
+
+
+def test_file_or_token_in_the_way_is_reported_and_kept(raftfs: Raftfs, fs: Client) -> None:
+    fs.write("/b", b"data")
+    fs.token_create("app")
+    assert "/b: a file has this path" in apply(raftfs, DIRECTORY).err
+    assert "key app: a token that is not an S3 key" in apply(raftfs, KEY + 'secret_env = "APP_SECRET"').err
+    assert [one.s3 for one in fs.token_list() if one.name == "app"] == [False]
+
+
+async def test_concurrent_runs_are_safe(cluster: LocalCluster, fs: Client, home: Path) -> None:
+    (home / "store.toml").write_text(
+        '[[directories]]\npath = "/raced"\nversioning = true\npublic = "list"\nrules = [{id = "a", expire = "9d"}]\n'
+        '[[keys]]\nid = "raced"\nsecret_env = "APP_SECRET"\ngrants = []'
+    )
+    wanted, changes = load_apply_file(home / "store.toml"), list[Change]()
+    async with AsyncClient(cluster.url) as client:
+        await asyncio.gather(*(Reconciler(client, lambda _: None).apply(wanted) for _ in range(4)))
+        await Reconciler(client, changes.append).apply(wanted)
+        assert len((await client.stat("/raced")).metadata["s3:versioned"].split()) == 1
+    assert changes == []
+
+
+def test_token_create_reads_a_chosen_secret(raftfs: Raftfs, fs: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    Path("secret").write_text("from a file\n")
+    monkeypatch.setattr("sys.stdin", io.StringIO("from a pipe\n"))
+    sources = {"from a file": "--file=secret", "from a pipe": "--file=-", SECRET: "--secret-env=APP_SECRET"}
+    for secret, option in sources.items():
+        assert raftfs("token", "create", "chosen", "--s3", "--replace", option).out == "created S3 key chosen\n"
+        assert fs.token_s3_secret("chosen") == secret
+    for option in ("--file=missing", "--secret-env=MISSING"):
+        assert raftfs("token", "create", "other", "--s3", option).code == exit_codes.USAGE
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        (DIRECTORY + "versoning = true", "directories.0.versoning: unknown field; did you mean versioning"),
+        ("[settings]\nhistory_age = 1", "did you mean history_age_s"),
+        (DIRECTORY + 'rules = [{id = "a", expire = 7}]', "rules.0.expire: must be a duration with a unit"),
+        (DIRECTORY + 'rules = [{id = "a"}]', "a rule needs expire, history or both"),
+        (DIRECTORY + 'quota_bytes = "10 GB"', "quota_bytes: must be a number or a size"),
+        (DIRECTORY + "public = true", "public: must be 'no', 'read' or 'list'"),
+        (DIRECTORY + 'default_retention = {mode = "compliance", days = 1}', "requires object_lock"),
+        (DIRECTORY + DIRECTORY.replace("/b", "/b/"), "the directory /b is listed more than once"),
+        ('[[directories]]\npath = "/a/b"\nversioning = true', "apply only to buckets"),
+        ('[[directories]]\npath = "/a/../b"', "directories.0.path"),
+        (KEY + f'secret = "{SECRET}"', "keys.0.secret: unknown field"),
+        (KEY + f'secret_env = "{SECRET}"', "must be the name of a variable"),
+        (KEY + 'secret_env = "NOT_SET"', "key app: the environment variable NOT_SET is not set"),
+        (KEY + 'secret_file = "store.toml"', "8 to 128 printable"),
+        (KEY.replace("[]", '["write:/a"]'), "is not a valid permission"),
+    ],
+)
+def test_invalid_file_is_rejected_with_the_reason(tmp_path: Path, text: str, message: str) -> None:
+    (tmp_path / "store.toml").write_text(text)
+    with pytest.raises(ConfigError, match=message) as raised:
+        load_apply_file(tmp_path / "store.toml")
+    assert SECRET not in str(raised.value)

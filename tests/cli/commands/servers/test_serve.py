@@ -1,0 +1,172 @@
+"""``raftfs serve`` as real processes: the first start, restarts, failures, and growth to three nodes."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import signal
+import subprocess
+import urllib.request
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Any
+
+import boto3
+import pytest
+from botocore.config import Config
+from botocore.exceptions import ClientError
+
+from raftfs import Client, errors
+from raftfs.testing.ports import free_ports, is_port_free
+from raftfs.testing.processes import raftfs_command, raftfs_environment
+from raftfs_cli.main import run
+from raftfs_cli.provisioning.environment import load_desired_state
+from raftfs_cli.terminal import exit_codes
+from tests.docs.conftest import code_blocks
+from tests.support.clusters import WAIT_S_MAX, wait_until
+from tests.support.repository import ROOT
+
+VARIABLES = {"RAFTFS_S3_KEY": "my_app", "RAFTFS_S3_SECRET": "first secret", "RAFTFS_BUCKETS": "uploads, logs"}
+
+
+class Store:
+    """A running ``raftfs serve`` on free ports, with ``folder`` as its working directory."""
+
+    def __init__(self, folder: Path, *options: str, **variables: str) -> None:
+        api, self.s3_port, peer = free_ports(3)
+        self.url, self.s3_url = f"http://127.0.0.1:{api}", f"http://127.0.0.1:{self.s3_port}"
+        self.token, self.log = f"@{folder}/store/token", folder / "log"
+        addresses = [f"--listen=127.0.0.1:{api}", f"--s3-listen=127.0.0.1:{self.s3_port}", f"--peer-port={peer}"]
+        with self.log.open("wb") as log:
+            self.process = subprocess.Popen(
+                [*raftfs_command(), "serve", "--dir=store", "--exit-with-stdin", *addresses, *options], cwd=folder,
+                env=raftfs_environment() | VARIABLES | variables, stdin=subprocess.PIPE, stderr=log,
+            )  # fmt: skip
+
+    def is_healthy(self) -> bool:
+        assert self.process.poll() is None, self.log.read_text()
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with suppress(OSError), opener.open(f"{self.s3_url}/minio/health/cluster", timeout=WAIT_S_MAX):
+            return True
+        return False
+
+    def s3(self, key: str = "my_app", secret: str = "first secret") -> Any:
+        wait_until("the store is healthy", self.is_healthy)
+        return boto3.client(
+            "s3", endpoint_url=self.s3_url, region_name="us-east-1", aws_access_key_id=key,
+            aws_secret_access_key=secret, config=Config(s3={"addressing_style": "path"}),
+        )  # fmt: skip
+
+    def stop(self) -> int:
+        self.process.terminate()
+        return self.process.wait(WAIT_S_MAX)
+
+
+@pytest.fixture
+def start() -> Iterator[Callable[..., Store]]:
+    def start_store(folder: Path, *options: str, **variables: str) -> Store:
+        store = Store(folder, *options, **variables)
+        stack.enter_context(store.process)  # closes its standard input, and waits
+        return store
+
+    with ExitStack() as stack:
+        yield start_store
+
+
+def bucket_names(s3: Any) -> list[str]:
+    return [bucket["Name"] for bucket in s3.list_buckets()["Buckets"]]
+
+
+@pytest.mark.cluster
+def test_store_follows_its_environment_across_restarts(start: Callable[..., Store], tmp_path: Path) -> None:
+    store = start(tmp_path)
+    assert bucket_names(store.s3()) == ["logs", "uploads"]
+    store.s3().put_object(Bucket="uploads", Key="a", Body=b"kept")
+    with Client(store.url) as anonymous, pytest.raises(errors.Unauthorized):
+        anonymous.read("/uploads/a")
+    with Client(store.url, token=store.token) as fs:
+        fs.write("/new", b"a file with the name of the next bucket")
+    assert store.stop() == 0
+    assert is_port_free(store.s3_port)
+
+    (tmp_path / "secret").write_text("second secret\n")
+    changed = {"RAFTFS_S3_KEY": "other", "RAFTFS_S3_SECRET": "", "RAFTFS_S3_SECRET_FILE": "secret"}
+    store = start(tmp_path, **changed, RAFTFS_BUCKETS="new")
+    wait_until("the set-up fails", lambda: "/new: a file has this path" in store.log.read_text())
+    assert not store.is_healthy()
+    with Client(store.url, token=store.token) as fs:
+        fs.remove("/new")
+        assert [member.url for member in fs.cluster_status().members] == [store.url]
+    s3 = store.s3("other", "second secret")
+    assert bucket_names(s3) == ["logs", "new", "uploads"]
+    assert s3.get_object(Bucket="uploads", Key="a")["Body"].read() == b"kept"
+    with pytest.raises(ClientError, match="InvalidAccessKeyId"):
+        store.s3().list_buckets()
+
+    log = store.log.read_text()
+    assert "second secret" not in log
+    os.kill(int(re.findall(r"S3 gateway \(pid (\d+)\)", log)[0]), signal.SIGKILL)
+    assert store.process.wait(WAIT_S_MAX) == exit_codes.FAILURE
+    assert "the S3 gateway was killed by signal 9" in store.log.read_text()
+
+
+@pytest.mark.cluster
+def test_store_grows_to_three_nodes_as_the_manual_says(
+    start: Callable[..., Store], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    folders = [tmp_path / name for name in ("n1", "n2", "n3")]
+    folders[0].mkdir()
+    monkeypatch.chdir(folders[0])
+    alone, content = start(folders[0]), os.urandom(300_000)
+    alone.s3().put_object(Bucket="uploads", Key="a", Body=content)
+    api, peer = free_ports(2)
+    text = (ROOT / "docs/operations/single-server.md").read_text().partition("## Grow to three nodes")[2]
+    text = text.replace("10.0.0.", "127.0.0.1").replace(":7400", f":{api}").replace(":7411", f":{peer}")
+    prepare, config, serve, add = (block.text for block in code_blocks(text.replace("\n   ", "\n")))
+
+    def follow(commands: str) -> str:
+        for line in commands.splitlines():
+            _, program, *words = line.split()
+            for word in words if program == "export" else ():
+                monkeypatch.setenv(*word.split("="))
+            assert program == "export" or run(words) == 0
+        return capfd.readouterr().out
+
+    config = config.replace("HASH", follow(prepare).split()[-1]) + "\nbackfill_period_s = 0.2\n"  # to save time
+    for folder in folders[1:]:
+        shutil.copytree("certs", folder / "certs")
+        shutil.copytree("store", folder / "store", ignore=lambda _, names: set(names) - {"token"})
+    for folder in folders:
+        own = config.replace("n1", folder.name, 1).replace("certs/n1", f"certs/{folder.name}")
+        (folder / "node.toml").write_text(own)
+    assert alone.stop() == 0
+    stores = [start(folder, *serve.split()[3:]) for folder in folders]
+    wait_until("the first node serves S3 again", stores[0].is_healthy)
+    follow(add)
+
+    stores[0].process.kill()
+    stores[1].s3().put_object(Bucket="uploads", Key="b", Body=b"without the first node")
+    assert stores[2].s3().get_object(Bucket="uploads", Key="a")["Body"].read() == content
+    wait_until("the gateway of the killed node exits", lambda: is_port_free(stores[0].s3_port))
+    forgetful = start(folders[0])
+    assert forgetful.process.wait(WAIT_S_MAX) == exit_codes.USAGE
+    assert "start it with --config" in forgetful.log.read_text()
+
+
+@pytest.mark.parametrize(
+    ("changes", "message"),
+    [
+        ({"RAFTFS_S3_KEY": "", "RAFTFS_S3_SECRET": ""}, "RAFTFS_S3_KEY and RAFTFS_S3_SECRET must be set"),
+        ({"RAFTFS_S3_SECRET": "short"}, "RAFTFS_S3_SECRET: .* 8 to 128"),
+        ({"RAFTFS_S3_KEY": "my app"}, "RAFTFS_S3_KEY must be 1 to 63"),
+        ({"RAFTFS_S3_SECRET_FILE": "secret"}, "both RAFTFS_S3_SECRET and RAFTFS_S3_SECRET_FILE"),
+        ({"RAFTFS_BUCKETS": "uploads:public"}, "'uploads:public' is not a bucket name"),
+    ],
+)
+def test_invalid_variable_is_named(monkeypatch: pytest.MonkeyPatch, changes: dict[str, str], message: str) -> None:
+    for name, value in (VARIABLES | changes).items():
+        monkeypatch.setenv(name, value)
+    with pytest.raises(errors.ConfigError, match=message):
+        load_desired_state(None)
