@@ -74,8 +74,8 @@ def default(
             raise typer.BadParameter(f"{period!r} is not a number of days or years, such as 30d", param_hint="PERIOD")
         days, years = (int(found[1]), None) if found[2] == "d" else (None, int(found[1]))
     path = paths.normalize(directory)
-    if connection.run_with_client(lambda client: client.object_lock_config(path)) is None:
-        raise ObjectLockNotEnabled(f"object lock is not enabled for {path}", outcome="not_applied")
+    if (enabled := _fetch_config(path).path) != path:
+        raise InvalidRequest(f"object lock is enabled for {enabled}, so only that directory has a default retention")
     if mode == "compliance" and not yes:
         _confirm_compliance(f"any new version in {path} for {_period_text(days, years)} after it is written")
     chosen = None if mode == "none" else mode
@@ -174,10 +174,8 @@ def show(
     """List the directories with object lock, and their default retention."""
     if path is None:
         _show_configs(connection.run_with_client(lambda client: client.object_lock_configs()))
-    elif found := connection.run_with_client(lambda client: client.object_lock_config(path)):
-        _show_configs([found])
     else:
-        raise ObjectLockNotEnabled(f"object lock is not enabled for {paths.normalize(path)}")
+        _show_configs([_fetch_config(path)])
 
 
 @app.command("list")
@@ -196,6 +194,13 @@ def list_(path: Annotated[str, store_paths.path_argument(help="A file or directo
     found = connection.run_with_client(fetch)
     rows = [(one.revision, one.size, describe_lock(one.object_lock), one.path) for one in found]
     output.result({"versions": found}, *output.format_table(("REVISION", "SIZE", "LOCK", "PATH"), rows, right=[0, 1]))
+
+
+def _fetch_config(path: str) -> ObjectLockConfig:
+    found = connection.run_with_client(lambda client: client.object_lock_config(path))
+    if found is None:
+        raise ObjectLockNotEnabled(f"object lock is not enabled for {paths.normalize(path)}")
+    return found
 
 
 def _require_period_with_mode(mode: str, period: str | None, name: str) -> None:
