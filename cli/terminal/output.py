@@ -304,7 +304,7 @@ _HINTS = {
     "mkdir already_exists": "use -p to ignore existing directories",
     "undelete already_exists": "use --replace to overwrite it",
     "lease lease_lost": "if the network or this host is slow, increase --ttl",
-    "object_lock_not_enabled": "an administrator can enable it with `raftfs retention enable DIR`",
+    "object_lock_not_enabled": "see `raftfs retention enable`",
     "retention is_a_directory": "object lock applies to files; `raftfs retention set -r` selects all in a directory",
     "rm object_locked": "`raftfs retention list` shows the locked versions",
     "precondition_failed": "`raftfs stat` shows the current revision",

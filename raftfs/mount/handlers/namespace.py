@@ -15,7 +15,7 @@ from raftfs.client import Transaction
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.http.encoding import guess_content_type
 from raftfs.disk.file_attributes import CTIME, DEVICE, GID, MODE, MTIME, SYMLINK_TYPE, UID, mode_text, time_text
-from raftfs.errors import AlreadyExists, IsADirectory, NotADirectory, NotFound, PreconditionFailed
+from raftfs.errors import AlreadyExists, InvalidRequest, IsADirectory, NotADirectory, NotFound, PreconditionFailed
 from raftfs.models import Entry
 from raftfs.models.transactions import TransactionResult
 from raftfs.mount.cache import replies
@@ -304,6 +304,11 @@ class NamespaceHandlers:
                     or self._view.child_path(target_parent, new) != target_path
                 ):
                     raise
+            except InvalidRequest:
+                # Object lock limits the size of a directory that is moved at once. After EXDEV, mv copies it.
+                if moved.is_directory and await self._has_object_lock(source_path, target_path):
+                    raise FuseError(errno.EXDEV) from None
+                raise
         first_revision = result.revision - len(transaction.operations) + 1
         self._view.note_local_namespace_change(first_revision, result.revision, parent, target_parent)
         moved.name_stale_s = float("-inf")  # the watch may have reported it first, but the kernel knows the new name
@@ -323,6 +328,9 @@ class NamespaceHandlers:
                 self._tree.set_location(moved, target_parent, new, result.revision)
                 await self._detach_removed_inode(existing, target_path)
         return b""
+
+    async def _has_object_lock(self, *locations: str) -> bool:
+        return any([await self._store.object_lock_config(path) for path in locations])
 
     async def _has_type_changed(self, parent: Inode, name: str, known: Inode | None) -> bool:
         """Return True if another machine has changed whether a name is a file, a directory or absent."""
