@@ -245,9 +245,7 @@ def _parse_setting(text: str) -> tuple[str, int | None]:
     if name.endswith("_s") and (seconds := parse_duration(value)) is not None:
         return name, seconds
     if not equals or (value and not (value.isascii() and value.isdigit())):
-        raise InvalidRequest(
-            f"{text!r} is not of the form NAME=NUMBER, such as history_age_s=86400 (or 1d)"
-        )
+        raise InvalidRequest(f"{text!r} is not of the form NAME=NUMBER, such as history_age_s=86400 (or 1d)")
     return name, int(value) if value else None
 
 

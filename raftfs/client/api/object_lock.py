@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from raftfs import limits, paths
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.http.encoding import quote_path
@@ -36,7 +38,8 @@ class ObjectLockMixin(BaseClientMixin):
 
         Each new version is retained in ``mode`` ("governance" or "compliance") for ``days`` or ``years``. Without these
         arguments, there is no default retention. Existing versions are not affected. Nobody can shorten a retention in
-        compliance mode. Raises NotFound, NotADirectory.
+        compliance mode. Raises NotFound, NotADirectory, and InvalidRequest for ``/`` or if object lock is already
+        enabled above or below the directory.
         """
         body = build_model(ObjectLockConfigRequest, mode=mode, days=days, years=years)
         request = json_request("PUT", f"/v1/object-lock{quote_path(path)}", body, timeout)
@@ -84,7 +87,7 @@ class ObjectLockMixin(BaseClientMixin):
             RetentionRequest, path=paths.normalize(path), revision=revision, mode=mode, retain_until_ms=retain_until_ms,
             bypass_governance=bypass_governance,
         )  # fmt: skip
-        await self._transport.send(json_request("POST", "/v1/retention", body, timeout), read_response)
+        await self._change_lock("/v1/retention", body, timeout)
 
     async def set_legal_hold(
         self, path: StorePath, on: bool, *, revision: int | None = None, timeout: float | None = None
@@ -95,7 +98,11 @@ class ObjectLockMixin(BaseClientMixin):
         ``revision`` is the same as for ``set_retention``. Raises ObjectLockNotEnabled, NotFound.
         """
         body = build_model(LegalHoldRequest, path=paths.normalize(path), revision=revision, legal_hold=on)
-        await self._transport.send(json_request("POST", "/v1/legal-hold", body, timeout), read_response)
+        await self._change_lock("/v1/legal-hold", body, timeout)
+
+    async def _change_lock(self, route: str, body: RetentionRequest | LegalHoldRequest, timeout: float | None) -> None:
+        request = replace(json_request("POST", route, body, timeout), ok_statuses=frozenset({204}))
+        await self._transport.send(request, read_response)
 
     async def locked_versions(
         self,

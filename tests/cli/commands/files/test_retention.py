@@ -6,12 +6,23 @@ import json
 import os
 import pty
 import subprocess
+from collections.abc import Iterator
 
 import pytest
 
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command
 from raftfs_cli.terminal.exit_codes import DENIED, INTERRUPTED, USAGE
 from tests.cli.conftest import Raftfs
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    with LocalCluster(nodes=1) as cluster, cluster.client() as fs:
+        while fs.cluster_status().format != FORMAT_VERSION:
+            pass
+        yield cluster
 
 
 @pytest.fixture
