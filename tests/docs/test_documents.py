@@ -42,6 +42,7 @@ PAGES = (
 """Every page with examples that run, in the order of docs/index.md."""
 
 TESTED_ELSEWHERE = {
+    "docs/how-to/ransomware.md": "tests/docs/test_ransomware_page.py",
     "docs/how-to/fsspec.md": "tests/system/ecosystem/test_libraries.py",
     "docs/how-to/smb-sftp.md": "tests/mount/test_smb_and_sftp.py",
     "docs/operations/disks.md": "tests/system/operations/test_disk_recipes.py",

@@ -234,6 +234,7 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ("snapshots", "POST"): [
         Row("/v1/snapshots", ADMIN, 201, {"name": "<n>"}),
         Row("/v1/snapshots", READ_ALL, 201, {"name": "backup-<n>", "expires_s": 600}),
+        Row("/v1/snapshots", ADMIN, 201, {"name": "backup-<n>", "expires_s": 600, "locked": True}),
     ],
     ("snapshot", "DELETE"): [
         Row("/v1/snapshots/<n>", ADMIN, 204, None, [("POST", "/v1/snapshots", {"name": "<n>"})]),
