@@ -46,6 +46,21 @@ async def test_replicated_snapshots_contain_the_same_files_as_on_the_source(site
     assert sorted(found) == ["before", "first", "live", "past", "replaced"]
 
 
+async def test_standby_has_its_own_schedule_and_locks(sites):
+    source, target = sites
+    await source.write("/f", b"x")
+    await source.cluster_configure({"snapshot_every_s": 86400})
+    await source.snapshot_create("copy")
+    await catch_up(sites)
+    (copy,) = await target.snapshot_list()
+    await target.snapshot_create("copy", revision=copy.revision, expires_s=600, locked=True)
+    await source.snapshot_delete("copy")
+    await catch_up(sites, extras=["settings"])
+    scheduled, kept = await target.snapshot_list()
+    assert (scheduled.scheduled, kept.name) == (True, "copy")
+    assert await target.read("/f", revision=scheduled.revision) == b"x"
+
+
 async def test_quotas_and_settings_are_replicated_on_request_and_do_not_limit_the_replicator(sites):
     source, target = sites
     await source.write("/d/f", b"x", parents=True)

@@ -26,6 +26,8 @@ _Step = RemoveOperation | RevertOperation | MkdirOperation | MetadataOperation
 
 _REVERT_SINCE: Final = 5  # the first data format in which a transaction can restore a file
 _BATCH_BYTES_MAX: Final = min(limits.TRANSACTION_BODY_BYTES_MAX, limits.COMMAND_BYTES_MAX) // 2
+_VERSIONING_KEYS: Final = ("s3:versioning", "s3:versioned")
+"""The metadata in which a bucket records when it was versioned. The IDs of its existing versions depend on that."""
 _PATH_ERRORS: Final = (
     errors.ObjectLocked, errors.DirectoryNotEmpty, errors.AlreadyExists, errors.NotFound, errors.IsADirectory,
     errors.NotADirectory,
@@ -123,6 +125,10 @@ async def _compare(client: StoreCalls, path: str, revision: int, current_revisio
             if current is not None and (wanted is None or wanted.type != current.type):
                 plan.add_removal(current)
                 current = None
+            if wanted is not None and current is not None and wanted.type == "directory":
+                for key in _VERSIONING_KEYS:
+                    wanted.metadata.pop(key, None)
+                    current.metadata.pop(key, None)
             if wanted is not None and (current is None or not is_same_entry(wanted, current)):
                 plan.add_restore(wanted, current)
     return plan

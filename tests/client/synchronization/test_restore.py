@@ -78,6 +78,20 @@ async def test_deleted_and_renamed_directories_get_their_quotas_back(fs: AsyncCl
     assert [(await fs.quota(f"{folder}/{name}/team")).files_max for name in ("deleted", "renamed")] == [5, 5]
 
 
+async def test_restore_works_under_object_lock_and_reports_what_it_cannot_remove(fs: AsyncClient, folder: str) -> None:
+    revision = await write_all(fs, folder, {"a/x": b"good", "a/gone/x": b"good"})
+    good = await tree_of(fs, f"{folder}/a")
+    await fs.remove(f"{folder}/a/gone", recursive=True)
+    for name in ("a", "new"):
+        await fs.mkdir(f"{folder}/{name}", exist_ok=True)
+        await fs.set_object_lock_config(f"{folder}/{name}", "compliance", days=1)
+    await write_all(fs, folder, dict.fromkeys(["a/x", "a/added/x", "new/x", "z"], b"bad"))
+    done = await fs.restore(folder, revision=revision)
+    assert list(done.failed) == [f"{folder}/new"]
+    assert await tree_of(fs, f"{folder}/a") == good
+    assert [one.name async for one in fs.list(folder)] == ["a", "new"]
+
+
 async def test_restore_needs_no_limit_on_the_number_of_changes(fs: AsyncClient, folder: str) -> None:
     count = limits.TRANSACTION_OPERATIONS_MAX
     for name in ("a", "b"):

@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 from typing import Any
 
+import pytest
+
+from raftfs import AsyncClient
+from raftfs.errors import UpgradeUnfinished
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from tests.server.api.calls import ApiDriver
 
@@ -63,6 +68,20 @@ async def test_forget_permanently_deletes_versions_and_deletion_records(api: Api
     assert [one["revision"] for one in (await api("GET", "history/f"))[1]["removals"]] == [5]
     assert (await api("POST", "forget", {**body, "revisions": [5]}))[1]["removals"] == [5]
     assert await api("GET", "files/f") == (200, b"good")
+
+
+async def test_format_4_has_no_schedule_locks_or_restore(tmp_path: Path) -> None:
+    async with InProcessCluster(tmp_path, nodes=1, version=4) as cluster, AsyncClient(cluster.urls[0]) as client:
+        await client.write("/f", b"x")
+        for call in (
+            client.cluster_configure({"snapshot_every_s": 86400}),
+            client.snapshot_create("s", expires_s=60, locked=True),
+            client.restore("/", revision=0),
+        ):
+            with pytest.raises(UpgradeUnfinished):
+                await call
+        assert (await client.cluster_configure({"history_versions": 3})).snapshot_every_s is None
+        assert (await client.snapshot_create("s", expires_s=60)).revision == 1
 
 
 async def test_snapshot_protects_its_revision_from_pruning(api: ApiDriver, cluster: InProcessCluster) -> None:

@@ -1,0 +1,18 @@
+"""A scheduled snapshot is reported as overdue until the leader has created it."""
+
+from __future__ import annotations
+
+from raftfs.server.service.cluster.snapshot_scheduler import create_snapshot_if_due
+from raftfs.server.state import SetSettings
+from tests.support.three_services import ThreeServices
+
+
+async def test_late_snapshot_is_overdue_until_the_leader_creates_it(three: ThreeServices) -> None:
+    leader = three.leader
+    await leader.proposer.propose(SetSettings({"snapshot_every_s": 3600}))
+    assert (await leader.cluster.status()).snapshot_overdue_ms == 0
+    three.clock.advance(2 * 3600)
+    assert (await leader.cluster.status()).snapshot_overdue_ms > 60_000
+    for _ in range(2):
+        await create_snapshot_if_due(leader.context, leader.proposer)
+    assert ((await leader.cluster.status()).snapshot_overdue_ms, len(leader.reader.snapshots())) == (0, 2)
