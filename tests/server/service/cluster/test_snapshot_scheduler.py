@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from raftfs.server.service.cluster.snapshot_scheduler import create_snapshot_if_due
 from raftfs.server.state import SetSettings
-from tests.support.three_services import ThreeServices
+from tests.support.three_services import FakeCluster
 
 
-async def test_late_snapshot_is_overdue_until_the_leader_creates_it(three: ThreeServices) -> None:
+async def test_late_snapshot_is_overdue_until_the_leader_creates_it(three: FakeCluster) -> None:
     leader = three.leader
     await leader.proposer.propose(SetSettings({"snapshot_every_s": 3600}))
     assert (await leader.cluster.status()).snapshot_overdue_ms == 0
