@@ -47,6 +47,7 @@ _COMMANDS_BY_HEADING: Final = {
         "undelete": "commands.files.history.undelete",
         "restore": "commands.files.restore.restore",
         "snapshot": "commands.files.history.snapshot_app",
+        "rule": "commands.files.rules.app",
         "retention": "commands.files.retention.app",
         "backup": "commands.admin.backup.app",
     },
