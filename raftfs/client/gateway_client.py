@@ -18,13 +18,14 @@ from raftfs.client.http.download import Download, open_download_with_entry
 from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.pending_read import PendingRead, ResponseCallback
 from raftfs.client.http.pending_write import PendingWrite
-from raftfs.client.http.request import Request
+from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import parse_entry, read_response, read_response_as_model
 from raftfs.client.http.upload_relay import relay_upload
 from raftfs.client.options import Options
 from raftfs.errors import BadAnswer
 from raftfs.http import header_names
 from raftfs.models import Entry, EntryList, EntryType, S3Secret, UploadList, VersionList
+from raftfs.models.bucket_policy import PolicyEntry, PolicyRequest
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.outgoing.sessions import NodeResponse
 from raftfs.paths import StorePath
@@ -72,6 +73,11 @@ class _AnonymousTransport(MultiplexedTransport):
         return super().start_read(method, f"{target}?public=true", byte_range, on_response)
 
 
+class _AclProbeTransport(_AnonymousTransport):
+    def _build_headers(self, request: Request) -> dict[str, str]:
+        return {**super()._build_headers(request), header_names.ACL_ONLY: "true"}
+
+
 class _S3KeyTransport(MultiplexedTransport):
     def __init__(self, options: Options, key_digest: bytes) -> None:
         super().__init__(options)
@@ -89,6 +95,20 @@ class GatewayClient(AsyncClient):
     @cached_property
     def _transport(self) -> MultiplexedTransport:
         return MultiplexedTransport(self.options)
+
+    async def bucket_policy(self, bucket: str) -> str | None:
+        """Return the JSON text of a bucket's policy, if it has one."""
+        return (await self._fetch_json(Request("GET", f"/v1/policies/{quote(bucket, safe='')}"), PolicyEntry)).document
+
+    async def set_bucket_policy(self, bucket: str, document: str | None) -> None:
+        """Replace a bucket's policy atomically; None deletes it. Raises NotFound, InvalidRequest."""
+        target = f"/v1/policies/{quote(bucket, safe='')}"
+        if document is None:
+            await self._send_delete(target, None)
+        else:
+            await self._transport.send(
+                json_request("PUT", target, PolicyRequest(document=document), None), read_response
+            )
 
     async def open_file_download(
         self,
@@ -217,6 +237,14 @@ class AnonymousClient(GatewayClient):
     @cached_property
     def _transport(self) -> MultiplexedTransport:
         return _AnonymousTransport(self.options)
+
+
+class AclProbeClient(GatewayClient):
+    """An ``AnonymousClient`` for which bucket policies and shares without listing do not exist."""
+
+    @cached_property
+    def _transport(self) -> MultiplexedTransport:
+        return _AclProbeTransport(self.options)
 
 
 class S3KeyClient(GatewayClient):

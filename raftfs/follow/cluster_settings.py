@@ -10,7 +10,7 @@ from typing import Final
 from raftfs.client import AsyncClient
 from raftfs.client.api.shares import revoke_token_and_its_shares
 from raftfs.client.http.request import Request
-from raftfs.errors import AlreadyExists, InvalidRequest, NotADirectory, NotFound, UpgradeUnfinished
+from raftfs.errors import AlreadyExists, InvalidRequest, NoSuchRoute, NotADirectory, NotFound, UpgradeUnfinished
 from raftfs.follow.batch import is_replicated
 from raftfs.follow.target import Standby
 from raftfs.models import TokenEntry, TokenList
@@ -55,6 +55,9 @@ class ClusterConfigReplicator:
         present = (await self._target.client.cluster_settings()).model_dump(exclude_none=True)
         if changes := {name: value for name, value in expected.items() if present.get(name, value) != value}:
             await self._target.client.cluster_configure(changes)
+        with suppress(NoSuchRoute, UpgradeUnfinished):  # one of the clusters has not been upgraded yet
+            if (origins := await self._source.cluster_cors()) != await self._target.client.cluster_cors():
+                await self._target.client.set_cluster_cors(origins)
 
     async def _replicate_tokens(self) -> None:
         """Create and revoke tokens to match the source, keeping those created on the standby. Revoking a token also

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import math
 import time
 from bisect import bisect_left
 from typing import Final, NamedTuple
 
 from raftfs.client.gateway_client import GatewayClient
-from raftfs.errors import RaftfsError
+from raftfs.errors import Forbidden, NoSuchRoute, RaftfsError
 from raftfs.s3.protocol.attributes import StoredObject
 
 VERSIONING_KEY: Final = "s3:versioning"
@@ -18,6 +19,7 @@ TAGS_KEY: Final = "s3:tags"
 OWNERSHIP_KEY: Final = "s3:ownership"
 LOCK_REQUESTED_KEY: Final = "s3:lock-requested"
 """Marks a bucket whose CreateBucket asked for object lock. Only the cluster knows whether it is enabled."""
+ACCESS_BLOCK_KEY: Final = "s3:public-access-block"
 NULL_ID: Final = "null"
 """The version id of objects written while versioning was not enabled. Only a key's newest such version is visible."""
 _CACHE_TTL_S: Final = 2.0
@@ -74,6 +76,7 @@ class BucketSettingsCache:
     def __init__(self, store: GatewayClient) -> None:
         self._store = store
         self._cache: dict[str, tuple[float, BucketSettings]] = {}  # path → (time of the read, settings)
+        self._default_origins: tuple[float, list[str]] = (-math.inf, [])  # time of the read, origins
         self._stale_paths: set[str] = set()  # for which the next ``read`` bypasses the cache
 
     async def read(self, path: str) -> BucketSettings:
@@ -104,6 +107,19 @@ class BucketSettingsCache:
         self._cache[path] = now_s - _CACHE_TTL_S + _REFRESH_GRACE_S, found
         self._stale_paths.add(path)
         return None
+
+    async def default_cors_origins(self) -> list[str]:
+        """Return the cluster's origins for buckets without CORS rules, which may be a few seconds old."""
+        (read_s, origins), now_s = self._default_origins, time.monotonic()
+        if now_s - read_s >= _CACHE_TTL_S:
+            try:
+                origins = await self._store.cluster_cors()
+            except (Forbidden, NoSuchRoute):  # NoSuchRoute: from a node of an older release
+                origins = []
+            except RaftfsError:
+                return []
+            self._default_origins = now_s, origins
+        return origins
 
     def invalidate(self, path: str) -> None:
         self._cache.pop(path, None)

@@ -49,16 +49,17 @@ class S3Call:
 
     ``store`` uses the token of the request's access key, or is ``anonymous_store`` for an unsigned request. ``payload``
     is the signed ``x-amz-content-sha256``. ``defer`` runs a coroutine in the background. ``receivers`` maps the name of
-    each notification receiver to the file that stores its delivery position.
+    each notification receiver to the file that stores its delivery position. ``acl_probe`` can read only what an ACL
+    makes public.
     """
 
     def __init__(
         self, request: S3Request, store: GatewayClient, anonymous_store: GatewayClient, signer: Signer, payload: str,
         buckets: BucketSettingsCache, settings: S3GatewaySettings, defer: Callable[[Coroutine[None, None, None]], None],
-        receivers: Mapping[str, DeliveryPositionFile],
+        receivers: Mapping[str, DeliveryPositionFile], acl_probe: GatewayClient,
     ) -> None:  # fmt: skip
         self.request, self.store, self.bucket_cache, self.settings = request, store, buckets, settings
-        self.anonymous_store, self.receivers = anonymous_store, receivers
+        self.anonymous_store, self.receivers, self.acl_probe = anonymous_store, receivers, acl_probe
         self._signer, self._payload, self.defer = signer, payload, defer
         self.bucket, self.key = request.bucket, request.key
 

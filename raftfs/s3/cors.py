@@ -14,6 +14,11 @@ from raftfs.s3.protocol.request import S3Request
 from raftfs.s3.protocol.xml import Element, Value
 
 _ALLOWED_METHODS: Final = ("GET", "PUT", "POST", "DELETE", "HEAD")
+# Browsers ignore the wildcard for requests with credentials.
+_DEFAULT_EXPOSED: Final = (
+    "ETag", "Date", "Accept-Ranges", "Content-Range", "Content-Encoding", "Content-Disposition", "Location",
+    "x-amz-request-id", "x-amz-version-id", "x-amz-delete-marker", "x-amz-bucket-region", "*",
+)  # fmt: skip
 _VARY: Final = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method"
 
 
@@ -26,6 +31,14 @@ class CorsRule(TypedDict):
     headers: list[str]
     exposed: list[str]
     max_age_s: int | None
+
+
+def default_rule(origins: list[str]) -> CorsRule:
+    """Return the rule for buckets without rules. Like MinIO's, it allows all methods and headers."""
+    return CorsRule(
+        id=None, origins=origins, methods=list(_ALLOWED_METHODS), headers=["*"], exposed=list(_DEFAULT_EXPOSED),
+        max_age_s=None,
+    )  # fmt: skip
 
 
 def parse_rules(document: Element) -> list[CorsRule]:

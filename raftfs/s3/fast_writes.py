@@ -106,7 +106,7 @@ class S3FastWrites:
         return (self._send_private_put if requested_acl(s3_call) else self._send_put)(call, s3_call, new)
 
     def _send_private_put(self, call: FastPathCall, s3_call: S3Call, new: BufferedObject) -> Continuation | None:
-        """Send a put once the leader has denied anonymous access to its path. rclone declares every object private."""
+        """Send a put once the leader has found no public ACL for its path. rclone declares every object private."""
         finish_put: Continuation | None = None
         is_on_slow_path = False
 
@@ -123,7 +123,7 @@ class S3FastWrites:
             is_on_slow_path = True
             return await (objects.put_private_object(s3_call, new) if finish_put is None else finish_put())
 
-        probe = s3_call.anonymous_store.start_read("HEAD", file_url_path(s3_call.path), None, on_probe_response)
+        probe = s3_call.acl_probe.start_read("HEAD", file_url_path(s3_call.path), None, on_probe_response)
         return None if probe is None else finish
 
     def _send_put(self, call: FastPathCall, s3_call: S3Call, new: BufferedObject) -> Continuation | None:

@@ -24,7 +24,7 @@ from raftfs.s3.call import S3Call, S3GatewaySettings, bucket_path
 from raftfs.s3.fast_path import S3FastPath
 from raftfs.s3.fast_writes import S3FastWrites
 from raftfs.s3.notify.position import DeliveryPositionFile
-from raftfs.s3.operations import post_forms
+from raftfs.s3.operations import buckets, policies, post_forms
 from raftfs.s3.operations.table import find_operation
 from raftfs.s3.protocol import xml
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
@@ -138,6 +138,8 @@ class S3Gateway:
             )
         call = self._build_request_context(request, ANONYMOUS_SIGNER, UNSIGNED_PAYLOAD)
         call.reject_unsupported_headers()
+        if operation.name == "GetBucketLocation" and await policies.reveals_location(self._keys.gateway_store, call):
+            return buckets.location_response(self._settings.region)
         try:
             return await operation.handler(call)
         except S3Error as error:
@@ -150,8 +152,9 @@ class S3Gateway:
         store = anonymous if signer is ANONYMOUS_SIGNER else self._keys.client_for_key(signer.access_key, signer.secret)
         defer = self._run_cleanup_in_background
         return S3Call(
-            request, store, anonymous, signer, payload, self._bucket_cache, self._settings, defer, self._receivers
-        )
+            request, store, anonymous, signer, payload, self._bucket_cache, self._settings, defer, self._receivers,
+            self._keys.acl_probe,
+        )  # fmt: skip
 
     async def _handle_health_check(self, path: str) -> Response:
         """Report liveness or readiness. Readiness requires a linearizable read, and therefore a quorum."""
@@ -181,14 +184,16 @@ class S3Gateway:
         return Response()
 
     async def _cors_headers(self, request: S3Request) -> dict[str, str]:
-        """Return the CORS response headers, or no headers if no rule of the bucket allows the request."""
-        if not request.bucket:
-            return {}
+        """Return the CORS response headers, or no headers if no rule allows the request. The cluster's default applies
+        only if the bucket has no rules."""
         try:
-            settings = await self._bucket_cache.read(bucket_path(request.bucket))
+            own = (await self._bucket_cache.read(bucket_path(request.bucket))).cors if request.bucket else ""
         except S3Error:
             return {}
-        return dict(cors.response_headers(cors.rules_from_json(settings.cors), request)) if settings.cors else {}
+        rules = (
+            cors.rules_from_json(own) if own else [cors.default_rule(await self._bucket_cache.default_cors_origins())]
+        )
+        return dict(cors.response_headers(rules, request))
 
     def _run_cleanup_in_background(self, work: Coroutine[None, None, None]) -> None:
         """Run ``work`` in the background. Skip it if too much is pending: the data it deletes expires anyway."""

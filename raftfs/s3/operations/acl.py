@@ -1,6 +1,6 @@
 """The operations on bucket and object ACLs. Only two ACLs exist; see ``public_access``.
 
-``GetBucketAcl`` probes the nodes as an anonymous client, so it always reports the access that actually applies.
+``GetBucketAcl`` probes the nodes as an anonymous client, so it always reports the ACL that actually applies.
 """
 
 from __future__ import annotations

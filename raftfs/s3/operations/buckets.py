@@ -16,11 +16,12 @@ from raftfs.models import Entry
 from raftfs.s3 import bucket_settings, cors
 from raftfs.s3.call import OWNER_ELEMENT, PUBLIC_READ, S3Call, xml_response
 from raftfs.s3.notify import rules as notifications
-from raftfs.s3.operations import public_access
+from raftfs.s3.operations import policies, public_access
 from raftfs.s3.operations.listing import decode_token, encode_continuation_token
 from raftfs.s3.operations.objects import parse_tag_set, parse_tagging, tag_set_xml
 from raftfs.s3.operations.version_listing import bucket_has_versions
 from raftfs.s3.protocol import lock_headers
+from raftfs.s3.protocol.documents import SCHEMAS
 from raftfs.s3.protocol.errors import S3Error, not_implemented_error, to_s3_error
 from raftfs.s3.protocol.request import is_bucket_name
 from raftfs.s3.protocol.xml import time_from_ms
@@ -28,6 +29,7 @@ from raftfs.s3.protocol.xml import time_from_ms
 _NEW_NAME_PATTERN: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]|\.(?!\.)){1,61}[a-z0-9]")
 _IPV4_PATTERN: Final = re.compile(r"[0-9]+\.[0-9]+\.[0-9]+\.[0-9]+")
 _BUCKETS_MAX: Final = 10_000
+_ACCESS_BLOCK: Final = "PublicAccessBlockConfiguration"
 _OWNERSHIP_MODES: Final = ("BucketOwnerPreferred", "ObjectWriter", public_access.OWNER_ENFORCED)
 """The object ownership settings, starting with the default. The last one disables ACLs."""
 
@@ -94,7 +96,7 @@ async def create_bucket(call: S3Call) -> Response:
         if call.settings.region != "us-east-1" or (metadata and metadata.items() - entry.metadata.items()):
             raise S3Error("BucketAlreadyOwnedByYou", BucketName=call.bucket) from None
     else:
-        await public_access.remove_public_share(call, call.bucket_path)  # left by an earlier directory of this name
+        await policies.remove_public_access(call)  # left by an earlier directory of this name
         call.bucket_cache.invalidate(call.bucket_path)
         if wants_lock:
             await _enable_object_lock(call)
@@ -137,7 +139,7 @@ async def delete_bucket(call: S3Call) -> Response:
         raise S3Error("BucketNotEmpty", BucketName=call.bucket) from None
     except (errors.NotFound, errors.NotADirectory):
         raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
-    await public_access.remove_public_share(call, call.bucket_path)
+    await policies.remove_public_access(call)
     call.bucket_cache.invalidate(call.bucket_path)
     return Response(status=204)
 
@@ -161,7 +163,10 @@ async def head_bucket(call: S3Call) -> Response:
 
 async def get_bucket_location(call: S3Call) -> Response:
     await stat_bucket(call)
-    region = call.settings.region
+    return location_response(call.settings.region)
+
+
+def location_response(region: str) -> Response:
     return xml_response("LocationConstraint", None if region == "us-east-1" else region)
 
 
@@ -250,6 +255,24 @@ async def delete_tagging(call: S3Call) -> Response:
     return await _set_metadata_and_respond(call, {bucket_settings.TAGS_KEY: None}, 204)
 
 
+async def get_public_access_block(call: S3Call) -> Response:
+    if bucket_settings.ACCESS_BLOCK_KEY not in (await stat_bucket(call)).metadata:
+        raise S3Error("NoSuchPublicAccessBlockConfiguration", BucketName=call.bucket)
+    return xml_response(_ACCESS_BLOCK, dict.fromkeys(SCHEMAS[_ACCESS_BLOCK], "false"))
+
+
+async def put_public_access_block(call: S3Call) -> Response:
+    """Accept only a configuration that blocks nothing, which scripts written for AWS set before a public policy."""
+    for setting in (await call.read_xml_body(_ACCESS_BLOCK)).children:
+        if setting.content.strip().lower() != "false":
+            raise not_implemented_error(f"a public access block with {setting.name} enabled")
+    return await _set_metadata_and_respond(call, {bucket_settings.ACCESS_BLOCK_KEY: "off"}, 200)
+
+
+async def delete_public_access_block(call: S3Call) -> Response:
+    return await _set_metadata_and_respond(call, {bucket_settings.ACCESS_BLOCK_KEY: None}, 204)
+
+
 async def get_ownership_controls(call: S3Call) -> Response:
     ownership = (await stat_bucket(call)).metadata.get(bucket_settings.OWNERSHIP_KEY, _OWNERSHIP_MODES[0])
     return xml_response("OwnershipControls", {"Rule": {"ObjectOwnership": ownership}})
@@ -264,6 +287,11 @@ async def put_ownership_controls(call: S3Call) -> Response:
         if await public_access.is_public_path(call, call.bucket_path):
             raise S3Error("InvalidBucketAclWithObjectOwnership")
         for each in await call.store.shares():
-            if each.type == "public" and paths.is_inside(each.path, call.bucket_path):
+            if (
+                each.type == "public"
+                and each.listing
+                and not each.policy
+                and paths.is_inside(each.path, call.bucket_path)
+            ):
                 await public_access.remove_public_share(call, each.path)
     return await _set_metadata_and_respond(call, {bucket_settings.OWNERSHIP_KEY: ownership}, 200)

@@ -1,7 +1,8 @@
 """Anonymous access through the only two supported ACLs, ``private`` and ``public-read``.
 
 A public bucket is a directory that the store shares publicly, including all its objects. A public object is shared only
-until it is overwritten, as in S3. The nodes enforce access; this module probes them with an anonymous client.
+until it is overwritten, as in S3. The nodes enforce access; this module probes them with an anonymous client. As
+on AWS, ACLs are independent of the bucket's policy: a ``private`` object is readable if the policy says so.
 """
 
 from __future__ import annotations
@@ -20,9 +21,9 @@ PRIVATE: Final = "private"
 
 
 async def is_public_path(call: S3Call, path: str) -> bool:
-    """Return True if anonymous clients may read the path, whether or not it exists."""
+    """Return True if an ACL lets anonymous clients read the path, whether or not it exists."""
     try:
-        await call.anonymous_store.stat(path)
+        await call.acl_probe.stat(path)
     except (errors.NotFound, errors.NotADirectory):
         return True
     except (errors.Unauthorized, errors.Forbidden, errors.InvalidRequest):  # InvalidRequest: from an older release
@@ -70,6 +71,8 @@ async def make_public(call: S3Call, path: str, revision: int | None = None) -> N
         await call.store.share(path, public=True, revision=revision)
     except (errors.NotFound, errors.PreconditionFailed):
         pass  # another client has replaced or removed it
+    except errors.AlreadyExists as error:
+        raise S3Error("InvalidRequest", f"{error.detail}, for example by deleting the bucket policy") from None
     except RaftfsError as error:
         raise to_s3_error(error) from None
 

@@ -45,6 +45,9 @@ SCHEMAS: Final[Mapping[str, Schema]] = {
         "DefaultRetention": {"Mode": TEXT, "Days": TEXT, "Years": TEXT, "DefaultEventHold": UNSUPPORTED},
     }},
     "OwnershipControls": {"Rule": {"ObjectOwnership": TEXT}},
+    "PublicAccessBlockConfiguration": {
+        "BlockPublicAcls": TEXT, "IgnorePublicAcls": TEXT, "BlockPublicPolicy": TEXT, "RestrictPublicBuckets": TEXT,
+    },
     "RequestPaymentConfiguration": {"Payer": TEXT},
     "Retention": {"Mode": TEXT, "RetainUntilDate": TEXT, "EventHold": UNSUPPORTED, "EventHoldDuration": UNSUPPORTED},
     "Tagging": {"TagSet": _TAG_SET_SCHEMA},

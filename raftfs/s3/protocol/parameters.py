@@ -77,6 +77,7 @@ SUPPORTED_NAMES: Final[Mapping[str, str]] = {
     "PutBucketLogging": _CHECKSUMS,
     "PutBucketNotificationConfiguration": _CHECKSUMS,
     "PutBucketOwnershipControls": _CHECKSUMS,
+    "PutBucketPolicy": f"{_CHECKSUMS} x-amz-confirm-remove-self-bucket-access",  # no policy can remove access
     "PutBucketRequestPayment": _CHECKSUMS,
     "PutBucketTagging": _CHECKSUMS,
     "PutBucketVersioning": _CHECKSUMS,
@@ -86,6 +87,7 @@ SUPPORTED_NAMES: Final[Mapping[str, str]] = {
     "PutObjectLockConfiguration": _CHECKSUMS,
     "PutObjectRetention": f"?versionId {_CHECKSUMS} {_BYPASS}",
     "PutObjectTagging": f"?versionId {_CHECKSUMS}",
+    "PutPublicAccessBlock": _CHECKSUMS,
     "UploadPart": f"?partNumber {_CHECKSUMS} x-amz-checksum-algorithm",
     "UploadPartCopy": f"?partNumber {_COPY_SOURCE} x-amz-copy-source-range",
 }

@@ -13,7 +13,7 @@ from tests.s3.conftest import Endpoint
 from tests.s3.protocol.test_parameters import MODEL
 
 SECRET = "planted"
-UNSUPPORTED_SETTINGS = ("GetBucketLifecycleConfiguration", "GetBucketLogging", "DeleteBucketPolicy")
+UNSUPPORTED_SETTINGS = ("GetBucketLifecycleConfiguration", "GetBucketLogging")
 TABLES = (operations._SERVICE_OPERATIONS, operations._BUCKET_OPERATIONS, operations._OBJECT_OPERATIONS)
 OPERATION_NAMES = sorted(
     {one.name for table in TABLES for one in table.values()} & set(MODEL.operation_names) | set(UNSUPPORTED_SETTINGS)
@@ -24,6 +24,7 @@ DOCUMENTS: dict[str, Any] = {
     "MultipartUpload": {"Parts": [{"PartNumber": 1, "ETag": "0"}]}, "ObjectAttributes": ["ETag"],
     "OwnershipControls": {"Rules": [{"ObjectOwnership": "ObjectWriter"}]}, "Tagging": {"TagSet": []},
     "RequestPaymentConfiguration": {"Payer": "BucketOwner"}, "VersioningConfiguration": {"Status": "Enabled"},
+    "Policy": '{"Statement": []}', "PublicAccessBlockConfiguration": {},
 }  # fmt: skip
 
 

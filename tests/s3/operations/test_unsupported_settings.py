@@ -11,11 +11,8 @@ from tests.s3.operations.test_objects import error_code
 NOT_CONFIGURED_ERRORS = {
     "get_bucket_encryption": "ServerSideEncryptionConfigurationNotFoundError",
     "get_bucket_lifecycle_configuration": "NoSuchLifecycleConfiguration",
-    "get_bucket_policy": "NoSuchBucketPolicy",
-    "get_bucket_policy_status": "NoSuchBucketPolicy",
     "get_bucket_replication": "ReplicationConfigurationNotFoundError",
     "get_bucket_website": "NoSuchWebsiteConfiguration",
-    "get_public_access_block": "NoSuchPublicAccessBlockConfiguration",
 }
 DEFAULT_RESPONSES = {
     "get_bucket_accelerate_configuration": {},
@@ -24,10 +21,8 @@ DEFAULT_RESPONSES = {
     "get_bucket_request_payment": {"Payer": "BucketOwner"},
     "delete_bucket_encryption": {},
     "delete_bucket_lifecycle": {},
-    "delete_bucket_policy": {},
     "delete_bucket_replication": {},
     "delete_bucket_website": {},
-    "delete_public_access_block": {},
 }
 
 
@@ -43,8 +38,7 @@ def test_unsupported_settings_report_defaults_and_can_be_deleted(s3: Any, bucket
     assert {key: value for key, value in found.items() if key != "ResponseMetadata"} == DEFAULT_RESPONSES[name]
 
 
-def test_unsupported_policies_acls_and_storage_classes_are_rejected(s3: Any, bucket: str) -> None:
-    assert error_code(s3.put_bucket_policy, Bucket=bucket, Policy="{}") == "NotImplemented"
+def test_unsupported_acls_and_storage_classes_are_rejected(s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k")
     for call, which in ((s3.put_bucket_acl, {}), (s3.put_object_acl, {"Key": "k"})):
         call(Bucket=bucket, **which, ACL="private")

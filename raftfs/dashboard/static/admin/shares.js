@@ -11,7 +11,10 @@ import {pathUrl} from "../common/views.js";
 
 const body = make("tbody");
 
-const describeAudience = ({type, password}) => type === "public" ? "anyone" : `anyone with the link${password ? " and the password" : ""}`;
+function describeAudience({type, password, listing, policy}) {
+  if (type === "link") return `anyone with the link${password ? " and the password" : ""}`;
+  return `anyone${policy ? ", as the bucket policy allows" : ""}${listing === false ? ", without listing" : ""}`;
+}
 
 function makeRow(share) {
   const {path, maker, created_ms, expires_ms} = share;
@@ -23,12 +26,13 @@ function makeRow(share) {
 const reload = () =>
   loadTable(body, "Could not load the shares", async () => fillTable(body, (await getJson("v1/shares")).shares.map(makeRow)));
 
-function askToRevoke({name, path, type}) {
+function askToRevoke({name, path, type, policy}) {
   showForm(`Stop sharing ${path}?`, "Revoke", async () => {
     await request("DELETE", `v1/shares/${encodeURIComponent(name)}`);
     notify(`${path} is no longer shared`);
     await reload();
-  }, make("p", {}, type === "public" ? "Reading it will require an access token again."
+  }, make("p", {}, policy ? "The bucket policy will be deleted."
+    : type === "public" ? "Reading it will require an access token again."
     : "The share link will stop working. You can create a new one at any time."));
 }
 
