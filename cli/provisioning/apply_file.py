@@ -87,22 +87,20 @@ class RuleSpec(ConfigModel):
     tags: dict[str, str] = Field(default_factory=dict)
     expire: _Age | None = None
     history: _Age | None = None
-    keep_versions: int = Field(default=0, ge=0, le=limits.HISTORY_VERSIONS_MAX)
+    keep: int = Field(default=0, ge=0, le=limits.HISTORY_VERSIONS_MAX)
 
     def _check(self) -> None:
-        if self.expire is None and self.history is None:
-            raise ValueError("a rule needs expire, history or both")
-        if self.keep_versions and self.history is None:
-            raise ValueError("keep_versions requires history")
-        if self.prefix.startswith("/"):
-            raise ValueError("prefix is relative to the directory: remove the leading slash")
+        if not (self.expire or self.history or self.keep):
+            raise ValueError("a rule needs at least one of expire, history and keep")
+        if self.prefix.startswith("/") or "*" in self.prefix:
+            raise ValueError("prefix must be relative to the directory and have no wildcards, such as app/")
         if self.smaller_than is not None and self.smaller_than <= (self.larger_than or 0):
             raise ValueError("smaller_than must be greater than larger_than and 0")
 
     def to_rule(self) -> LifecycleRule:
-        same = self.model_dump(exclude={"expire", "history", "keep_versions"})
+        same = self.model_dump(exclude={"expire", "history", "keep"})
         return LifecycleRule(
-            **same, expire_s=self.expire, noncurrent_s=self.history, noncurrent_keep=self.keep_versions
+            **same, expire_s=self.expire, noncurrent_s=self.history, noncurrent_keep=self.keep
         )
 
 

@@ -79,7 +79,7 @@ class Reconciler:
         if wanted := file.settings.model_dump(exclude_unset=True):
             present = (await self._client.cluster_settings()).model_dump()
             if changes := {name: value for name, value in wanted.items() if present.get(name) != value}:
-                shown = ", ".join(f"{name} = {str(value).lower()}" for name, value in changes.items())
+                shown = ", ".join(f"{name} = {value}" for name, value in changes.items())
                 await self._change(f"set {shown}", partial(self._client.cluster_configure, changes))
 
     async def _apply_default_cors(self, file: ApplyFile) -> None:

@@ -155,7 +155,7 @@ class StandaloneServer:
             start_new_session=True,  # Ctrl-C reaches only this process, which then stops both in order
         )  # fmt: skip
         log.info("set-up complete; starting the S3 gateway (pid %d)", self._gateway.pid)
-        log.info("dashboard: %s/ui/ (the token is in %s)", self._options.endpoints[0], self._directory.token_file)
+        log.info("dashboard: %s/ (the token is in %s)", self._options.endpoints[0], self._directory.token_file)
         code = await self._gateway.wait()
         reason = f"was killed by signal {-code}" if code < 0 else f"exited with code {code}"
         raise (ConfigError if code == exit_codes.USAGE else RaftfsError)(f"the S3 gateway {reason}; see the log above")

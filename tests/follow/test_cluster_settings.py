@@ -7,6 +7,7 @@ import pytest
 from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.follow import follow, promote, read_status, switch_over
+from raftfs.net.tokens import s3_token
 from raftfs.testing import LocalCluster
 from tests.follow.standby_checker import catch_up, read_tree, replicating
 
@@ -96,9 +97,13 @@ async def test_tokens_are_replicated_and_only_an_administrator_can_change_the_ma
         async with connect(one) as source, connect(other) as target:
             tokens = {name: await source.token_create(name, ["writer:/"]) for name in ("alice", "bob", "both")}
             secret = await source.token_create("key", ["reader:/"], s3=True, expires_s=3600)
+            await source.token_create("chosen", ["reader:/"], s3=True, token="my secret")
             own = await target.token_create("both", ["reader:/"])
             await catch_up((source, target), extras=["tokens"])
             assert await target.token_s3_secret("key") == secret
+            async with connect(other, s3_token("my secret", "chosen")) as chosen:
+                assert (await chosen.whoami()).name == "chosen"
+            await source.token_revoke("chosen")
             async with connect(other, tokens["alice"]) as alice, connect(other, own) as both:
                 assert [(await one.whoami()).name for one in (alice, both)] == ["alice", "both"]
                 assert (await read_status(alice)).copied.tokens == []

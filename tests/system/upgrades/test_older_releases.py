@@ -81,6 +81,9 @@ def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int,
             bookmark = fs.bookmark()
             assert bookmark.timeline is None
             for name in (*cluster.nodes, "frontend"):
+                if name in cluster.nodes:  # a secret that looks generated would pass the checks of an older format
+                    with pytest.raises(UpgradeUnfinished):
+                        fs.token_create("chosen", s3=True, token="a1" * 20)
                 cluster.stop(name)
                 cluster.start(name)
                 check()

@@ -113,8 +113,8 @@ def test_object_lock_is_enabled_but_never_disabled(raftfs: Raftfs, fs: Client) -
 
 
 def test_cluster_wide_defaults_converge(raftfs: Raftfs, fs: Client) -> None:
-    converge(raftfs, '[settings]\nhistory_versions = 7\n[default_cors]\norigins = ["https://example.org"]')
-    assert (fs.cluster_settings().history_versions, fs.cluster_cors()) == (7, ["https://example.org"])
+    converge(raftfs, '[settings]\nsnapshot_every_s = "6h"\n[default_cors]\norigins = ["https://example.org"]')
+    assert (fs.cluster_settings().snapshot_every_s, fs.cluster_cors()) == (21_600, ["https://example.org"])
 
 
 def test_file_or_token_in_the_way_is_reported_and_kept(raftfs: Raftfs, fs: Client) -> None:
@@ -155,7 +155,7 @@ def test_token_create_reads_a_chosen_secret(raftfs: Raftfs, fs: Client, monkeypa
         (DIRECTORY + "versoning = true", "directories.0.versoning: unknown field; did you mean versioning"),
         ("[settings]\nhistory_age = 1", "did you mean history_age_s"),
         (DIRECTORY + 'rules = [{id = "a", expire = 7}]', "rules.0.expire: must be a duration with a unit"),
-        (DIRECTORY + 'rules = [{id = "a"}]', "a rule needs expire, history or both"),
+        (DIRECTORY + 'rules = [{id = "a"}]', "a rule needs at least one of expire"),
         (DIRECTORY + 'quota_bytes = "10 GB"', "quota_bytes: must be a number or a size"),
         (DIRECTORY + "public = true", "public: must be 'no', 'read' or 'list'"),
         (DIRECTORY + 'default_retention = {mode = "compliance", days = 1}', "requires object_lock"),
