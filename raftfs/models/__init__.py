@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import re
 from datetime import UTC, datetime, timedelta
-from typing import Annotated, Final, Literal, Self
+from typing import Annotated, Any, Final, Literal, Self
 
-from pydantic import BaseModel, ConfigDict, Field, model_validator
+from pydantic import BaseModel, ConfigDict, Field, SerializerFunctionWrapHandler, model_serializer, model_validator
 
 from raftfs import limits
 from raftfs.models.validation import wrong_fields as wrong_fields
@@ -99,6 +99,15 @@ class Entry(_Response):
     def model_post_init(self, context: object, /) -> None:
         if not self.contents_revision:  # missing from older servers, where every change counts as a content change
             self.contents_revision = self.revision
+
+    @model_serializer(mode="wrap")
+    def _omit_missing_lock(self, serialize: SerializerFunctionWrapHandler):  # type: ignore[no-untyped-def]
+        # A null in the output of a listing would suggest that the file is not locked. A return annotation would replace
+        # the model's JSON schema.
+        fields: dict[str, Any] = serialize(self)
+        if self.object_lock is None:
+            fields.pop("object_lock", None)
+        return fields
 
     @property
     def created(self) -> datetime:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 
 from raftfs import limits, paths
@@ -21,6 +23,15 @@ from raftfs.models.object_lock import (
 )
 from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
+
+
+@contextmanager
+def _explaining_older_release() -> Iterator[None]:
+    try:
+        yield
+    except NoSuchRoute:
+        detail = "object lock requires a newer release of raftfs on all members and frontends"
+        raise UpgradeUnfinished(detail, outcome="not_applied") from None
 
 
 class ObjectLockMixin(BaseClientMixin):
@@ -43,10 +54,8 @@ class ObjectLockMixin(BaseClientMixin):
         """
         body = build_model(ObjectLockConfigRequest, mode=mode, days=days, years=years)
         request = json_request("PUT", f"/v1/object-lock{quote_path(path)}", body, timeout)
-        try:
+        with _explaining_older_release():
             return await self._fetch_json(request, ObjectLockConfig)
-        except NoSuchRoute:
-            raise UpgradeUnfinished("object lock requires a newer release of raftfs on all members") from None
 
     async def object_lock_config(self, path: StorePath, *, timeout: float | None = None) -> ObjectLockConfig | None:
         """Return the object lock configuration that applies to a path, which may be that of a directory above it.
@@ -102,7 +111,8 @@ class ObjectLockMixin(BaseClientMixin):
 
     async def _change_lock(self, route: str, body: RetentionRequest | LegalHoldRequest, timeout: float | None) -> None:
         request = replace(json_request("POST", route, body, timeout), ok_statuses=frozenset({204}))
-        await self._transport.send(request, read_response)
+        with _explaining_older_release():
+            await self._transport.send(request, read_response)
 
     async def locked_versions(
         self,
@@ -115,6 +125,6 @@ class ObjectLockMixin(BaseClientMixin):
         """List the versions at or below a path that have a retention or a legal hold, including those of deleted files.
         To get the following page, pass a page's ``next`` as ``cursor``."""
         query = {"path": paths.normalize(path), "limit": str(limit)} | ({} if cursor is None else {"cursor": cursor})
-        return await self._fetch_json(
-            Request("GET", "/v1/retention", query=query, timeout_s=timeout), LockedVersionList
-        )
+        request = Request("GET", "/v1/retention", query=query, timeout_s=timeout)
+        with _explaining_older_release():
+            return await self._fetch_json(request, LockedVersionList)

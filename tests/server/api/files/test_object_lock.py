@@ -69,6 +69,36 @@ async def test_lock_survives_forwarding_to_the_leader(tmp_path: Path) -> None:
         assert [one.object_lock for one in (await client.history("/worm/f")).versions] == [LOCK, LOCK]
 
 
+async def test_format_4_rejects_locks_but_accepts_a_needless_bypass(tmp_path: Path) -> None:
+    async with InProcessCluster(tmp_path, nodes=1, version=4) as cluster, AsyncClient(cluster.urls) as client:
+        file = await client.write("/worm/f", LARGE, parents=True)
+        for call in (
+            client.set_object_lock_config("/worm"),
+            client.set_legal_hold("/worm/f", True),
+            client.write("/worm/g", b"x", object_lock=ASKED),
+            client.write("/worm/g", LARGE, object_lock=ASKED),
+            client.copy("/worm/f", "/worm/g", object_lock=ASKED),
+            client.compose("/worm/g", [b"x", Slice("/worm/f", 1)], object_lock=ASKED),
+        ):
+            with pytest.raises(errors.UpgradeUnfinished):
+                await call
+        assert (await client.object_lock_configs(), (await client.locked_versions()).versions) == ([], [])
+        assert (await client.forget("/worm/f", file.revision, bypass_governance=True)).versions == [file.revision]
+
+
+async def test_governance_data_can_be_deleted_on_a_full_disk(client: AsyncClient, cluster: InProcessCluster) -> None:
+    await client.set_object_lock_config("/worm", "governance", days=1)
+    file = await client.write("/worm/f", b"x", object_lock=ObjectLockRequest(legal_hold=True))
+    node = cluster.nodes["n1"]
+    node.volume.free_bytes = 0
+    node.service.context.space.measure()
+    with pytest.raises(errors.StorageFull):
+        await client.write("/worm/g", b"x")
+    await client.set_object_lock_config("/worm")
+    await client.set_legal_hold("/worm/f", False)
+    assert (await client.forget("/worm/f", file.revision, bypass_governance=True)).versions == [file.revision]
+
+
 async def test_resumable_upload_gets_the_lock_that_it_was_started_with(client: AsyncClient, api: ApiDriver) -> None:
     query = f"upload={'u' * 22}&retention_mode=compliance&retain_until_ms={UNTIL_MS}&legal_hold"
     status, problem = await api("POST", f"uploads?path=/f&{query}", Upload_Length="1")
@@ -100,6 +130,8 @@ async def test_reads_report_the_lock_of_their_version_except_to_the_public(clien
     assert [one.object_lock for one in (await client.history("/worm/f")).versions] == [None, LOCK]
     assert (await client.stat("/worm/f", revision=old.revision)).object_lock == LOCK
     await client.set_legal_hold("/worm/f", True)
+    assert "object_lock" in (await client.stat("/worm/f")).model_dump()
+    assert "object_lock" not in (await client.list_page("/worm")).entries[0].model_dump()
     await client.share("/worm", public=True)
     for kind, expected in ((GatewayClient, ObjectLock(legal_hold=True)), (AnonymousClient, None)):
         async with kind(url) as reader:
