@@ -5,7 +5,8 @@ server in your own asyncio program. ``LocalCluster`` starts a cluster of real pr
 demos. Exceptions are in ``raftfs.errors``. The other names are types of arguments and results, such as ``Entry``.
 
 Each name is imported on first use, so ``import raftfs`` is fast and a client never loads server code. Start reading at
-``client`` or ``server``. ``mount``, ``s3``, ``webdav``, ``fsspec``, ``backup`` and ``follow`` build on the client.
+``client`` or ``server``. ``mount``, ``s3``, ``webdav``, ``fsspec``, ``django``, ``backup`` and ``follow`` build on
+the client.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import settings
 
 TESTS_ROOT = Path(__file__).parent
-CLUSTER_TEST_DIRS = tuple(TESTS_ROOT / name for name in ("dashboard", "follow", "fsspec", "mount"))
+CLUSTER_TEST_DIRS = tuple(TESTS_ROOT / name for name in ("dashboard", "django", "follow", "fsspec", "mount"))
 CLUSTER_TEST_DIRS += tuple(
     TESTS_ROOT / "system" / name
     for name in ("corruption", "faults", "install", "operations", "security", "tls", "upgrades")

@@ -47,6 +47,7 @@ FORBIDDEN = [
     ("cli/x.py", "import raftfs.server.consensus", "command-line"),
     ("raftfs/testing/x.py", "import raftfs_cli", "no-command-line"),
     ("raftfs/client/x.py", "import fsspec", "fsspec"),
+    ("raftfs/client/x.py", "import django", "django"),
     ("raftfs/testing/x.py", "import raftfs.fault_injection.nemesis", "no-fault-injection"),
     ("cli/x.py", "import raftfs.fault_injection.simulation", "no-fault-injection"),
     ("raftfs/server/api/protocol/x.py", "import raftfs.server.api.files", "server.api"),
@@ -85,6 +86,7 @@ def skeleton(tmp_path: Path) -> Path:
     (tmp_path / "raftfs/models/__init__.py").write_text("import pydantic\n")
     (tmp_path / "raftfs/server/consensus/core/engine.py").write_text("import pysyncobj\n")
     (tmp_path / "raftfs/fsspec/x.py").write_text("import fsspec\n")
+    (tmp_path / "raftfs/django.py").write_text("import django\n")
     (tmp_path / "raftfs_cli").symlink_to("cli")
     return tmp_path
 

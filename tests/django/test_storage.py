@@ -1,0 +1,159 @@
+"""``raftfs.django.Storage`` under Django's own fields and commands, on the cluster of the pytest plugin."""
+
+from __future__ import annotations
+
+import io
+import os
+import threading
+import urllib.request
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import django
+import pytest
+from django.conf import settings
+from django.contrib.staticfiles.storage import ManifestFilesMixin
+from django.core.exceptions import SuspiciousFileOperation
+from django.core.files import File
+from django.core.files.base import ContentFile
+from django.core.files.storage import default_storage, storages
+from django.core.files.uploadedfile import TemporaryUploadedFile
+from django.core.management import call_command
+from django.db import connection, models
+from django.test import override_settings
+
+from raftfs import Client
+from raftfs.django import Storage
+from tests.docs.conftest import code_blocks
+from tests.support.repository import ROOT
+
+
+class ManifestStorage(ManifestFilesMixin, Storage):
+    pass
+
+
+@pytest.fixture(scope="session")
+def raftfs_cluster_options() -> dict[str, Any]:
+    return {"nodes": 1}
+
+
+@pytest.fixture(autouse=True)
+def project(raftfs_client: Client) -> Iterator[None]:
+    """Configure Django with the settings from the manual."""
+    if not settings.configured:
+        database = {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}
+        settings.configure(
+            INSTALLED_APPS=["django.contrib.staticfiles"], DATABASES={"default": database}, LOGGING_CONFIG=None,
+            STATIC_URL="/static/", TIME_ZONE=None,
+        )  # fmt: skip
+        django.setup()
+    (block,) = code_blocks((ROOT / "docs/how-to/django.md").read_text(encoding="utf-8"))
+    names: dict[str, Any] = {}
+    exec(block.text, names)
+    with override_settings(STORAGES=names["STORAGES"]):
+        yield
+
+
+def test_file_field_saves_reopens_and_deletes_an_upload(raftfs_client: Client) -> None:
+    class Document(models.Model):
+        file = models.FileField(upload_to="papers")
+
+        class Meta:
+            app_label = "shop"
+
+    with connection.schema_editor() as editor:
+        editor.create_model(Document)
+    data = os.urandom(3 * 2**20)
+    with TemporaryUploadedFile("é b.pdf", "text/html", len(data), None) as upload:
+        upload.write(data)
+        Document.objects.create(file=upload)
+    field = Document.objects.get().file
+    assert (field.size, field.url) == (len(data), "https://files.example.org/v1/files/shop/media/papers/%C3%A9_b.pdf")
+    assert raftfs_client.stat("/shop/media/papers/é_b.pdf").content_type == "application/pdf"
+    for _ in range(2):
+        with field.open():
+            assert b"".join(field.chunks()) == data
+    assert (default_storage.listdir(""), default_storage.listdir("papers")) == ((["papers"], []), ([], ["é_b.pdf"]))
+    field.delete()
+    assert not raftfs_client.exists("/shop/media/papers/é_b.pdf")
+
+
+def test_simultaneous_uploads_of_one_name_are_all_kept() -> None:
+    all_have_a_name = threading.Barrier(8, timeout=60)
+
+    class Racing(Storage):
+        def get_available_name(self, name: str, max_length: int | None = None) -> str:
+            if (found := super().get_available_name(name, max_length)) == name:
+                all_have_a_name.wait()
+            return found
+
+    storage = Racing()
+    with ThreadPoolExecutor(8) as pool:
+        names = list(pool.map(lambda n: storage.save("portrait.jpg", ContentFile(f"{n}"), max_length=14), range(8)))
+    assert [storage.client.read(f"/{name}") for name in names] == [b"%d" % n for n in range(8)]
+    assert (names.count("portrait.jpg"), max(map(len, names))) == (1, 14)
+
+
+def test_streams_are_saved_and_overwriting_is_optional() -> None:
+    class Stream:
+        read = io.BytesIO(b"streamed").read
+
+    storage = Storage("/d", allow_overwrite=True)
+    for content, stored in ((io.StringIO("é"), "é".encode()), (Stream(), b"streamed"), (File(io.BytesIO()), b"")):
+        assert storage.save("a", content) == "a"
+        assert storage.client.read("/d/a") == stored
+
+
+def test_open_files_are_written_atomically_and_names_stay_inside_the_location() -> None:
+    storage = Storage("/d")
+    with storage.open("e/f", "w") as file:
+        file.write("first")
+    with pytest.raises(KeyError), storage.open("e/f", "wb") as file:  # noqa: PT012
+        file.write(b"half")
+        raise KeyError
+    with storage.open("e/f", "r") as file:
+        assert (file.read(), file.size) == ("first", 5)
+    assert storage.get_modified_time("e/f") == storage.client.stat("/d/e/f").modified
+    with override_settings(USE_TZ=False, TIME_ZONE="Asia/Tokyo"):
+        assert storage.get_created_time("e/f").hour == (storage.client.stat("/d/e/f").created.hour + 9) % 24
+    for name in ("e/f/below", "e/f", "e/f", "e"):
+        storage.delete(name)
+        assert not storage.exists(name)
+    with pytest.raises(FileNotFoundError):
+        storage.open("e/f")
+    for name in ("../x", "/x", "e/../../x", "..\\x", "../d2"):
+        with pytest.raises(SuspiciousFileOperation):
+            storage.open(name)
+
+
+@pytest.mark.filterwarnings("ignore:This process:DeprecationWarning")
+def test_a_forked_process_can_use_the_storage() -> None:
+    default_storage.save("parent", ContentFile(b""))
+    if not (child := os.fork()):
+        try:
+            default_storage.save("child", ContentFile(b""))
+        finally:
+            os._exit(0)
+    os.waitpid(child, 0)
+    assert default_storage.listdir("") == ([], ["child", "parent"])
+
+
+def test_collectstatic_uploads_only_changes_and_the_urls_work(raftfs_client: Client, tmp_path: Path) -> None:
+    def collect(**options: Any) -> str:
+        return str(call_command("collectstatic", interactive=False, stdout=io.StringIO(), **options))
+
+    (tmp_path / "css").mkdir()
+    (tmp_path / "css/site.css").write_text("a { background: url(../logo.svg) }")
+    (tmp_path / "logo.svg").write_text("<svg/>")
+    with override_settings(STATICFILES_DIRS=[tmp_path]):
+        assert "2 static files copied" in collect()
+        assert "2 unmodified" in collect()
+        manifest = {"BACKEND": f"{__name__}.ManifestStorage", "OPTIONS": {"location": "/shop/static"}}
+        with override_settings(STORAGES={"staticfiles": manifest}):
+            collect(clear=True)
+            raftfs_client.share("/shop/static", public=True, listing=False)
+            with urllib.request.urlopen(storages["staticfiles"].url("css/site.css") + "?public=true") as response:
+                assert response.headers["Content-Type"] == "text/css"
+                assert storages["staticfiles"].stored_name("logo.svg") in response.read().decode()
