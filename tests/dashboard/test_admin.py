@@ -140,6 +140,14 @@ def test_directory_is_shared_with_a_password_and_the_link_is_revoked(
     assert send(cluster.url, "GET", f"{secret}/map.txt", headers=credentials).status == 404
 
 
+def test_a_public_share_without_listing_is_marked(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    client.mkdir("/avatars")
+    client.share("/avatars", public=True, listing=False)
+    log_in(browser, cluster, "shared")
+    browser.find(".table tr", "anyone, without listing")
+    client.unshare("/avatars")
+
+
 def test_snapshot_is_created_and_deleted(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     log_in(browser, cluster, "snapshots")
     browser.click("main button.main", "New")

@@ -240,6 +240,28 @@ def settings(
     output.result(found, *(f"{name}={value}" for name, value in found.items()))
 
 
+@app.command()
+@connection.with_client_options
+def cors(
+    origins: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="ORIGIN...", help="Such as https://app.example.org, 'https://*.example.org' or '*'."),
+    ] = None,
+    off: Annotated[bool, typer.Option("--off", help="Allow no origin.")] = False,
+) -> None:
+    """Show or replace the origins whose web pages may send S3 requests for buckets that have no CORS rules."""
+    if off and origins:
+        raise typer.BadParameter("cannot be combined with origins", param_hint="--off")
+
+    async def work(client: AsyncClient) -> list[str]:
+        if off or origins:
+            await client.set_cluster_cors(origins or [])
+        return await client.cluster_cors()
+
+    found = connection.run_with_client(work)
+    output.result({"origins": found}, *(found or ["off"]))
+
+
 def _parse_setting(text: str) -> tuple[str, int | None]:
     name, equals, value = text.partition("=")
     if name.endswith("_s") and (seconds := parse_duration(value)) is not None:

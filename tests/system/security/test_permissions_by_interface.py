@@ -19,6 +19,7 @@ from xml.etree import ElementTree
 
 import boto3
 import pytest
+import urllib3
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
@@ -399,6 +400,47 @@ def _succeeds(call: Callable[[str], None], path: str) -> bool:
     except Rejected:
         return False
     return True
+
+
+@pytest.fixture
+def unlisted(servers: Servers) -> Iterator[None]:
+    """Make /a public without listing."""
+    with Client(servers.node, token=ROOT) as fs:
+        fs.share("/a", public=True, listing=False)
+        yield
+        fs.unshare("/a")
+
+
+@pytest.mark.usefixtures("unlisted")
+@pytest.mark.parametrize("way", INTERFACES)
+def test_a_share_without_listing_reveals_no_names(way: str, enter: Callable[[str, str], Interface]) -> None:
+    stranger, neighbor = enter(way, "none"), enter(way, "reader of a part")
+    assert stranger.read("/a/c/f") == neighbor.read("/a/c/f") == b"/a/c/f"
+    assert [_result_or_none(stranger.names, path) for path in ("/", "/a")] == [None, None]
+    assert (neighbor.names("/a"), neighbor.names("/a/b")) == ({"b"}, {"f"})
+
+
+@pytest.mark.usefixtures("unlisted")
+def test_anonymous_clients_get_only_single_files_from_a_share_without_listing(servers: Servers) -> None:
+    def respond(url: str, method: str, target: str) -> tuple[int, bytes]:
+        response = urllib3.request(method, url + target, retries=False)
+        return response.status, response.data
+
+    routes = ("dirs/{}", "dirs/{}?recursive", "dirs/{}?glob=*", "dirs/{}?order=keys&prefix=f", "archive/{}")
+    routes += ("archive/{}?names=f", "history/{}", "quotas/{}", "watch?path=/{}", "export?path=/{}", "thumbnails/{}")
+    for url in (servers.node, servers.frontend):
+        assert respond(url, "GET", "/v1/files/a/c/f") == (200, b"/a/c/f")
+        for route, path in itertools.product(routes, ("a", "a/c", "a/missing")):
+            assert respond(url, "GET", f"/v1/{route.format(path)}")[0] == 401
+        for method, query in itertools.product(("GET", "HEAD"), ("", "?revision=1")):
+            directory, missing = (respond(url, method, f"/v1/files/a/{name}{query}") for name in ("c", "x"))
+            assert directory == (404, missing[1].replace(b"/a/x", b"/a/c"))
+    assert respond(servers.s3, "GET", "/a/c/f") == (200, b"/a/c/f")
+    for target in ("/a", "/a?list-type=2&prefix=c/", "/a?versions", "/a?uploads"):
+        assert respond(servers.s3, "GET", target)[0] == 403
+    for method in ("GET", "PROPFIND"):
+        statuses = [respond(servers.webdav, method, path)[0] for path in ("/a", "/a/c", "/a/missing")]
+        assert (statuses[0] in (401, 403), statuses[1:]) == (True, [404, 404])
 
 
 def test_frontend_and_node_metrics_require_a_valid_token(servers: Servers) -> None:

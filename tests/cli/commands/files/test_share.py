@@ -58,3 +58,11 @@ def test_public_share_is_created_listed_and_revoked(raftfs: Raftfs) -> None:
 def test_invalid_arguments_create_no_share(raftfs: Raftfs, words: tuple[str, ...]) -> None:
     assert raftfs("share", *words).code != 0
     assert raftfs("share", "--list").out == ""
+
+
+def test_public_share_without_listing_must_be_revoked_before_it_can_list(raftfs: Raftfs) -> None:
+    assert "requires --public" in raftfs("share", "/photos", "--no-listing").err
+    assert raftfs("share", "/photos", "--public", "--no-listing").code == 0
+    assert "revoke it first" in raftfs("share", "/photos", "--public").err
+    assert "public, no listing" in raftfs("share", "--list").out
+    assert raftfs("share", "--revoke", "/photos").code == 0

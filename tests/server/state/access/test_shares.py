@@ -22,6 +22,7 @@ from raftfs.server.state import (
     encode,
     min_format_for_command,
 )
+from raftfs.server.state.commands import Policy, SetPolicy
 from tests.server.state.driver import Driver, open_test_machine
 
 DIGEST, OTHER = b"d" * 32, b"o" * 32
@@ -160,3 +161,35 @@ def test_shares_require_format_4(tmp_path: Path) -> None:
         assert not _is_public(driver, "/a/f")
         assert apply(SwitchFormat(3, 4)) is Code.OK
         assert apply(LINK) is Code.CREATED
+
+
+def test_a_share_without_listing_is_never_replaced_by_one_that_lists(driver: Driver) -> None:
+    unlisted = ShareCreate("a", "/a", lists=False)
+    assert min_format_for_command(unlisted) == 5
+    _create(driver, ShareCreate("a", "/a"))
+    share = _create(driver, unlisted)
+    assert driver.do(ShareCreate("a", "/a")).code is Code.ALREADY_EXISTS
+    assert driver.do(ShareCreate("s", "/a", DIGEST, lists=False)).code is Code.INVALID
+    driver.reopen()
+    assert (driver.reader.shares(driver.now_ms), share.lists) == ([share], False)
+
+
+def test_a_policy_replaces_the_shares_of_its_bucket_entirely_or_not_at_all(driver: Driver) -> None:
+    def names() -> set[str]:
+        return {share.name for share in driver.reader.shares(driver.now_ms)}
+
+    kept = [ShareCreate("acl", "/a"), ShareCreate("dash", "/a-"), ShareCreate("zero", "/a0"), LINK]
+    for path in ("/a-", "/a0"):
+        driver.do(MakeDirectory(path))
+    for command in (*kept, ShareCreate("below", "/a/b")):
+        _create(driver, command)
+    policy, before = Policy("{}", ["*"], []), names()
+    for rejected in (SetPolicy("s", "/a", policy), SetPolicy("p", "/a", Policy("x" * 30_000, [], []))):
+        assert driver.do(rejected).code in (Code.ALREADY_EXISTS, Code.INVALID)
+    assert names() == before
+    assert [driver.do(SetPolicy("p", "/a", policy)).code for _ in range(2)] == [Code.CREATED, Code.OK]
+    assert driver.do(ShareCreate("p", "/a")).code is Code.ALREADY_EXISTS
+    _create(driver, ShareCreate("acl", "/a", expires_ms=60_000))
+    assert names() == before - {"below"} | {"p"}
+    driver.do(SetPolicy("p", "/a"))
+    assert names() == {command.name for command in kept}
