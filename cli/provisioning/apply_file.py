@@ -99,9 +99,7 @@ class RuleSpec(ConfigModel):
 
     def to_rule(self) -> LifecycleRule:
         same = self.model_dump(exclude={"expire", "history", "keep"})
-        return LifecycleRule(
-            **same, expire_s=self.expire, noncurrent_s=self.history, noncurrent_keep=self.keep
-        )
+        return LifecycleRule(**same, expire_s=self.expire, noncurrent_s=self.history, noncurrent_keep=self.keep)
 
 
 class CorsSpec(ConfigModel):

@@ -14,7 +14,6 @@ from typing import Final
 import msgspec
 
 from raftfs import paths
-from raftfs.net.tokens import CHOSEN_S3_SECRET_RULE
 from raftfs.server.state.access.shares import shares_of_token
 from raftfs.server.state.commands import Code, Grant, Result, Token, TokenCreate, TokenRevoke
 from raftfs.server.state.formats import FIELDS_SINCE
@@ -176,7 +175,7 @@ def _validate_token_create(command: TokenCreate, rules: Rules) -> None:
         check_range("expires_ms", command.expires_ms, 1, rules.clock_ms_max)
     if command.is_secret_chosen:
         if not rules.chosen_s3_secret.fullmatch(command.s3_secret or ""):
-            raise Rejected(Code.INVALID, CHOSEN_S3_SECRET_RULE)
+            raise Rejected(Code.INVALID, "the secret of an S3 key must have 8 to 128 printable ASCII characters")
     elif command.s3_secret is not None and not rules.s3_secret.fullmatch(command.s3_secret):
         raise Rejected(Code.INVALID, "the secret of an S3 key must consist of 40 letters and digits")
     check_range("requests_per_s", command.requests_per_s, 0, rules.requests_per_s_max)
