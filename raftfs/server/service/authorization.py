@@ -365,13 +365,6 @@ class AccessControl:
                 yield "writer", command.path
             case commands.Remove():
                 yield from self._permissions_to_remove(command.path)
-            case commands.LeaseAcquire() | commands.LeaseRenew() | commands.LeaseRelease():
-                yield "writer", command.name
-            case commands.LockSet():
-                yield from self._permissions_to_lock(command)
-            case commands.Delegate() | commands.ReturnDelegation():
-                yield "writer", command.path
-                yield "writer", command.lease.name
             case commands.CommitFile() | commands.Append():
                 yield "writer", command.path
                 if command.upload is not None:
@@ -391,11 +384,6 @@ class AccessControl:
             case commands.Undelete():
                 yield "reader", command.path
                 yield from self._permissions_to_remove(command.target or command.path)
-            case commands.ShareCreate() | commands.SetPolicy():
-                yield "writer", command.path
-            case commands.ShareRevoke():
-                shared = self._reader.share(name=command.name)
-                yield "writer", paths.ROOT if shared is None else shared.path, "at the shared path"
             case commands.SetLockConfiguration():
                 yield "admin", command.path
             case commands.SetRetention() | commands.SetLegalHold():
@@ -418,12 +406,30 @@ class AccessControl:
                     yield "reader", condition.path
                 for operation in command.operations:
                     yield from self._required_permissions(operation)
+            case commands.UploadChunk() | commands.UploadCopy() | commands.UploadAbort():
+                yield from self._permissions_to_upload(command.upload)
+            case _:
+                yield from self._permissions_outside_the_tree(command)
+
+    def _permissions_outside_the_tree(self, command: Command) -> Iterator[_Permission]:
+        """Yield the permissions for leases, file locks, shares, snapshots and tokens, and for all unlisted commands."""
+        match command:
+            case commands.LeaseAcquire() | commands.LeaseRenew() | commands.LeaseRelease():
+                yield "writer", command.name
+            case commands.LockSet():
+                yield from self._permissions_to_lock(command)
+            case commands.Delegate() | commands.ReturnDelegation():
+                yield "writer", command.path
+                yield "writer", command.lease.name
+            case commands.ShareCreate() | commands.SetPolicy():
+                yield "writer", command.path
+            case commands.ShareRevoke():
+                shared = self._reader.share(name=command.name)
+                yield "writer", paths.ROOT if shared is None else shared.path, "at the shared path"
             case commands.SnapshotCreate() | commands.SnapshotDelete() if self._targets_backup_snapshot(command):
                 yield "reader", paths.ROOT
             case commands.ReportReplicationLag():
                 yield "reader", paths.ROOT
-            case commands.UploadChunk() | commands.UploadCopy() | commands.UploadAbort():
-                yield from self._permissions_to_upload(command.upload)
             case commands.TokenCreate():
                 yield from _permissions_to_grant(command.grants)
                 if command.replace and self._reader.token(name=command.name) is not None:
