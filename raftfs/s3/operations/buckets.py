@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import Final
 
 from raftfs import errors, limits, paths
@@ -76,46 +75,31 @@ async def create_bucket(call: S3Call) -> Response:
             tags = parse_tag_set(found, limits.S3_BUCKET_TAGS_MAX)
     metadata = {bucket_settings.TAGS_KEY: json.dumps(tags, ensure_ascii=False)} if tags else {}
     metadata |= {bucket_settings.OWNERSHIP_KEY: ownership} if ownership else {}
-    wants_lock, versioning = lock_headers.wants_bucket_lock(call.request), dict[str, str]()
-    if wants_lock:
-        metadata[bucket_settings.LOCK_REQUESTED_KEY] = "true"
-        now = (await call.store.history(call.bucket_path, limit=1)).revision  # hides an earlier bucket's history
-        versioning = {bucket_settings.VERSIONING_KEY: "Enabled", bucket_settings.VERSIONING_TOGGLES_KEY: str(now)}
-    changes = Transaction()
+    changes, wants_lock = Transaction(), lock_headers.wants_bucket_lock(call.request)
     changes.mkdir(call.bucket_path)
     if metadata:
-        changes.set_metadata(call.bucket_path, metadata | versioning)
+        changes.set_metadata(call.bucket_path, metadata)
+    if wants_lock:
+        changes.set_object_lock_config(call.bucket_path)  # also enables versioning
     try:
         await call.store.commit(changes)
     except (errors.AlreadyExists, errors.PreconditionFailed):
         entry = await call.store.stat(call.bucket_path)
         if entry.type != "directory":
             raise S3Error("BucketAlreadyExists", BucketName=call.bucket) from None
-        if wants_lock and bucket_settings.LOCK_REQUESTED_KEY in entry.metadata:
-            await _enable_object_lock(call)  # an earlier attempt may have been interrupted
+        if wants_lock and await call.store.object_lock_config(call.bucket_path) is None:
+            raise S3Error(
+                "BucketAlreadyOwnedByYou", "The bucket exists without object lock. Enable versioning for it, then use "
+                "PutObjectLockConfiguration", BucketName=call.bucket,
+            ) from None  # fmt: skip
         if call.settings.region != "us-east-1" or (metadata and metadata.items() - entry.metadata.items()):
             raise S3Error("BucketAlreadyOwnedByYou", BucketName=call.bucket) from None
     else:
         await policies.remove_public_access(call)  # left by an earlier directory of this name
         call.bucket_cache.invalidate(call.bucket_path)
-        if wants_lock:
-            await _enable_object_lock(call)
     if call.request.header("x-amz-acl") == PUBLIC_READ:
         await public_access.make_public(call, call.bucket_path)
     return Response(headers={"Location": f"/{call.bucket}"})
-
-
-async def _enable_object_lock(call: S3Call) -> None:
-    """Enable object lock for a new bucket. If the cluster rejects that, remove the bucket again unless it is in use."""
-    if await call.store.object_lock_config(call.bucket_path) is not None:
-        return  # keep its default retention
-    try:
-        await call.store.set_object_lock_config(call.bucket_path)
-    except RaftfsError as error:
-        if error.outcome != "unknown":
-            with suppress(RaftfsError):
-                await call.store.rmdir(call.bucket_path)
-        raise
 
 
 def _validate_object_ownership(ownership: str) -> str:
@@ -186,8 +170,6 @@ async def put_versioning(call: S3Call) -> Response:
     current = bucket_settings.settings_from_metadata(entry.metadata)
     if status == current.versioning:
         return Response()
-    if status == "Suspended" and await call.store.object_lock_config(call.bucket_path) is not None:
-        raise S3Error("InvalidBucketState", "Versioning cannot be suspended, because the bucket has object lock")
     now = (await call.store.list_keys_page(call.bucket_path, limit=1)).revision
     return await _set_metadata_and_respond(call, current.versioning_changes(status, now), 200, if_match=entry.revision)
 
@@ -200,6 +182,8 @@ async def _set_metadata_and_respond(
         await call.store.set_metadata(call.bucket_path, metadata, if_match=if_match)
     except errors.PreconditionFailed:
         raise S3Error("OperationAborted") from None
+    except errors.ObjectLocked:
+        raise S3Error("InvalidBucketState", "Versioning cannot be suspended in a bucket with object lock") from None
     except RaftfsError as error:
         raise to_s3_error(error) from None
     call.bucket_cache.invalidate(call.bucket_path)

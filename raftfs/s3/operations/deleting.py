@@ -112,9 +112,9 @@ async def _forget_unless_locked(
     except (errors.ObjectLocked, errors.Forbidden) as error:  # Forbidden: the caller may not bypass a retention
         by_version = defaultdict[str, dict[int, str]](dict)
         for revision in revisions:
-            by_version[ids[revision]][revision] = ids[revision]
+            by_version[ids[revision] or NULL_ID][revision] = ids[revision]
         if len(by_version) == 1:
-            outcomes[ids[revisions[0]]] = to_s3_error(error)
+            outcomes |= dict.fromkeys(by_version, to_s3_error(error))
             return
         for one in sorted(by_version.values(), key=max):  # one locked version fails the whole command
             await _forget_unless_locked(call, path, one, current, outcomes)
@@ -128,12 +128,14 @@ async def _find_revisions_of_versions(
     ids = {parse_version_id(version): version for version in versions if version != NULL_ID}
     ids.pop(0, None)
     oldest = 0 if NULL_ID in versions else min(ids, default=REVISIONS_MAX)
-    found, current = dict[int, str](), None
+    found, current, numbered = dict[int, str](), None, set[int]()
     async for one in iter_key_history(call, path):
         if one.start_revision < oldest:
             break
-        if one.is_null and NULL_ID in versions:  # delete all, or an older null version would become visible
-            found[one.revision] = one.id
+        if one.id.isdigit():
+            numbered.add(one.origin_revision)
+        if one.is_null and NULL_ID in versions and one.origin_revision not in numbered:
+            found[one.revision] = one.id  # delete all, or an older null version would become visible
         elif one.origin_revision in ids:
             found[one.revision] = ids[one.origin_revision]
         else:

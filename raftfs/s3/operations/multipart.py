@@ -374,7 +374,7 @@ async def complete_upload(call: S3Call) -> Response:
     }
     operation = ComposeOperation(
         path=call.path, parts=[each.source for each in parts], content_type=upload.content_type, metadata=stored,
-        parents=True, object_lock=upload.lock,
+        parents=True, object_lock=_without_ended_retention(upload.lock),
     )  # fmt: skip
     revision = await compose(call, operation, condition)
     if upload.is_public:
@@ -382,6 +382,13 @@ async def complete_upload(call: S3Call) -> Response:
     await call.store.discard_upload(f"s3u-{upload.id}")
     call.defer(_discard_upload_parts(call, upload.id))
     return _completion_response(call, sums, await call.version_header_after_write(revision))
+
+
+def _without_ended_retention(lock: ObjectLockRequest | None) -> ObjectLockRequest | None:
+    """The cluster rejects a date in the past, so an upload that outlasts its retention could never be completed."""
+    if lock is None or lock.retain_until_ms is None or lock.retain_until_ms > time.time() * 1000:
+        return lock
+    return ObjectLockRequest(legal_hold=lock.legal_hold)
 
 
 def _completion_response(call: S3Call, sums: Checksums, headers: dict[str, str]) -> Response:

@@ -16,7 +16,7 @@ from raftfs.s3.operations.buckets import stat_bucket
 from raftfs.s3.operations.objects import stat_object
 from raftfs.s3.protocol import lock_headers
 from raftfs.s3.protocol.errors import S3Error, directory_lock_error
-from raftfs.s3.protocol.xml import Element, Value
+from raftfs.s3.protocol.xml import Element, Value, format_time_ms
 
 _PERIODS_MAX: Final = {"Days": 36_500, "Years": 100}
 _INTEGER_PATTERN: Final = re.compile(r"[+-]?[0-9]{1,100}")
@@ -71,7 +71,7 @@ async def get_retention(call: S3Call) -> Response:
     entry, lock = await _read_lock(call)
     if lock.mode is None or lock.retain_until_ms is None:
         raise S3Error("NoSuchObjectLockConfiguration")
-    content = {"Mode": lock.mode.upper(), "RetainUntilDate": lock_headers.format_retain_until(lock.retain_until_ms)}
+    content = {"Mode": lock.mode.upper(), "RetainUntilDate": format_time_ms(lock.retain_until_ms)}
     return xml_response("Retention", content, headers=await call.version_header(entry))
 
 

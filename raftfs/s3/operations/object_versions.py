@@ -85,7 +85,11 @@ def assign_version_ids(
         if is_null:
             # A removal that predates versioning is not a delete marker.
             is_hidden = isinstance(item, Removal) and settings.predates_versioning(item.revision)
-            version, had_null = "" if had_null or is_hidden else NULL_ID, True
+            if had_null and isinstance(item, Version) and item.object_lock is not None:
+                version = str(origin)  # an old file was renamed over it, which must not hide a locked version
+            elif had_null or is_hidden:
+                version = ""
+            had_null = True
         if isinstance(item, Removal):
             yield KeyHistoryEntry(version, item.revision, origin, since, is_null, removed_ms=item.removed_ms)
         else:

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
+from raftfs.limits import RETAIN_UNTIL_MS_MAX
 from raftfs.models import ObjectLock, ObjectLockRequest, RetentionMode
 from raftfs.s3.protocol.errors import S3Error
 from raftfs.s3.protocol.request import S3Request
@@ -18,7 +19,6 @@ _LEGAL_HOLD: Final = "x-amz-object-lock-legal-hold"
 NAMES: Final = (_MODE, _RETAIN_UNTIL, _LEGAL_HOLD)
 MODES: Final[Mapping[str, RetentionMode]] = {"GOVERNANCE": "governance", "COMPLIANCE": "compliance"}
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
-_LATEST_MS: Final = 253_402_300_799_999  # the end of the year 9999: clients cannot parse later dates
 
 
 def requested_lock(request: S3Request) -> ObjectLockRequest | None:
@@ -59,17 +59,13 @@ def parse_retain_until(text: str) -> int:
         raise S3Error(
             "InvalidArgument", "The retain until date must be an ISO 8601 time with a zone, like 2040-01-31T00:00:00Z"
         ) from None
-    if not time.time() * 1000 < until_ms <= _LATEST_MS:
+    if not time.time() * 1000 < until_ms <= RETAIN_UNTIL_MS_MAX:
         raise S3Error("InvalidArgument", "The retain until date must be in the future, and before the year 10000")
     return until_ms
-
-
-def format_retain_until(until_ms: int) -> str:
-    return format_time_ms(min(until_ms, _LATEST_MS))
 
 
 def response_headers(lock: ObjectLock) -> dict[str, str]:
     headers = {_LEGAL_HOLD: "ON"} if lock.legal_hold else {}
     if lock.mode is not None and lock.retain_until_ms is not None:
-        headers |= {_MODE: lock.mode.upper(), _RETAIN_UNTIL: format_retain_until(lock.retain_until_ms)}
+        headers |= {_MODE: lock.mode.upper(), _RETAIN_UNTIL: format_time_ms(lock.retain_until_ms)}
     return headers
