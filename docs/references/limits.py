@@ -69,6 +69,8 @@ SECTIONS = {
         "S3_TAGS_MAX": "Tags per object",
         "S3_BUCKET_TAGS_MAX": "Tags per bucket",
         "S3_CORS_RULES_MAX": "CORS rules per bucket",
+        "CORS_ORIGINS_MAX": "Default CORS origins of the cluster",
+        "POLICY_BYTES_MAX": "Size of a bucket policy",
     },
 }
 

@@ -67,6 +67,8 @@ async def test_quotas_and_settings_are_replicated_on_request_and_do_not_limit_th
     await source.write("/d/f", b"x", parents=True)
     await source.set_quota("/d", files_max=1)
     await source.cluster_configure({"history_versions": 7})
+    await source.set_cluster_cors(["*"])
+    await source.share("/d", public=True, listing=False)
     await catch_up(sites)
     assert (await target.quota_list(), (await target.cluster_settings()).history_versions) == ([], 20)
     with pytest.raises(errors.InvalidRequest, match="shares cannot be replicated"):
@@ -76,6 +78,7 @@ async def test_quotas_and_settings_are_replicated_on_request_and_do_not_limit_th
         await source.quota_list(),
         await source.cluster_settings(),
     )
+    assert (await target.cluster_cors(), await target.shares()) == (["*"], [])
     await source.set_quota("/d")
     await source.write("/d/g", b"y")
     await catch_up(sites, extras=[])
