@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from raftfs.client.time_parsing import TIME_EXAMPLES, parses_as_time
-from raftfs.errors import InvalidRequest
+from raftfs.errors import InvalidRequest, Pruned
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
@@ -36,6 +36,14 @@ async def resolve_revision(client: AsyncClient, revision: int | str | None, at: 
         "snapshots)",
         outcome="not_applied",
     )
+
+
+async def resolve_version(client: AsyncClient, path: str, revision: int) -> int:
+    """Return the revision that identifies the version which ``path`` had at ``revision``. Raises NotFound."""
+    try:
+        return (await client.stat(path, revision=revision)).revision
+    except Pruned:  # a retained version may be older than the oldest readable revision
+        return revision
 
 
 def is_snapshot_name(revision: int | str | None, at: str | None) -> bool:

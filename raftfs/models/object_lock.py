@@ -68,10 +68,12 @@ class LegalHoldRequest(_Request):
 
 
 class LockedVersion(_Response):
-    """A version of a file that has a retention or a legal hold."""
+    """A version of a file that has a retention or a legal hold. ``revision`` identifies the version, and ``at`` is the
+    revision to request in order to read it."""
 
     path: str
     revision: int
+    at: int
     size: int
     object_lock: ObjectLock
 

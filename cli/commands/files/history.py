@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from raftfs.errors import NotFound, Pruned
+from raftfs.errors import NotFound
 from raftfs.limits import PAGE_ENTRIES_MAX
 from raftfs_cli.arguments import connection, revisions, store_paths
 from raftfs_cli.arguments.amounts import parse_duration
@@ -79,10 +79,7 @@ def history(
 
 def _delete_version_permanently(path: str, revision: int, *, as_replicator: bool, bypass: bool, wait: bool) -> None:
     async def forget(client: AsyncClient) -> Forgotten:
-        try:
-            exact = (await client.stat(path, revision=revision)).revision
-        except Pruned:  # a retained version may be older than the oldest readable revision
-            exact = revision
+        exact = await revisions.resolve_version(client, path, revision)
         return await client.forget(path, exact, as_replicator=as_replicator, bypass_governance=bypass)
 
     done = connection.run_with_client(forget)

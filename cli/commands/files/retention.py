@@ -13,7 +13,7 @@ import typer
 from raftfs import limits, paths
 from raftfs.errors import InvalidRequest, IsADirectory, ObjectLocked, ObjectLockNotEnabled
 from raftfs.wording import plural
-from raftfs_cli.arguments import amounts, connection, store_paths
+from raftfs_cli.arguments import amounts, connection, revisions, store_paths
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.object_lock import describe_lock, format_retain_until
 
@@ -120,10 +120,12 @@ def set_(
     changed, skipped = list[str](), list[str]()
 
     async def apply(client: AsyncClient) -> None:
+        version = None if revision is None else await revisions.resolve_version(client, path, revision)
+
         async def retain(file: str) -> None:
             try:
                 await client.set_retention(
-                    file, None if mode == "none" else mode, until_ms, revision=revision,
+                    file, None if mode == "none" else mode, until_ms, revision=version,
                     bypass_governance=bypass_governance,
                 )  # fmt: skip
                 changed.append(file)
@@ -152,16 +154,24 @@ def set_(
 @connection.with_client_options
 def hold(path: File, revision: Revision = None) -> None:
     """Place a legal hold on a version, which protects it until an administrator releases it."""
-    connection.run_with_client(lambda client: client.set_legal_hold(path, True, revision=revision))
-    output.result({"path": paths.normalize(path), "legal_hold": True}, f"placed a legal hold on {path}")
+    _set_legal_hold(paths.normalize(path), revision, on=True)
 
 
 @app.command()
 @connection.with_client_options
 def release(path: File, revision: Revision = None) -> None:
     """Remove the legal hold from a version. Requires the admin role for the directory with object lock."""
-    connection.run_with_client(lambda client: client.set_legal_hold(path, False, revision=revision))
-    output.result({"path": paths.normalize(path), "legal_hold": False}, f"removed the legal hold from {path}")
+    _set_legal_hold(paths.normalize(path), revision, on=False)
+
+
+def _set_legal_hold(path: str, revision: int | None, *, on: bool) -> None:
+    async def apply(client: AsyncClient) -> None:
+        version = None if revision is None else await revisions.resolve_version(client, path, revision)
+        await client.set_legal_hold(path, on, revision=version)
+
+    connection.run_with_client(apply)
+    done = "placed a legal hold on" if on else "removed the legal hold from"
+    output.result({"path": path, "legal_hold": on}, f"{done} {path}")
 
 
 @app.command()
@@ -192,7 +202,7 @@ def list_(path: Annotated[str, store_paths.path_argument(help="A file or directo
         return versions
 
     found = connection.run_with_client(fetch)
-    rows = [(one.revision, one.size, describe_lock(one.object_lock), one.path) for one in found]
+    rows = [(one.at, one.size, describe_lock(one.object_lock), one.path) for one in found]
     output.result({"versions": found}, *output.format_table(("REVISION", "SIZE", "LOCK", "PATH"), rows, right=[0, 1]))
 
 

@@ -117,5 +117,5 @@ def _configuration_json(one: LockConfiguration) -> dict[str, Any]:
 
 
 def _locked_version_json(one: LockedVersion) -> dict[str, Any]:
-    stat = one.stat
-    return {"path": stat.path, "revision": stat.revision, "size": stat.size, "object_lock": object_lock_json(one.lock)}
+    stat, lock = one.stat, object_lock_json(one.lock)
+    return {"path": stat.path, "revision": stat.revision, "at": one.at, "size": stat.size, "object_lock": lock}

@@ -56,6 +56,17 @@ def test_locks_are_shown_and_protect_versions(raftfs: Raftfs, worm: str) -> None
     assert raftfs(*forget, "--bypass-governance").code == 0
 
 
+def test_revisions_that_history_and_list_print_select_their_version(raftfs: Raftfs, worm: str) -> None:
+    file = f"{worm}/moved"
+    raftfs("mv", f"{worm}/a", file)
+    raftfs("mkdir", f"{worm}/later")
+    raftfs("rm", file)
+    revision = raftfs("history", file).out.splitlines()[1].split()[0]
+    assert raftfs("retention", "set", file, "governance", "1d", "--revision", revision).code == 0
+    assert raftfs("retention", "hold", file, "--revision", revision).code == 0
+    assert raftfs("retention", "list", file).out.splitlines()[1].split()[0] == revision
+
+
 def test_recursive_set_skips_files_with_a_longer_retention(raftfs: Raftfs, worm: str) -> None:
     assert raftfs("retention", "set", f"{worm}/a", "governance", "9999-12-30").code == 0
     done = raftfs("retention", "set", "-r", worm, "governance", "30d")
