@@ -86,6 +86,7 @@ class Expirer:
             and found.metadata is None
             and namespace.is_directory_empty(self._db, found.inode)
             and not lifecycle_version(self._db, path)
+            and not self._db.execute("SELECT 1 FROM lock_configuration WHERE path = ?", (path,)).fetchone()
             and not self._db.execute("SELECT 1 FROM quota WHERE inode = ?", (found.inode,)).fetchone()
             and not selection.is_replicated(path)
         )

@@ -11,6 +11,7 @@ import msgspec
 
 from raftfs import paths
 from raftfs.server.state import commands
+from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import AppliedOperation, Code, Result
 from raftfs.server.state.erasure.batches import enqueue_version_for_erasure
 from raftfs.server.state.files.standby import StandbyState
@@ -142,6 +143,9 @@ class ObjectLockGuard:
                 Code.OBJECT_LOCKED,
                 f"{command.path} cannot be deleted while it has locked versions, including those of deleted files",
             )
+        if not all(token_has_role(self._db, self._meta.token, "admin", path) for path in directories):
+            # Otherwise a writer could turn off the default retention by deleting and recreating the directory.
+            raise Rejected(Code.FORBIDDEN, f"deleting {command.path} ends object lock, which requires the admin role")
         result = handler(command)
         for row in rows:
             delete_locked_row(self._db, self._tree.contents, row)
@@ -201,7 +205,7 @@ class ObjectLockGuard:
 
     def _forget(self, handler: Handler, command: commands.Forget) -> Result:
         path, rules = command.path, self._meta.rules
-        if self.directories.covering(path) is None:
+        if not self.directories.by_path:
             return handler(command)
         check_path(path, rules)
         check_range("number of revisions", len(command.revisions), 1, rules.transaction_operations_max)
@@ -221,14 +225,26 @@ class ObjectLockGuard:
             self._erase(row)
         if self._meta.revision != before and (present := self._find(path)) is not None:
             self._versions.record_reinstatement(path, present)
-        return msgspec.structs.replace(result, operations=[done[revision] for revision in sorted(done)])
+        operations = [done[revision] for revision in sorted(done)]
+        detail = result.detail or self._describe_locked_elsewhere(path, operations)
+        return msgspec.structs.replace(result, operations=operations, detail=detail)
+
+    def _describe_locked_elsewhere(self, path: str, forgotten: list[AppliedOperation]) -> str:
+        """Return a warning if a forgotten version is still locked at another path that the file had, else ""."""
+        query = "SELECT 1 FROM locked_version WHERE rev_from = ?"
+        for one in forgotten:
+            if one.inode and self._db.execute(query, (one.revision,)).fetchone():
+                return (
+                    f"revision {one.revision} of {path} remains locked at another path of the file, which was renamed"
+                )
+        return ""
 
     def _erase(self, row: LockedRow) -> None:
         """Delete the row of a forgotten version, and queue the version for erasure unless the history still has it."""
         is_in_history = self._db.execute(
-            "SELECT 1 FROM version WHERE inode = ?1 AND rev_from = ?2 UNION ALL"
-            " SELECT 1 FROM version_past WHERE inode = ?1 AND rev_from = ?2",
-            row.version[:2],
+            "SELECT 1 FROM version WHERE inode = :inode AND rev_from = :revision UNION ALL"
+            " SELECT 1 FROM version_past WHERE inode = :inode AND rev_from = :revision",
+            {"inode": row.version.inode, "revision": row.version.rev_from},
         ).fetchone()
         if not is_in_history:
             enqueue_version_for_erasure(self._db, self._meta, row.version, row.version.rev_from)

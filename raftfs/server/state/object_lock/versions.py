@@ -75,8 +75,8 @@ class LockedVersions:
     def check_metadata_change(self, command: SetMetadata, present: VersionRow) -> None:
         """Reject a change of what an application has stored with a locked version, such as its encryption keys."""
         rows = rows_of_data(self._db, command.path, origin_of(present))
-        if not rows or not self.is_active(rows[0].protection):
-            return
+        if not rows or not self.is_active(rows[0].protection) or rows[0].since > self._tree.revision_before_command:
+            return  # it is not locked, or this transaction is still writing it
         if command.content_type not in (None, present.content_type):
             _reject(rows[-1], "is locked, so its content type cannot be changed: write a new version")
         first, current = (namespace.decode_metadata(each.metadata)[0] for each in (rows[0].version, present))

@@ -156,9 +156,20 @@ def test_attribute_changes_keep_two_rows_and_other_metadata_is_fixed(store: Lock
     assert store.stat("/b/f", written).metadata == {"key": "secret"}
 
 
+def test_version_stays_locked_at_the_path_from_which_it_was_renamed(store: LockedStore) -> None:
+    revision = store.put("/b/f", b"1").revision
+    store.must(state.Rename("/b/f", "/f"))
+    assert "remains locked" in store.must(Forget("/f", [revision])).detail
+    store.prune()
+    assert store.read("/b/f", revision) == b"1"
+
+
 def test_transaction_locks_only_what_remains_visible(store: LockedStore) -> None:
     store.must(state.Transaction([], [CommitFile("/b/marker", 0, b""), Remove("/b/marker")]))
-    store.must(state.Transaction([], [CommitFile("/b/tmp", 1, b"1", lock=HOLD), state.Rename("/b/tmp", "/b/f")]))
+    write = CommitFile("/b/tmp", 1, b"1", metadata={"key": "1"}, lock=HOLD)
+    store.must(
+        state.Transaction([], [write, state.SetMetadata("/b/tmp", {"key": "2"}), state.Rename("/b/tmp", "/b/f")])
+    )
     ((found,), _) = store.reader.locked_versions("/", limit=9)
     assert (found.stat.path, found.lock.legal_hold) == ("/b/f", True)
     enable = [state.MakeDirectory("/c"), state.SetLockConfiguration("/c"), CommitFile("/c/f", 0, b"", lock=HOLD)]
@@ -181,6 +192,7 @@ def test_locked_directory_stays_until_it_has_no_locked_versions(store: LockedSto
             store.assert_rejected(command, Code.OBJECT_LOCKED)
     store.assert_rejected(state.SetLockConfiguration("/top"), Code.INVALID)
     store.must(SetRetention("/top/locked/f", before, None, bypass_governance=True))
+    assert store.do(Remove("/top/locked"), token=create_token(store, "writer", "/")).code is Code.FORBIDDEN
     store.must(Remove("/top", recursive=True))
     assert [one.path for one in store.reader.lock_configurations()] == ["/b"]
 

@@ -63,6 +63,7 @@ class RandomRun:
             state.Forget(file, revisions[: rng.randint(1, 2)], bypass_governance=True),
             state.Forget(file, [rng.choice(revisions)]),
             state.SetRetention(file, rng.choice(revisions), None, bypass_governance=True),
+            state.SetRetention(file, rng.choice(revisions), state.Retention("compliance", self.store.now_ms + DAY_MS)),
             state.SetSettings({"history_age_s": rng.choice((0, 10**6)), "history_versions": rng.randint(0, 2)}),
             rng.choice((state.SnapshotCreate("s"), state.SnapshotDelete("s"))),
         ])  # fmt: skip
@@ -76,7 +77,7 @@ class RandomRun:
             store.now_ms, self.stepped_ms = store.now_ms - 3 * DAY_MS, self.stepped_ms - 3 * DAY_MS
             store.must(state.SetClock(store.now_ms))
         elif chance < 0.15:
-            store.wait(self.rng.randint(1, 4 * HOUR_MS))
+            store.wait(self.rng.randint(1, self.rng.choice((2, 2, 16)) * HOUR_MS))
         else:
             command = self.command()
             store.do(command)
@@ -106,7 +107,7 @@ class RandomRun:
             assert len({one.since for one in page.entries}) == len(page.entries), "no version is listed twice"
             assert len({one.revision for one in page.removals}) == len(page.removals)
             for one in page.entries:
-                if (promise := self.promises.get((path, one.stat.revision))) and store.reader.object_lock(one.stat):
+                if not one.stat.is_directory and (promise := self.promises.get((path, one.stat.revision))):
                     assert store.read(path, one.at) == promise.data
         for (path, revision), promise in self.promises.items():
             assert (path, revision) in listed
@@ -124,6 +125,7 @@ def test_locked_versions_survive_random_commands(tmp_path: Path, seed: int) -> N
                 run.check()
         store.do(state.SnapshotDelete("s"))
         store.must(state.SetSettings({"history_age_s": 0}))
+        store.step_clock(1000 * DAY_MS)  # past the dates that were requested before the clock was set back
         store.wait(DAY_MS + HOUR_MS)
         assert store.count_rows("locked_version") == 0
         check_references(store.reader)
