@@ -1,0 +1,130 @@
+// The dialogs that add, edit and remove a lifecycle rule. The form previews what the rule would delete.
+
+import {request} from "../api/client.js";
+import {make, nameElement} from "../common/dom.js";
+import {formatBytes, formatFileCount} from "../common/format.js";
+import {showForm} from "../common/form_dialog.js";
+import {notify} from "../common/notifications.js";
+import {labelled} from "../common/tables.js";
+import {AGE_UNITS, ageUnit, describeActions, describeFilter, formatQuantity, lifecycleUrl, replaceRule} from "./lifecycle_rules.js";
+
+const PREVIEW_DELAY_MS = 300;
+const PREVIEW_PAGES_MAX = 100;
+const EXAMPLES_MAX = 3;
+const COUNTERS = ["files", "file_bytes", "versions", "version_bytes"];
+
+/** Create the fields for an age. `seconds()` returns null if the number is empty. */
+function ageField(label, placeholder, seconds) {
+  const [, initial] = ageUnit(seconds ?? 0);
+  const number = make("input", {type: "number", min: 1, placeholder, value: seconds ? seconds / initial : null});
+  const unit = make("select", {"aria-label": `${label} (unit)`},
+    AGE_UNITS.map(([name, length]) => make("option", {value: length, selected: length === initial}, `${name}s`)));
+  return {
+    element: make("div", {class: "age"}, labelled(label, number), unit),
+    seconds: () => number.value ? Math.round(number.value * unit.value) : null,
+  };
+}
+
+function describePreview(total, isComplete) {
+  const parts = [
+    total.files && `${formatFileCount(total.files)} (${formatBytes(total.file_bytes)})`,
+    total.versions && `${formatQuantity(total.versions, "old version")} (${formatBytes(total.version_bytes)})`,
+  ].filter(Boolean);
+  if (parts.length) return `This rule would delete ${isComplete ? "" : "at least "}${parts.join(" and ")} now.`;
+  return `This rule would delete nothing now${isComplete ? "" : " in the part of the folder that has been checked"}.`;
+}
+
+/** Shows what a rule would delete below `path`, counting page by page until another rule is shown or the dialog closes. */
+class Preview {
+  element = make("div", {class: "rule-preview", role: "status"});
+  shown = ""; // the rule that the element describes, as JSON
+  #generation = 0;
+
+  constructor(path) { this.path = path; }
+
+  clear(text) {
+    this.#generation += 1;
+    this.shown = "";
+    this.element.replaceChildren(make("p", {class: "soft"}, text));
+  }
+
+  /** Resolves after the first page, to true if the rule is known to delete nothing. */
+  async show(rule) {
+    this.clear("Counting…");
+    const total = {examples: [], next: "", ...Object.fromEntries(COUNTERS.map(name => [name, 0]))};
+    await this.#count(rule, total, this.#generation, 1);
+    return total.next === null && !total.files && !total.versions;
+  }
+
+  async #count(rule, total, generation, pages) {
+    try {
+      const page = await (await request("POST", lifecycleUrl(this.path), {json: {rules: [rule], after: total.next}})).json();
+      for (const name of COUNTERS) total[name] += page[name];
+      total.examples = [...total.examples, ...page.examples].slice(0, EXAMPLES_MAX);
+      total.next = page.next;
+    } catch (error) {
+      if (generation === this.#generation) this.clear(`No preview: ${error.message}`);
+      if (pages === 1) throw error;
+    }
+    if (generation !== this.#generation || !this.element.isConnected) return;
+    this.shown = JSON.stringify(rule);
+    this.element.replaceChildren(make("p", {}, describePreview(total, total.next === null)),
+      ...total.examples.map(path => make("div", {class: "soft"}, nameElement(path))));
+    if (total.next !== null && pages < PREVIEW_PAGES_MAX) this.#count(rule, total, generation, pages + 1);
+  }
+}
+
+/** Return a note on the parts of a rule that the form has no fields for, or null. */
+function otherSettings(rule) {
+  const others = {...rule, prefix: "", expire_s: null, noncurrent_s: null};
+  const text = [describeFilter(others) === describeFilter({}) ? "" : `${describeFilter(others)}.`, describeActions(others)].join(" ").trim();
+  return text ? make("p", {class: "soft"}, `Other settings, which stay as they are: ${text}`) : null;
+}
+
+/** Prompt for a rule that replaces `before` (null for a new rule), and call `changed(lifecycle)` with the result. */
+export function askRule(path, before, changed) {
+  const text = attributes => make("input", {autocomplete: "off", spellcheck: "false", ...attributes});
+  const id = text({required: true, maxlength: 255, value: before?.id}), prefix = text({placeholder: "all files", value: before?.prefix});
+  const expire = ageField("Delete files after", "never", before?.expire_s);
+  const noncurrent = ageField("Permanently delete old versions after", "default", before?.noncurrent_s);
+  const enabled = make("input", {type: "checkbox", checked: before?.enabled ?? true});
+  const settings = () => ({...before, prefix: prefix.value, expire_s: expire.seconds(), noncurrent_s: noncurrent.seconds()});
+  const previewed = () => ({...settings(), id: "preview", enabled: true});
+  const preview = new Preview(path);
+  let timer;
+
+  function schedulePreview() {
+    clearTimeout(timer);
+    const hasActions = describeActions(settings()) !== "";
+    preview.clear(hasActions ? "Counting…" : "Enter an age to see what this rule would delete.");
+    if (hasActions) timer = setTimeout(() => preview.show(previewed()).catch(() => { /* the preview shows the error */ }), PREVIEW_DELAY_MS);
+  }
+
+  async function save() {
+    const rule = {...settings(), id: id.value, enabled: enabled.checked};
+    if (!describeActions(rule)) throw new Error("Enter an age for files, for old versions or for both.");
+    clearTimeout(timer);
+    if (rule.enabled && preview.shown !== JSON.stringify(previewed()) && !await preview.show(previewed())) {
+      throw new Error("The rule takes effect within seconds. Check the preview, then save again.");
+    }
+    changed(await replaceRule(path, before, rule));
+  }
+
+  showForm(`Lifecycle rule for ${path}`, "Save", save, labelled("Name", id),
+    make("div", {class: "rule-fields", oninput: schedulePreview},
+      labelled("Path prefix inside the folder", prefix), expire.element, noncurrent.element),
+    before && otherSettings(before), make("label", {class: "fields"}, enabled, "Enabled"), preview.element);
+  schedulePreview();
+  id.focus();
+}
+
+function askToRemove(path, rule, changed) {
+  showForm(`Remove the rule ${rule.id} from ${path}?`, "Remove", async () => {
+    changed(await replaceRule(path, rule, null));
+    notify(`Removed the rule ${rule.id}`);
+  }, make("p", {}, "The rule will delete nothing more. Files that it has deleted are not restored."));
+}
+
+export const ruleButtons = (path, rule, changed) => make("div", {class: "buttons"},
+  make("button", {"aria-label": `Edit the rule ${rule.id} of ${path}`, onclick: () => askRule(path, rule, changed)}, "Edit"),
+  make("button", {"aria-label": `Remove the rule ${rule.id} of ${path}`, onclick: () => askToRemove(path, rule, changed)}, "Remove"));
