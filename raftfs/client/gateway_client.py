@@ -27,7 +27,7 @@ from raftfs.http import header_names
 from raftfs.models import Entry, EntryList, EntryType, S3Secret, UploadList, VersionList
 from raftfs.models.bucket_policy import PolicyEntry, PolicyRequest
 from raftfs.net.decoding import UNDECODABLE
-from raftfs.outgoing.sessions import NodeResponse
+from raftfs.outgoing.sessions import NodeResponse, response_url
 from raftfs.paths import StorePath
 
 T = TypeVar("T")
@@ -109,6 +109,15 @@ class GatewayClient(AsyncClient):
             await self._transport.send(
                 json_request("PUT", target, PolicyRequest(document=document), None), read_response
             )
+
+    async def stat_directory(self, path: str) -> tuple[Entry, int]:
+        """Return a directory's entry, and the version of its lifecycle rules or 0. Raises NotFound, NotADirectory."""
+
+        async def consume(response: NodeResponse) -> tuple[Entry, int]:
+            entry = parse_entry(path, response.headers, response_url(response))
+            return entry, int(response.headers.get(header_names.LIFECYCLE_VERSION, 0))
+
+        return await self._transport.send(Request("HEAD", encoding.directory_url_path(path)), consume)
 
     async def open_file_download(
         self,

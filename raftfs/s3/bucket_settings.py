@@ -1,4 +1,4 @@
-"""Bucket settings, which are stored in the metadata of the bucket's directory and cached for a few seconds."""
+"""Bucket settings, which are the metadata and lifecycle rules of the bucket's directory, cached for a few seconds."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.errors import Forbidden, NoSuchRoute, RaftfsError
 from raftfs.s3.protocol.attributes import StoredObject
+from raftfs.s3.protocol.expiration import NO_LIFECYCLE, BucketLifecycle
 
 VERSIONING_KEY: Final = "s3:versioning"
 VERSIONING_TOGGLES_KEY: Final = "s3:versioned"
@@ -36,6 +37,7 @@ class BucketSettings(NamedTuple):
     versioning_toggles: tuple[int, ...] = ()
     cors: str = ""
     ownership: str = ""
+    lifecycle: BucketLifecycle = NO_LIFECYCLE
 
     @property
     def is_versioning_enabled(self) -> bool:
@@ -73,8 +75,8 @@ def settings_from_metadata(metadata: dict[str, str]) -> BucketSettings:
 class BucketSettingsCache:
     """A short-lived cache of bucket settings. ``store`` is a client with the gateway's own token."""
 
-    def __init__(self, store: GatewayClient) -> None:
-        self._store = store
+    def __init__(self, store: GatewayClient, lifecycle_day_s: int) -> None:
+        self._store, self._lifecycle_day_s = store, lifecycle_day_s
         self._cache: dict[str, tuple[float, BucketSettings]] = {}  # path → (time of the read, settings)
         self._default_origins: tuple[float, list[str]] = (-math.inf, [])  # time of the read, origins
         self._stale_paths: set[str] = set()  # for which the next ``read`` bypasses the cache
@@ -86,15 +88,27 @@ class BucketSettingsCache:
         self._stale_paths.discard(path)
         now_s = time.monotonic()
         try:
-            metadata = (await self._store.stat(path)).metadata
+            entry, lifecycle_version = await self._store.stat_directory(path)
         except RaftfsError:
             self._cache.pop(path, None)
             return BucketSettings()
-        found = settings_from_metadata(metadata)
+        found = settings_from_metadata(entry.metadata)
+        if lifecycle_version:
+            found = found._replace(lifecycle=await self._read_lifecycle(path, lifecycle_version))
         if len(self._cache) >= _CACHED_BUCKETS_MAX:
             self._cache.clear()
         self._cache[path] = now_s, found
         return found
+
+    async def _read_lifecycle(self, path: str, version: int) -> BucketLifecycle:
+        """Return the bucket's lifecycle rules, with a request only if the cached ones have another version."""
+        if (cached := self._cache.get(path)) is not None and cached[1].lifecycle.version == version:
+            return cached[1].lifecycle
+        try:
+            found = await self._store.lifecycle(path)
+        except RaftfsError:  # the next refresh tries again
+            return NO_LIFECYCLE
+        return BucketLifecycle(found.version, found.rules, self._lifecycle_day_s)
 
     def get_cached(self, path: str) -> BucketSettings | None:
         """Return the cached settings of the bucket at ``path``, if any. When they expire, one caller gets None and must

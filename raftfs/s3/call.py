@@ -23,6 +23,7 @@ from raftfs.s3.protocol import checksums, lock_headers, xml
 from raftfs.s3.protocol.attributes import OWNER_ID
 from raftfs.s3.protocol.documents import SCHEMAS
 from raftfs.s3.protocol.errors import S3Error, directory_lock_error, to_s3_error
+from raftfs.s3.protocol.lifecycle import DAY_S
 from raftfs.s3.protocol.request import S3Request, is_bucket_name
 
 OWNER_ELEMENT: Final[xml.Value] = {"ID": OWNER_ID, "DisplayName": OWNER_ID}
@@ -42,6 +43,7 @@ class S3GatewaySettings(NamedTuple):
 
     region: str = "us-east-1"
     domains: tuple[str, ...] = ("localhost",)
+    lifecycle_day_s: int = DAY_S  # shorter in tests
 
 
 class S3Call:
@@ -182,10 +184,11 @@ class S3Call:
         settings = await self.bucket_settings_for(self.bucket_path if bucket is None else bucket_path(bucket))
         return settings.version_header(entry)
 
-    async def version_header_after_write(self, revision: int) -> dict[str, str]:
-        """Return the version id header for an object just written, or no header unless versioning is enabled."""
+    async def headers_after_write(self, revision: int, size: int, metadata: Mapping[str, str]) -> dict[str, str]:
+        """Return the headers with the version id and the expiration of an object just written, if it has them."""
         settings = await self.bucket_settings_for(self.bucket_path)
-        return {"x-amz-version-id": str(revision)} if settings.is_versioning_enabled else {}
+        version = {"x-amz-version-id": str(revision)} if settings.is_versioning_enabled else {}
+        return version | settings.lifecycle.expiration_header(self.key, size, metadata)
 
 
 def xml_response(

@@ -130,8 +130,11 @@ class S3FastWrites:
         def on_response(result: FramedResponse | Exception) -> None:
             is_stored = not isinstance(result, Exception) and result.status in (200, 201)
             settings = s3_call.bucket_cache.get_cached(s3_call.bucket_path) if is_stored else None
-            is_done = settings is not None and not settings.is_versioning_enabled
-            self._finish(call, pending, Response(headers=objects.checksum_headers(new.sums)) if is_done else None)
+            response = None
+            if settings is not None and not settings.is_versioning_enabled:
+                expiration = settings.lifecycle.expiration_header(s3_call.key, len(new.data), new.metadata)
+                response = Response(headers=objects.checksum_headers(new.sums) | expiration)
+            self._finish(call, pending, response)
 
         pending = s3_call.store.start_write(s3_call.path, new.data, new.content_type, new.metadata, on_response)
         return None if pending is None else partial(objects.finish_pending_put, s3_call, new, pending)

@@ -64,7 +64,8 @@ class S3Gateway:
     ) -> None:
         self._receivers = receivers
         self.metrics, self.deadline_s = HttpMetrics(), deadline_s
-        self._keys, self._settings, self._bucket_cache = keys, settings, BucketSettingsCache(keys.gateway_store)
+        self._keys, self._settings = keys, settings
+        self._bucket_cache = BucketSettingsCache(keys.gateway_store, settings.lifecycle_day_s)
         self.fast_path = _FastPathsByMethod(
             S3FastPath(keys, self._bucket_cache, settings.domains, self.respond),
             S3FastWrites(keys, settings.domains, self._build_request_context, self._resume_write),

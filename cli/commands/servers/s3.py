@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from raftfs.outgoing.webhook import Webhook
 
 LISTEN_DEFAULT = "127.0.0.1:7410"
+_DAY_S = 86_400
 
 app = typer.Typer(help="Run an S3-compatible gateway.")
 
@@ -34,6 +35,16 @@ def run(
     notify_secret: Annotated[
         Path | None, typer.Option(metavar="FILE", help="File with the secret used to sign notifications.")
     ] = None,
+    lifecycle_day: Annotated[
+        int,
+        typer.Option(
+            metavar="SECONDS",
+            min=1,
+            max=_DAY_S,
+            envvar="RAFTFS_S3_LIFECYCLE_DAY",
+            help="Length of a day in lifecycle rules. For tests only: a shorter day deletes objects sooner.",
+        ),
+    ] = _DAY_S,
     tls_cert: TlsCert = None,
     tls_key: TlsKey = None,
     insecure: Insecure = False,
@@ -58,7 +69,7 @@ def run(
     receivers = _parse_webhooks(notify or [], notify_secret)
     set_up_logging("INFO", log_format, "s3")
     keys = AccessKeyCache(GatewayClient(**connection.client_kwargs()).options)
-    settings = S3GatewaySettings(region, tuple(name.lower() for name in domain or ["localhost"]))
+    settings = S3GatewaySettings(region, tuple(name.lower() for name in domain or ["localhost"]), lifecycle_day)
     serve_gateway(S3Server(S3Config(listen, settings, tls, receivers=receivers), keys), keys.endpoints, exit_with_stdin)
 
 

@@ -110,7 +110,7 @@ async def copy_object(call: S3Call) -> Response:
         "LastModified": time_from_ms(created.modified_ms), "ETag": f'"{attributes.stored_checksums(created).etag}"',
         **attributes.stored_checksums(created).xml_elements,
     }  # fmt: skip
-    headers = await call.version_header_after_write(revision) | await source.version_header(call, entry)
+    headers = await call.headers_after_write(revision, entry.size, metadata) | await source.version_header(call, entry)
     return xml_response("CopyObjectResult", content, headers=headers)
 
 

@@ -101,12 +101,24 @@ def _decode_multipart_upload(entry: UploadEntry) -> MultipartUpload:
 async def _get_requested_upload(call: S3Call) -> MultipartUpload:
     """Return the upload that the request names, or raise NoSuchUpload."""
     name = call.request.query.get_text("uploadId")
-    if _UPLOAD_ID_PATTERN.fullmatch(name) and not call.is_directory_key:
-        async for entry in _iter_unfinished_uploads(call, f"s3u-{name}"):
-            if entry.path == call.path:  # the listing also includes uploads below the path
-                return _decode_multipart_upload(entry)
+    if _UPLOAD_ID_PATTERN.fullmatch(name):
+        async for key, upload, _ in _iter_multipart_uploads(call, call.path, name):
+            if key == call.key.removeprefix("/"):  # the listing also includes uploads below the path
+                return upload
     await call.require_bucket()
     raise S3Error("NoSuchUpload", UploadId=name)
+
+
+async def _iter_multipart_uploads(
+    call: S3Call, path: str, id: str = ""
+) -> AsyncIterator[tuple[str, MultipartUpload, UploadEntry]]:
+    """Yield the multipart uploads at or below ``path`` with their keys, except those that a lifecycle rule aborts."""
+    lifecycle = (await call.bucket_settings_for(call.bucket_path)).lifecycle
+    async for entry in _iter_unfinished_uploads(call, f"s3u-{id}", path):
+        upload = _decode_multipart_upload(entry)
+        key = entry.path[len(call.bucket_path) + 1 :] + ("/" if attributes.DIRECTORY_FLAG in entry.metadata else "")
+        if not lifecycle.aborts_upload(key, upload.created_ms):
+            yield key, upload, entry
 
 
 async def _iter_unfinished_uploads(call: S3Call, prefix: str, path: str | None = None) -> AsyncIterator[UploadEntry]:
@@ -141,9 +153,9 @@ def _decode_uploaded_part(entry: UploadEntry) -> UploadedPart:
 
 
 async def create_upload(call: S3Call) -> Response:
-    if call.is_directory_key:
-        raise directory_with_content_error(call)
+    """Create an upload. As on AWS, its key may end with a slash, but such an upload accepts no parts."""
     metadata = {
+        **({attributes.DIRECTORY_FLAG: "true"} if call.is_directory_key else {}),
         **attributes.requested_metadata(call.request),
         attributes.CONTENT_TYPE_KEY: attributes.requested_type(call.request),
         _CREATED_KEY: _now_ms_text(),
@@ -180,6 +192,8 @@ def _now_ms_text() -> str:
 
 
 async def upload_part(call: S3Call) -> Response:
+    if call.is_directory_key:
+        raise directory_with_content_error(call)
     number, upload = call.part_number, await _get_requested_upload(call)
     content = call.open_body(upload.algorithm or None)
     if content.size is None:
@@ -223,6 +237,8 @@ async def _record_part(call: S3Call, upload: str, number: int, size: int, sums: 
 
 async def upload_part_copy(call: S3Call) -> Response:
     """Create a part from another object without copying data. The data is read only to compute a checksum."""
+    if call.is_directory_key:
+        raise directory_with_content_error(call)
     number, upload, source = call.part_number, await _get_requested_upload(call), CopySourceObject(call)
     entry = await source.stat(call)
     start, stop = 0, entry.size
@@ -273,14 +289,8 @@ async def list_uploads(call: S3Call) -> Response:
     key_marker, id_marker = query.get_text("key-marker"), query.get_text("upload-id-marker")
     limit = query.get_int("max-uploads", _UPLOADS_MAX, _UPLOADS_MAX)
     await call.require_bucket()
-    key_start = len(call.bucket_path) + 1
     directory = directory_for_key_prefix(call.bucket, prefix)  # works with access to only a part of the bucket
-    found = []
-    if directory is not None:
-        found = [
-            (entry.path[key_start:], _decode_multipart_upload(entry), entry)
-            async for entry in _iter_unfinished_uploads(call, "s3u-", directory)
-        ]
+    found = [] if directory is None else [each async for each in _iter_multipart_uploads(call, directory)]
     found.sort(key=lambda each: (each[0], each[2].expires_ms, each[1].id))
     shown: list[Value] = []
     prefixes: list[str] = []
@@ -381,7 +391,7 @@ async def complete_upload(call: S3Call) -> Response:
         await public_access.make_public(call, call.path, revision)
     await call.store.discard_upload(f"s3u-{upload.id}")
     call.defer(_discard_upload_parts(call, upload.id))
-    return _completion_response(call, sums, await call.version_header_after_write(revision))
+    return _completion_response(call, sums, await call.headers_after_write(revision, size, stored))
 
 
 def _without_ended_retention(lock: ObjectLockRequest | None) -> ObjectLockRequest | None:
@@ -405,9 +415,8 @@ async def _handle_retried_completion(call: S3Call, error: S3Error) -> Response:
         raise error from None
     if attributes.multipart_upload_id_of(entry) != call.request.query.get_text("uploadId"):
         raise error
-    return _completion_response(
-        call, attributes.stored_checksums(entry), await call.version_header_after_write(entry.contents_revision)
-    )
+    headers = await call.headers_after_write(entry.contents_revision, entry.size, entry.metadata)
+    return _completion_response(call, attributes.stored_checksums(entry), headers)
 
 
 def _validate_requested_parts(

@@ -71,7 +71,8 @@ async def put_private_object(call: S3Call, new: writing.BufferedObject) -> Respo
 
 
 async def _put_response(call: S3Call, written: writing.WriteResult) -> Response:
-    return Response(headers=checksum_headers(written.sums) | await call.version_header_after_write(written.revision))
+    headers = await call.headers_after_write(written.revision, written.size, written.metadata)
+    return Response(headers=checksum_headers(written.sums) | headers)
 
 
 def checksum_headers(sums: Checksums) -> dict[str, str]:
@@ -96,6 +97,8 @@ def object_headers(request: S3Request, entry: StoredObject, settings: BucketSett
             if value := request.query.get(parameter):
                 headers[name] = attributes.encode_header_value(value)
     headers |= settings.version_header(entry)
+    if settings.lifecycle.version and not (isinstance(entry, Version) and entry.until is not None):
+        headers |= settings.lifecycle.expiration_header(request.key, entry.size, entry.metadata, entry.modified_ms)
     if isinstance(entry, Entry) and entry.object_lock is not None:  # nodes send no locked version as a FramedEntry
         headers |= lock_headers.response_headers(entry.object_lock)
     return headers

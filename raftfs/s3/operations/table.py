@@ -12,6 +12,7 @@ from raftfs.s3.operations import (
     buckets,
     copying,
     deleting,
+    lifecycle,
     listing,
     multipart,
     object_lock,
@@ -43,6 +44,7 @@ _BUCKET_OPERATIONS: Final[dict[tuple[str, str], S3Operation]] = {
     ("GET", "location"): S3Operation("GetBucketLocation", buckets.get_bucket_location),
     ("GET", "versioning"): S3Operation("GetBucketVersioning", buckets.get_versioning),
     ("GET", "cors"): S3Operation("GetBucketCors", buckets.get_cors),
+    ("GET", "lifecycle"): S3Operation("GetBucketLifecycleConfiguration", lifecycle.get_lifecycle),
     ("GET", "notification"): S3Operation("GetBucketNotificationConfiguration", buckets.get_notification_config),
     ("GET", "tagging"): S3Operation("GetBucketTagging", buckets.get_tagging),
     ("GET", "acl"): S3Operation("GetBucketAcl", acl.get_acl),
@@ -58,6 +60,7 @@ _BUCKET_OPERATIONS: Final[dict[tuple[str, str], S3Operation]] = {
     ("PUT", "accelerate"): S3Operation(
         "PutBucketAccelerateConfiguration", unsupported_settings.default_value_only_handler("accelerate")
     ),
+    ("PUT", "lifecycle"): S3Operation("PutBucketLifecycleConfiguration", lifecycle.put_lifecycle),
     ("PUT", "logging"): S3Operation("PutBucketLogging", unsupported_settings.default_value_only_handler("logging")),
     ("PUT", "notification"): S3Operation("PutBucketNotificationConfiguration", buckets.put_notification_config),
     ("PUT", "requestPayment"): S3Operation(
@@ -74,6 +77,7 @@ _BUCKET_OPERATIONS: Final[dict[tuple[str, str], S3Operation]] = {
     ("DELETE", "policy"): S3Operation("DeleteBucketPolicy", policies.delete_policy),
     ("DELETE", "publicAccessBlock"): S3Operation("DeletePublicAccessBlock", buckets.delete_public_access_block),
     ("DELETE", "cors"): S3Operation("DeleteBucketCors", buckets.delete_cors),
+    ("DELETE", "lifecycle"): S3Operation("DeleteBucketLifecycle", lifecycle.delete_lifecycle),
     ("DELETE", "tagging"): S3Operation("DeleteBucketTagging", buckets.delete_tagging),
     **{key: S3Operation(" ?".join(key), handler) for key, handler in unsupported_settings.HANDLERS.items()},
 }

@@ -13,7 +13,6 @@ from raftfs.s3.protocol.xml import Value
 
 _NOT_CONFIGURED_ERRORS: Final[Mapping[str, str]] = {
     "encryption": "ServerSideEncryptionConfigurationNotFoundError",
-    "lifecycle": "NoSuchLifecycleConfiguration",
     "replication": "ReplicationConfigurationNotFoundError",
     "website": "NoSuchWebsiteConfiguration",
 }
@@ -24,7 +23,7 @@ _DEFAULT_DOCUMENTS: Final[Mapping[str, tuple[str, Value]]] = {
     "requestPayment": ("RequestPaymentConfiguration", {"Payer": "BucketOwner"}),
 }
 """Subresource → root element and content of the setting's default document."""
-_DELETABLE_SETTINGS: Final = ("encryption", "lifecycle", "replication", "website")
+_DELETABLE_SETTINGS: Final = ("encryption", "replication", "website")
 
 
 def _fixed_error_handler(code: str) -> Callable[[S3Call], Awaitable[Response]]:

@@ -46,6 +46,8 @@ class BufferedObject(NamedTuple):
 class WriteResult(NamedTuple):
     revision: int
     sums: Checksums
+    size: int
+    metadata: Mapping[str, str]
 
 
 async def put_body(
@@ -99,7 +101,8 @@ async def put_buffered(
         )  # fmt: skip
         return (await _commit_if_bucket_exists(call, changes)).results[-1].revision
 
-    return WriteResult(await write_conditionally(condition, lambda: write_condition(call), write), sums)
+    revision = await write_conditionally(condition, lambda: write_condition(call), write)
+    return WriteResult(revision, sums, len(data), metadata)
 
 
 async def write_object_from_stream(
@@ -122,7 +125,8 @@ async def write_object_from_stream(
             )  # fmt: skip
             return (await commit_operations(call, [operation])).results[-1].revision
 
-        return WriteResult(await write_conditionally(condition, lambda: write_condition(call), write), sums)
+        revision = await write_conditionally(condition, lambda: write_condition(call), write)
+        return WriteResult(revision, sums, size, metadata)
     except S3Error as error:
         if error.status < 500:
             await call.store.discard_upload(name)

@@ -6,13 +6,17 @@ from collections.abc import Mapping
 from typing import Final
 
 from raftfs.s3.protocol import checksums
-from raftfs.s3.protocol.xml import TEXT, UNSUPPORTED, Schema
+from raftfs.s3.protocol.xml import CLOSED, TEXT, UNSUPPORTED, Schema
 
 _TAG_SET_SCHEMA: Final[Schema] = {"Tag*": {"Key": TEXT, "Value": TEXT}}
 _USER_SCHEMA: Final[Schema] = {"ID": TEXT, "DisplayName": TEXT}
 _NOTIFICATION_SCHEMA: Final[Schema] = {
     "Id": TEXT, "Event*": TEXT, "Filter": {"S3Key": {"FilterRule*": {"Name": TEXT, "Value": TEXT}}},
 }  # fmt: skip
+_LIFECYCLE_FILTER_SCHEMA: Final[Schema] = {
+    **CLOSED, **_TAG_SET_SCHEMA, "Prefix": TEXT, "ObjectSizeGreaterThan": TEXT, "ObjectSizeLessThan": TEXT,
+}  # fmt: skip
+_NONCURRENT_SCHEMA: Final[Schema] = {**CLOSED, "NoncurrentDays": TEXT, "NewerNoncurrentVersions": TEXT}
 SCHEMAS: Final[Mapping[str, Schema]] = {
     "AccelerateConfiguration": {"Status": TEXT},
     "AccessControlPolicy": {
@@ -36,6 +40,15 @@ SCHEMAS: Final[Mapping[str, Schema]] = {
         "ETag": TEXT, "Key": TEXT, "LastModifiedTime": TEXT, "Size": TEXT, "VersionId": TEXT,
     }},
     "LegalHold": {"Status": TEXT},
+    "LifecycleConfiguration": {"Rule*": {
+        **CLOSED, "ID": TEXT, "Status": TEXT, "Prefix": TEXT,
+        "Filter": {**_LIFECYCLE_FILTER_SCHEMA, "And": _LIFECYCLE_FILTER_SCHEMA},
+        "Expiration": {**CLOSED, "Date": TEXT, "Days": TEXT, "ExpiredObjectDeleteMarker": TEXT},
+        "NoncurrentVersionExpiration": _NONCURRENT_SCHEMA,
+        "AbortIncompleteMultipartUpload": {"DaysAfterInitiation": TEXT},
+        "Transition*": {"Date": TEXT, "Days": TEXT, "StorageClass": TEXT},
+        "NoncurrentVersionTransition*": {**_NONCURRENT_SCHEMA, "StorageClass": TEXT},
+    }},
     "NotificationConfiguration": {
         "QueueConfiguration*": {**_NOTIFICATION_SCHEMA, "Queue": TEXT},
         "TopicConfiguration*": {**_NOTIFICATION_SCHEMA, "Topic": TEXT}, "CloudFunctionConfiguration": UNSUPPORTED,

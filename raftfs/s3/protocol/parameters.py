@@ -74,6 +74,7 @@ SUPPORTED_NAMES: Final[Mapping[str, str]] = {
     "PutBucketAccelerateConfiguration": _CHECKSUMS,
     "PutBucketAcl": f"{_ACL_HEADERS} {_CHECKSUMS}",
     "PutBucketCors": _CHECKSUMS,
+    "PutBucketLifecycleConfiguration": _CHECKSUMS,
     "PutBucketLogging": _CHECKSUMS,
     "PutBucketNotificationConfiguration": _CHECKSUMS,
     "PutBucketOwnershipControls": _CHECKSUMS,

@@ -34,6 +34,8 @@ TEXT: Final[Schema] = {}
 """The schema of an element that contains only text."""
 UNSUPPORTED: Final = None
 """The schema of an element that requests a feature that raftfs does not provide."""
+CLOSED: Final[Schema] = {"*": UNSUPPORTED}
+"""Part of the schema of an element whose unknown children are rejected, because ignoring one could delete data."""
 
 Value: TypeAlias = "str | int | bool | datetime | Mapping[str, Value] | Sequence[Value] | None"
 
@@ -194,7 +196,7 @@ def _validate_and_prune_children(parent: ElementTree.Element, schema: Schema) ->
     retained, seen = list[ElementTree.Element](), set[str]()
     for child in parent:
         name = Element(child).name
-        if (spelling := spellings.get(name.lower())) is None:
+        if (spelling := spellings.get(name.lower(), spellings.get(""))) is None:  # "" stands for CLOSED
             log_ignored("XML element", name, where)
             continue
         if (content := schema[spelling]) is UNSUPPORTED:

@@ -13,7 +13,7 @@ from tests.s3.conftest import Endpoint
 from tests.s3.protocol.test_parameters import MODEL
 
 SECRET = "planted"
-UNSUPPORTED_SETTINGS = ("GetBucketLifecycleConfiguration", "GetBucketLogging")
+UNSUPPORTED_SETTINGS = ("GetBucketLogging",)
 TABLES = (operations._SERVICE_OPERATIONS, operations._BUCKET_OPERATIONS, operations._OBJECT_OPERATIONS)
 OPERATION_NAMES = sorted(
     {one.name for table in TABLES for one in table.values()} & set(MODEL.operation_names) | set(UNSUPPORTED_SETTINGS)
@@ -21,6 +21,7 @@ OPERATION_NAMES = sorted(
 DOCUMENTS: dict[str, Any] = {
     "AccelerateConfiguration": {}, "BucketLoggingStatus": {}, "NotificationConfiguration": {},
     "CORSConfiguration": {"CORSRules": [{"AllowedMethods": ["GET"], "AllowedOrigins": ["*"]}]},
+    "LifecycleConfiguration": {"Rules": [{"Status": "Enabled", "Prefix": "", "Expiration": {"Days": 1}}]},
     "MultipartUpload": {"Parts": [{"PartNumber": 1, "ETag": "0"}]}, "ObjectAttributes": ["ETag"],
     "OwnershipControls": {"Rules": [{"ObjectOwnership": "ObjectWriter"}]}, "Tagging": {"TagSet": []},
     "RequestPaymentConfiguration": {"Payer": "BucketOwner"}, "VersioningConfiguration": {"Status": "Enabled"},
@@ -56,6 +57,8 @@ def test_responses_reveal_nothing_outside_the_scope_of_a_key(endpoint: Endpoint,
     s3.create_bucket(Bucket=f"{SECRET}-bucket")
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     s3.put_bucket_tagging(Bucket=bucket, Tagging={"TagSet": [{"Key": SECRET, "Value": SECRET}]})
+    rules = [{"Status": "Enabled", "Prefix": SECRET, "Expiration": {"Days": 1}}]
+    s3.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": rules})
     for key in (SECRET, f"other/{SECRET}", f"mine-{SECRET}", f"{SECRET}-deleted", "other/k"):
         s3.put_object(Bucket=bucket, Key=key, Body=SECRET.encode(), Metadata={SECRET: SECRET}, Tagging=f"{SECRET}=1")
     s3.delete_object(Bucket=bucket, Key=f"{SECRET}-deleted")

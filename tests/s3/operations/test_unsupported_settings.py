@@ -10,7 +10,6 @@ from tests.s3.operations.test_objects import error_code
 
 NOT_CONFIGURED_ERRORS = {
     "get_bucket_encryption": "ServerSideEncryptionConfigurationNotFoundError",
-    "get_bucket_lifecycle_configuration": "NoSuchLifecycleConfiguration",
     "get_bucket_replication": "ReplicationConfigurationNotFoundError",
     "get_bucket_website": "NoSuchWebsiteConfiguration",
 }
@@ -20,7 +19,6 @@ DEFAULT_RESPONSES = {
     "get_bucket_notification_configuration": {},
     "get_bucket_request_payment": {"Payer": "BucketOwner"},
     "delete_bucket_encryption": {},
-    "delete_bucket_lifecycle": {},
     "delete_bucket_replication": {},
     "delete_bucket_website": {},
 }

@@ -70,6 +70,7 @@ IGNORABLE_HEADERS = {
     "x-amz-optional-object-attributes",  # no object is archived
     "x-amz-request-payer",  # no request costs anything
     "x-amz-skip-destination-validation",  # no test event is sent
+    "x-amz-transition-default-minimum-object-size",  # no rule has a transition
 }
 """Headers that the model defines for an operation but that are safe to ignore."""
 
@@ -167,8 +168,8 @@ def test_unknown_child_elements_are_dropped_or_rejected_inside_text(path: tuple[
     for name in path:
         content = content.get(name, content.get(f"{name}*"))
     extended = document((*path, "Tomorrow"))
-    if not content:
-        with pytest.raises(S3Error, match="only text"):
+    if not content or xml.CLOSED.keys() <= content.keys():
+        with pytest.raises(S3Error, match="Tomorrow" if content else "only text"):
             xml.parse(extended, root, SCHEMAS[root])
         return
     found = xml.parse(extended, root, SCHEMAS[root])

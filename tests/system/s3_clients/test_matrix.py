@@ -47,6 +47,15 @@ def run_python(run: Shell, package: str, job: str = "") -> str:
     return run(f'python "$JOBS/{job or package}_job.py"')
 
 
+def use_s3cmd(run: Shell) -> None:
+    found = run.environment
+    host = found["AWS_ENDPOINT_URL"].removeprefix("http://")
+    (run.directory / ".s3cfg").write_text(
+        f"[default]\naccess_key = {found['AWS_ACCESS_KEY_ID']}\nsecret_key = {found['AWS_SECRET_ACCESS_KEY']}\n"
+        f"host_base = {host}\nhost_bucket = {host}\nuse_https = False\nmultipart_chunk_size_mb = 5\n"
+    )
+
+
 def use_mc(run: Shell) -> None:
     """Define mc's alias ``r`` for the gateway."""
     if "MinIO" not in run("mc --version"):  # Midnight Commander has the same name
@@ -76,12 +85,7 @@ def test_aws(run: Shell, fs: Client) -> None:
 @client("s3cmd", "Python")
 def test_s3cmd(run: Shell, fs: Client) -> None:
     """`sync --preserve` in both directions, keeping modes and times; `del --recursive`"""
-    found = run.environment
-    host = found["AWS_ENDPOINT_URL"].removeprefix("http://")
-    (run.directory / ".s3cfg").write_text(
-        f"[default]\naccess_key = {found['AWS_ACCESS_KEY_ID']}\nsecret_key = {found['AWS_SECRET_ACCESS_KEY']}\n"
-        f"host_base = {host}\nhost_bucket = {host}\nuse_https = False\nmultipart_chunk_size_mb = 5\n"
-    )
+    use_s3cmd(run)
     run("s3cmd mb s3://$BUCKET")
     run("s3cmd sync --preserve --no-progress source/ s3://$BUCKET/tree/")
     assert stored_files(fs, f"/{run.bucket}/tree") == FILES

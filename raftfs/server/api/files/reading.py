@@ -45,6 +45,7 @@ from raftfs.server.service.authorization import (
 from raftfs.server.service.files.reads import OpenFile
 from raftfs.server.service.options import ReadInfo
 from raftfs.server.state import Page, Reader, Stat, UploadState
+from raftfs.server.state.lifecycle.table import lifecycle_version
 from raftfs.server.state.queries.listing import ListingQuery as ListQuery
 from raftfs.server.state.queries.listing import decode_listing_cursor, encode_listing_cursor
 
@@ -114,7 +115,10 @@ class ReadRoutes(RouteGroup):
         stat, info = await self.service.files.stat(request.path, parse_read_options(request))
         if not stat.is_directory:
             raise errors.NotADirectory(f"{stat.path} is a file, not a directory; use /v1/files to read it")
-        return Response(headers=_read_response_headers(stat, info))
+        headers = _read_response_headers(stat, info)
+        if version := self.service.reader.run_query(lifecycle_version, stat.path):
+            headers[header_names.LIFECYCLE_VERSION] = str(version)
+        return Response(headers=headers)
 
     @operation(
         "GET /v1/dirs/{path}",

@@ -1,0 +1,55 @@
+"""The operations on a bucket's lifecycle configuration, which is the list of lifecycle rules of its directory."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+
+from raftfs import errors
+from raftfs.http import Response
+from raftfs.models.lifecycle import LifecycleRule
+from raftfs.s3.call import S3Call, xml_response
+from raftfs.s3.protocol import lifecycle
+from raftfs.s3.protocol.errors import S3Error
+
+
+async def get_lifecycle(call: S3Call) -> Response:
+    if not (rules := await _load_rules(call)):
+        raise S3Error("NoSuchLifecycleConfiguration", BucketName=call.bucket)
+    content = {"Rule": [lifecycle.rule_to_xml(rule, call.settings.lifecycle_day_s) for rule in rules]}
+    return xml_response("LifecycleConfiguration", content)
+
+
+async def put_lifecycle(call: S3Call) -> Response:
+    document, stored = await call.read_xml_body("LifecycleConfiguration"), await _load_rules(call)
+    rules = await asyncio.to_thread(lifecycle.parse_rules, document, stored, call.settings.lifecycle_day_s)
+    await _store_rules(call, rules)
+    return Response()
+
+
+async def delete_lifecycle(call: S3Call) -> Response:
+    await call.require_bucket()
+    with suppress(errors.UpgradeUnfinished):  # such a cluster has no rules
+        await _store_rules(call, [])
+    return Response(status=204)
+
+
+async def _load_rules(call: S3Call) -> list[LifecycleRule]:
+    await call.require_bucket()  # a node of an older release reports no rules for any path
+    with _translate_missing_bucket(call):
+        return (await call.store.lifecycle(call.bucket_path)).rules
+
+
+async def _store_rules(call: S3Call, rules: Sequence[LifecycleRule]) -> None:
+    with _translate_missing_bucket(call):
+        await call.store.set_lifecycle(call.bucket_path, rules)
+    call.bucket_cache.invalidate(call.bucket_path)
+
+
+@contextmanager
+def _translate_missing_bucket(call: S3Call) -> Iterator[None]:
+    try:
+        yield
+    except (errors.NotFound, errors.NotADirectory):
+        raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
