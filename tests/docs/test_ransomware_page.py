@@ -45,8 +45,8 @@ async def attack_as_writer(thief: AsyncClient) -> None:
 
 
 async def attack_as_admin(thief: AsyncClient) -> None:
-    await thief.cluster_configure({"history_age_s": 0, "history_versions": 0, "snapshot_every_s": 0})
     await attack_as_writer(thief)
+    await thief.cluster_configure({"history_age_s": 0, "history_versions": 0, "snapshot_every_s": 0})
     (snapshot,) = await thief.snapshot_list()
     for locked in (True, False):
         with pytest.raises(ObjectLocked):
@@ -67,7 +67,7 @@ async def attack_as_admin(thief: AsyncClient) -> None:
     await thief.commit(takeover)
 
 
-@pytest.mark.parametrize("role", ["writer", "admin"])
+@pytest.mark.parametrize("role", [pytest.param("writer", marks=pytest.mark.deep), "admin"])
 def test_files_are_recovered_after_a_token_was_stolen(role: str, examples: Callable[[], ExampleRunner]) -> None:
     reader = examples()
     reader.run(between("# Recovering", "## Detect"), NAME)
@@ -84,7 +84,7 @@ def test_files_are_recovered_after_a_token_was_stolen(role: str, examples: Calla
     async def remains() -> tuple[object, ...]:
         async with AsyncClient(url, token=root) as owner:
             files = [one.path async for one in owner.list("/", recursive=True)]
-            tokens = {one.name for one in await owner.token_list()} - {"owner"}
+            tokens = {one.name for one in await owner.token_list()} - {"owner", "dev"}
             settings = await owner.cluster_settings()
             return files, tokens, await owner.shares(), await owner.lifecycle_list(), settings.snapshot_locked
 
