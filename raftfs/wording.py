@@ -34,3 +34,10 @@ def describe_decode_error(error: BaseException) -> str:
     if text.startswith("JSON is malformed"):
         return "the content is not valid JSON"
     return f"{subject} has an invalid value"
+
+
+def describe_duration(duration_ms: int) -> str:
+    for unit, unit_ms in (("days", 86_400_000), ("hours", 3_600_000), ("minutes", 60_000)):
+        if duration_ms > 2 * unit_ms:
+            return f"{-(-duration_ms // unit_ms)} {unit}"
+    return f"{-(-duration_ms // 1000)} s"

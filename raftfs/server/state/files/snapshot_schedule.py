@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Mapping
-from datetime import datetime, timedelta
 from typing import Final
 
 from raftfs.server.state.commands import Code
@@ -16,7 +15,7 @@ from raftfs.server.state.rejections import Rejected
 from raftfs.server.state.rules import Rules
 
 _DAY_S: Final = 86_400
-_DAYS_IN_400_YEARS: Final = 146_097  # after which the calendar repeats
+_LAST_DATE_S: Final = 253_402_300_799  # the end of the year 9999, after which SQLite's dates are undefined
 
 
 def require_lock_duration_allowed(duration_ms: int, settings: Mapping[str, int], rules: Rules) -> None:
@@ -52,8 +51,8 @@ def next_snapshot_time_ms(db: sqlite3.Connection, settings: Mapping[str, int], n
 
 def scheduled_snapshot_name(db: sqlite3.Connection, time_ms: int) -> str:
     """Return an unused name such as ``auto-20261226T180000Z``."""
-    moment = datetime(1970, 1, 1) + timedelta(seconds=time_ms // 1000 % (_DAYS_IN_400_YEARS * _DAY_S))
-    name = first = f"auto-{moment:%Y%m%dT%H%M%SZ}"
+    query = "SELECT strftime('auto-%Y%m%dT%H%M%SZ', ?, 'unixepoch')"
+    name = first = str(db.execute(query, (min(time_ms // 1000, _LAST_DATE_S),)).fetchone()[0])
     number = 1
     while db.execute("SELECT 1 FROM snapshot WHERE name = ?", (name,)).fetchone():
         number += 1

@@ -7,7 +7,6 @@ steady time (see ``steady_time``) has reached ``steady_end_ms``, so setting the 
 from __future__ import annotations
 
 import sqlite3
-from datetime import timedelta
 from typing import Final
 
 import msgspec
@@ -27,6 +26,7 @@ from raftfs.server.state.storage.revision_spans import effective_read_revision
 from raftfs.server.state.storage.schema import StateMeta
 from raftfs.server.state.storage.settings import load_settings
 from raftfs.server.state.storage.steady_time import is_tick_due, load_steady_ms
+from raftfs.wording import describe_duration
 
 SHOWN_SNAPSHOT: Final = "/shown"
 """The reserved name of the snapshot that readers see while later changes are hidden (see ``standby``)."""
@@ -209,7 +209,7 @@ class Snapshots:
         if remaining_ms := self._remaining_lock_ms(snapshot):
             raise Rejected(
                 Code.OBJECT_LOCKED,
-                f"snapshot {snapshot.name!r} is locked for another {timedelta(seconds=-(-remaining_ms // 1000))}: "
+                f"snapshot {snapshot.name!r} is locked for another {describe_duration(remaining_ms)}: "
                 "until then, nobody can delete, shorten or unlock it",
             )
 

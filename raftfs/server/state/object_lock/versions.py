@@ -25,6 +25,7 @@ from raftfs.server.state.storage.locked_versions import (
 )
 from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.settings import load_settings
+from raftfs.wording import describe_duration
 
 _DAY_MS: Final = 86_400_000
 _CHANGEABLE_KEYS: Final = frozenset({"s3:tags", "mc-attrs", "s3cmd-attrs", *attributes.TIMES, *attributes.OWNERSHIP})
@@ -68,9 +69,7 @@ class LockedVersions:
         if not remaining_ms or (mode == "governance" and bypass_governance and self._is_administrator(row.path)):
             return
         advice = ", unless an administrator bypasses governance" if mode == "governance" else ""
-        _reject(
-            row, f"is retained in {mode} mode for another {_describe_duration(remaining_ms)}: {consequence}{advice}"
-        )
+        _reject(row, f"is retained in {mode} mode for another {describe_duration(remaining_ms)}: {consequence}{advice}")
 
     def check_metadata_change(self, command: SetMetadata, present: VersionRow) -> None:
         """Reject a change of what an application has stored with a locked version, such as its encryption keys."""
@@ -232,10 +231,3 @@ class LockedVersions:
 
 def _reject(row: LockedRow, reason: str) -> NoReturn:
     raise Rejected(Code.OBJECT_LOCKED, f"revision {row.version.rev_from} of {row.path} {reason}")
-
-
-def _describe_duration(duration_ms: int) -> str:
-    for unit, unit_ms in (("days", _DAY_MS), ("hours", 3_600_000), ("minutes", 60_000)):
-        if duration_ms > 2 * unit_ms:
-            return f"{-(-duration_ms // unit_ms)} {unit}"
-    return f"{-(-duration_ms // 1000)} s"
