@@ -93,6 +93,18 @@ async def test_bucket_matches_the_source_after_random_changes_and_interruptions(
         assert await read_objects(target) == await expected_objects(source, roots)
 
 
+async def test_bucket_with_a_default_retention_follows_renames_and_deletions(endpoint, source, target, bucket):  # noqa: F811
+    endpoint.fs.set_object_lock_config(f"/{bucket}", "compliance", days=1)
+    await source.write("/d/file", b"1", parents=True)
+    await source.mkdir("/empty")
+    await catch_up(source, target)
+    await source.rename("/d", "/e")
+    await source.rmdir("/empty")
+    await source.write("/d", b"a file instead of the directory")
+    assert (await catch_up(source, target)).left_out == {}
+    assert await read_objects(target) == await expected_objects(source)
+
+
 async def test_bytes_already_in_the_bucket_are_copied_instead_of_uploaded(source, target):
     data = random.Random(1).randbytes(4 * CHUNK + 5)
     await source.write("/d/big", data, parents=True)

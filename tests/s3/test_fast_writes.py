@@ -24,7 +24,7 @@ from raftfs.http.http11 import CONTINUE_RESPONSE
 from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.server import S3Config
 from tests.s3.conftest import Endpoint
-from tests.s3.test_fast_path import HOST, CountingServer, GatewayPair, exchange, same_response, ways
+from tests.s3.test_fast_path import HOST, CountingServer, GatewayPair, exchange, same_response, signed, ways
 from tests.server.api.test_fast_path import requires_fast_path
 from tests.support.scripted_server import ENTRY
 
@@ -92,6 +92,16 @@ def test_fast_path_serves_the_writes_that_sdks_send(ways: GatewayPair, key: tupl
             return delete
 
         assert (ways.via_fast_path(recreate_and_delete), stored()) == (expected[2], before)
+
+
+def test_fast_paths_drop_no_object_lock(ways: GatewayPair, key: tuple[str, str], bucket: str) -> None:
+    fs, target = ways.endpoint.fs, f"/{bucket}/k"
+    fs.set_object_lock_config(f"/{bucket}", "governance", days=1)
+    for headers, expected in (({}, b"mode: GOVERNANCE"), ({"x_amz_object_lock_legal_hold": "ON"}, b"legal-hold: ON")):
+        assert exchange(ways.fast.url, write(key, target, **headers)).startswith(b"HTTP/1.1 200 ")
+        for method in ("GET", "HEAD"):
+            response = exchange(ways.fast.url, signed(ways.endpoint, target, method=method))
+            assert b"\r\nx-amz-object-lock-%s\r\n" % expected in response
 
 
 def chunked_put(key: tuple[str, str], target: str) -> tuple[bytes, bytes]:
