@@ -91,6 +91,9 @@ async def put_buffered(
                     if_match=condition.if_match, object_lock=call.requested_lock,
                 )  # fmt: skip
                 return entry.revision
+            except errors.ObjectLockNotEnabled:
+                await call.require_bucket()
+                raise
             except errors.NotFound:
                 if paths.split(call.path)[0] == call.bucket_path:
                     raise await call.not_found_error() from None
