@@ -68,6 +68,7 @@ EVENT_KINDS: Final = {
     "chunks: a copy is given up": "a member that is no holder of a chunk gives its copy up",
     "lock: under a delegation": "a mount decides a lock by itself",
     "lock: given back with its delegation": "a delegation ends while a program has a lock",
+    "expired": "a lifecycle rule deletes a file",
     "forgotten": "a version is deleted from history",
     "erasure: sealed": "the members are to wipe deleted data from their files",
     "client: answer lost": "an answer is lost, so that its client does not know the outcome",

@@ -39,6 +39,7 @@ from raftfs.fault_injection.simulation.single_faults import SingleFaultScenarios
 from raftfs.fault_injection.simulation.workloads.client import SimClient, SimClientNetwork
 from raftfs.fault_injection.simulation.workloads.compose import ComposingClient
 from raftfs.fault_injection.simulation.workloads.forget import VersionDeletingClient
+from raftfs.fault_injection.simulation.workloads.lifecycle import ExpiringClient
 from raftfs.fault_injection.simulation.workloads.locking import LockingClient
 from raftfs.fault_injection.simulation.workloads.membership import MembershipOperator, member_config
 from raftfs.fault_injection.simulation.workloads.placement import PlacementOperator
@@ -66,6 +67,7 @@ _CHUNK_GC_PERIOD_S: Final = 0.5  # each collection scans 256 directories
 _COMPOSE_PROBABILITY: Final = 0.25
 _LOCKING_PROBABILITY: Final = 0.25
 _FORGET_PROBABILITY: Final = 0.25  # share of non-pruning seeds that delete versions from history
+_LIFECYCLE_PROBABILITY: Final = 0.15  # among seeds that do not fill the disks
 _LARGE_FILES_PROBABILITY: Final = 0.2
 _PLACEMENT_PROBABILITY: Final = 0.5  # share of large-file seeds that use a placement table
 _ROLLBACK_PROBABILITY: Final = 0.25  # among seeds with fixed membership and full replication
@@ -140,6 +142,7 @@ class BugSpec:
     nodes: int | None = None
     composes: bool = False
     forgets_versions: bool = False
+    expires: bool = False
     locks: bool = False
     rollbacks: bool = False
     store: type[SimChunkStore] = SimChunkStore
@@ -192,6 +195,8 @@ class Simulation:
         )
         fills = plant is None and random.Random(f"raftfs full disks {seed}").random() < _FULL_DISKS_PROBABILITY
         self._fills_disks = self._plant.fills_disks or (fills and not self._has_large_files)
+        expires = plant is None and random.Random(f"raftfs lifecycle {seed}").random() < _LIFECYCLE_PROBABILITY
+        self._expires_files = self._plant.expires or (expires and not self._fills_disks)
         rollbacks = plant is None and random.Random(f"raftfs rollbacks {seed}").random() < _ROLLBACK_PROBABILITY
         self._rolls_back_disks = self._plant.rollbacks or (
             rollbacks and not self._reconfigures and not self._uses_placement
@@ -310,6 +315,8 @@ class Simulation:
         kinds: list[tuple[str, type[SimClient]]] = [("composer", ComposingClient)] if self._composes_files else []
         if self._forgets_versions:
             kinds += [("forgetter1", VersionDeletingClient), ("forgetter2", VersionDeletingClient)]
+        if self._expires_files:
+            kinds.append(("expirer", ExpiringClient))
         if self._uses_locks:
             kinds += [("locker1", LockingClient), ("locker2", LockingClient)]
         large = [large_file_path(number) for number in range(3)]

@@ -18,7 +18,7 @@ from raftfs.fault_injection.overrides import override
 from raftfs.fault_injection.simulation.environment.chunk_files import CHUNK_PSEUDO_SUFFIX
 from raftfs.fault_injection.simulation.environment.plain_pysyncobj import StockPySyncObjRaft
 from raftfs.fault_injection.simulation.faults import full_disks
-from raftfs.fault_injection.simulation.planted import chunk_faults, eviction_faults
+from raftfs.fault_injection.simulation.planted import chunk_faults, eviction_faults, lifecycle_faults
 from raftfs.fault_injection.simulation.simulation import BugSpec
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.cluster_time import ClusterClock, ClusterTimeBounds
@@ -449,6 +449,16 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
     "what was forgotten stays": PlantedBugCase(
         BugSpec(machine=keep_forgotten_current_version, forgets_versions=True), 20
     ),
+    "lifecycle: a replaced rule applies": PlantedBugCase(
+        BugSpec(machine=lifecycle_faults.ignore_rules_version, expires=True), 20
+    ),
+    "lifecycle: a rewritten file expires": PlantedBugCase(
+        BugSpec(machine=lifecycle_faults.ignore_revision, expires=True), 20
+    ),
+    "lifecycle: the prefix is ignored": PlantedBugCase(
+        BugSpec(machine=lifecycle_faults.ignore_prefix, expires=True), 20
+    ),
+    "lifecycle: the age is ignored": PlantedBugCase(BugSpec(machine=lifecycle_faults.ignore_age, expires=True), 20),
     "locks: a delegation is ignored": PlantedBugCase(
         BugSpec(machine=ignore_delegations, service=skip_delegation_recall, locks=True), 20
     ),

@@ -15,7 +15,6 @@ from raftfs.server.state.files.snapshots import load_pinned_read_revision
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.lifecycle.selection import Selection
 from raftfs.server.state.lifecycle.table import LifecycleTable, lifecycle_version, load_lifecycle
-from raftfs.server.state.lifecycle_records import Lifecycle
 from raftfs.server.state.queries.path_history import VersionSpan
 from raftfs.server.state.queries.removed_names import find_removed_name
 from raftfs.server.state.rejections import Rejected, check_path, check_range
@@ -44,7 +43,7 @@ class Expirer:
         if lifecycle is None and not nominated:
             self._table.delete_ended(command.path)
             return Result(Code.OK, meta.revision)
-        if lifecycle is None or not self._is_same_version(lifecycle, command):
+        if lifecycle is None or lifecycle.version != command.version:
             raise Rejected(Code.PRECONDITION_FAILED, f"the lifecycle rules of {command.path} have changed")
         if nominated and load_pinned_read_revision(self._db) is not None:
             raise Rejected(Code.CATCHING_UP, "this standby cluster is applying a large replicated change: try again")
@@ -55,9 +54,6 @@ class Expirer:
         if command.totals is not None:
             self._table.finish_pass(lifecycle, command.totals)
         return Result(Code.OK, meta.revision, pruned=finished, operations=done)
-
-    def _is_same_version(self, lifecycle: Lifecycle, command: Expire) -> bool:
-        return lifecycle.version == command.version
 
     def _is_due(self, file: SourceFile, selection: Selection) -> bool:
         found = namespace.find(self._db, file.path)
