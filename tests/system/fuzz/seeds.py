@@ -43,6 +43,7 @@ from raftfs.server.state.commands import (
     DelegatedLock,
     Envelope,
     Erase,
+    Expire,
     Forget,
     Grant,
     LeaseAcquire,
@@ -64,6 +65,7 @@ from raftfs.server.state.commands import (
     SetClock,
     SetCorsOrigins,
     SetLegalHold,
+    SetLifecycle,
     SetLockConfiguration,
     SetMetadata,
     SetPlacement,
@@ -90,6 +92,7 @@ from raftfs.server.state.commands import (
     UploadPlan,
     encode,
 )
+from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
 from raftfs.server.state.queries.listing import ListingQuery, encode_listing_cursor
 from raftfs.server.state.standby_markers import (
     EntryTimestamps,
@@ -146,6 +149,8 @@ COMMANDS: list[Command] = [
     Forget("/h", [3, 5], if_match=2),
     SetSettings({"history_age_s": 0, "history_versions": None}),
     SetQuota("/d", files=100, bytes=10**6),
+    SetLifecycle("/d", [LifecycleRule("r", prefix="f", tags={"k": "v"}, expire_s=1, noncurrent_s=1)], if_version=0),
+    Expire("/d", 1, [SourceFile("/d/f", 2)], ["/d/f"], PassTotals(files=1)),
     PatchFile(CommitFile("/d/patched", 3, sources=[SourceFile("/d/f", 2)]), [Patch(0, b"new")]),
     CompactPatches(1, 2),
     CommitChunk(CommitFile("/d/chunk", 1000), ChunkRef(bytes(range(32)), 1000), ["n1", "n2"]),
