@@ -58,6 +58,7 @@ FORMAT_1 = Rules(
     locked_directories_max=0,
     retain_until_ms_max=0,
     steady_advance_ms_max=0,
+    locked_entry_cost_copies=0,
     quotas_max=10_000,
     quota_bytes_max=9_007_199_254_740_992,
     leases_max=10_000,
@@ -101,6 +102,7 @@ FORMAT_4 = msgspec.structs.replace(FORMAT_1, metadata_leave_contents=True, event
 FORMAT_5 = msgspec.structs.replace(
     FORMAT_4,
     timelines_max=10_000,
+    locked_entry_cost_copies=4,
     locked_directories_max=10_000,
     retain_until_ms_max=253_402_300_799_999,
     steady_advance_ms_max=3_600_000,

@@ -160,8 +160,8 @@ class ObjectLockGuard:
         if command.replace:
             self._reject_if_locked_directory(target, "replaced")
         moved = self._count_locked_files(source)
-        if self.directories.covering(source) is None and (found := self._find(source)) is not None:
-            self.check_subtree_size(target, found)
+        if self.directories.covering(source) is None:
+            self.check_subtree(target, self._find(source))
         lock = self._lock_of_unseen_version(source)
         result = self._put(partial(handler, command), target, lock, replaces_trees=command.replace)
         for path in moved:
@@ -183,6 +183,7 @@ class ObjectLockGuard:
             return handler(command)
         if command.replace:
             self._reject_if_locked_directory(command.target, "replaced")
+        self.check_subtree(command.target, self._find(command.source))
         return self._put(partial(handler, command), command.target, command.lock, replaces_trees=command.replace)
 
     def _undelete(self, handler: Handler, command: commands.Undelete) -> Result:
@@ -261,10 +262,12 @@ class ObjectLockGuard:
         check_path(path, self._meta.rules)
         return namespace.find(self._db, path)
 
-    def check_subtree_size(self, target: str, entry: VersionRow) -> None:
-        """Reject the command if moving ``entry`` to ``target`` could lock more files than one command may."""
-        if entry.is_directory and self.directories.covering(target):
-            list(self._walk(target, entry, is_counted=True))
+    def check_subtree(self, target: str, entry: VersionRow | None) -> None:
+        """Reject putting ``entry`` at ``target`` if that could lock more files than one command may, or a file whose
+        path is too long for any command to unlock it."""
+        if entry is not None and entry.is_directory and self.directories.covering(target):
+            for path, _ in self._walk(target, entry, is_counted=True):
+                check_path(path, self._meta.rules)
 
     def _count_locked_files(self, path: str) -> list[str]:
         """Return the paths of ``_locked_files``. Reject the command if there are too many for one command."""
@@ -276,11 +279,9 @@ class ObjectLockGuard:
             yield from self._walk(path, found, is_counted=is_counted)
 
     def _walk(self, top: str, entry: VersionRow, *, is_counted: bool) -> Iterator[tuple[str, VersionRow]]:
-        waiting, maximum = [(top, entry)], self._meta.rules.copy_entries_max
-        rejection = (
-            f"cannot move, replace or delete more than {maximum} entries at once in a directory with object lock: "
-            f"do this for the entries of {top} one by one"
-        )
+        waiting, rules = [(top, entry)], self._meta.rules
+        maximum, cost = rules.copy_entries_max, rules.locked_entry_cost_copies
+        rejection = f"{top} has too many entries to change at once under object lock: do this for them one by one"
         while waiting:
             path, version = waiting.pop()
             if not version.is_directory:
@@ -288,5 +289,5 @@ class ObjectLockGuard:
                 continue
             children = namespace.children(self._db, version.inode, "", maximum + 1)
             if is_counted:
-                self._tree.count_copied_entries_or_reject(len(children), rejection)
+                self._tree.count_copied_entries_or_reject(cost * len(children), rejection)
             waiting += [(paths.join(path, name), child) for name, child in children]

@@ -23,7 +23,7 @@ HOLD = ObjectLock(legal_hold=True)
 
 @pytest.fixture
 def store(tmp_path: Path) -> Iterator[LockedStore]:
-    with LockedStore(tmp_path / "state.db", copy_entries_max=10, prune_rows_max=20) as store:
+    with LockedStore(tmp_path / "state.db", copy_entries_max=40, prune_rows_max=20) as store:
         yield store
         check_references(store.reader)
 
@@ -204,7 +204,7 @@ def test_work_on_subtrees_is_bounded(store: LockedStore) -> None:
     store.must(Remove("/gone", recursive=True))
     for command in (
         state.Rename("/out", "/b/e"), state.Rename("/b/d", "/b/e"), Remove("/b/d", recursive=True),
-        state.Undelete("/gone", target="/b/e"),
+        state.Undelete("/gone", target="/b/e"), state.Copy("/out", "/b/e"),
     ):  # fmt: skip
         assert "one by one" in store.assert_rejected(command, Code.INVALID).detail
     store.must(state.Rename("/out", "/elsewhere"))
