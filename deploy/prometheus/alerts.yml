@@ -212,6 +212,7 @@ groups:
 
       - alert: RaftfsSettingChanged
         expr: max by (cluster, name) (changes(raftfs_setting[1h])) > 0
+        for: 1m
         labels: {severity: warning}
         annotations:
           summary: The setting {{ $labels.name }} of cluster {{ $labels.cluster }} was changed

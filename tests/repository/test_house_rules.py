@@ -156,6 +156,7 @@ EXEMPT_CONSTANTS = {
         "STATE_TRANSACTION_BYTES", "STATE_TRANSACTION_ROWS",
     },
     "storage/time_index": {"_MINUTE_MS"},  # never changes
+    "files/snapshot_schedule": {"_DAY_S", "_LAST_DATE_S"},  # never change
     "object_lock/versions": {"_DAY_MS"},  # never changes
     "storage/name_prefetch": {"BATCH_MAX"},
     "storage/batch_insert": {"_ROWS_PER_INSERT"},
