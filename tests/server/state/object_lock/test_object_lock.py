@@ -17,6 +17,7 @@ from raftfs.server.state.standby_markers import EntryTimestamps, StandbyMarker, 
 from tests.server.state.driver import chunk
 from tests.server.state.object_lock.locked_store import DAY_MS, HOUR_MS, LockedStore
 from tests.server.state.reference_model.retention import check_references
+from tests.server.state.test_lifecycle import run_pass, set_rule, wait
 
 HOLD = ObjectLock(legal_hold=True)
 
@@ -220,6 +221,20 @@ def test_versioning_of_a_locked_bucket_stays_enabled(store: LockedStore) -> None
     store.must(state.Transaction([], [suspend, CommitFile("/b/f", 0, b"")], marker))
     assert store.stat("/b").metadata == versioning | {"color": "red"}
     assert [one.stat for one in store.reader.locked_versions("/b", limit=9)[0]] == [store.stat("/b/f")]
+
+
+def test_lifecycle_rule_deletes_neither_locked_versions_nor_the_locked_directory(store: LockedStore) -> None:
+    store.must(state.MakeDirectory("/logs/locked", parents=True))
+    store.must(state.SetLockConfiguration("/logs/locked"))
+    store.must(state.SetSettings({"history_age_s": None}))
+    set_rule(store, "/logs", expire_s=1, noncurrent_s=1)
+    for lock in (None, HOLD):
+        revision = store.put("/logs/locked/f", b"1", lock=lock).revision
+        for _ in range(2):  # the first pass deletes the file, the second its version
+            wait(store, 2 * DAY_MS / 1000)
+            run_pass(store)
+        assert store.list_paths("/logs") == ["/logs/locked"]
+        assert (("version", revision) in store.history("/logs/locked/f")) == (lock is not None)
 
 
 def test_erasure_leaves_the_bytes_of_a_locked_version(store: LockedStore) -> None:
