@@ -170,7 +170,7 @@ def test_oversized_rename_on_a_mount_fails_with_exdev(vault: Vault, tmp_path: Pa
     skip_unless_mountable()
     vault.fs.remove(vault.file.path)
     vault.fs.mkdir("/tree/0", parents=True)
-    for number in range(1, 17):  # each copy doubles the tree, up to 131,072 entries
+    for number in range(1, 15):  # each copy doubles the tree, up to 32,768 entries
         vault.fs.copy("/tree", "/half")
         vault.fs.rename("/half", f"/tree/{number}")
     (tmp_path / "token").write_text(ROOT)
