@@ -52,6 +52,8 @@ SECTIONS = {
         "SCHEDULED_SNAPSHOTS_MAX": "Snapshots that a schedule retains",
         "SNAPSHOT_LOCK_S_MAX": "Lifetime of a locked snapshot",
         "QUOTAS_MAX": "Directories with a quota",
+        "LIFECYCLE_DIRECTORIES_MAX": "Directories with lifecycle rules",
+        "LIFECYCLE_RULES_MAX": "Lifecycle rules per directory",
         "LEASES_MAX": "Leases",
         "LEASE_MS_MAX": "Duration of a lease between renewals",
         "FOLLOWED_PATHS_MAX": "Paths that a standby cluster replicates",

@@ -29,6 +29,7 @@ PAGES = (
     "docs/how-to/embedding.md",
     "docs/how-to/http-api.md",
     "docs/how-to/history.md",
+    "docs/how-to/lifecycle.md",
     "docs/how-to/object-lock.md",
     "docs/how-to/sharing.md",
     "docs/how-to/leases.md",

@@ -29,7 +29,7 @@ from raftfs.server.state import (
     Undelete,
     encode,
 )
-from raftfs.server.state.commands import ClockStep, Expire, SetClock, SetLifecycle
+from raftfs.server.state.commands import ClockStep, Expire, SetClock, SetLegalHold, SetLifecycle, SetLockConfiguration
 from raftfs.server.state.lifecycle.scan import scan_stored_rules
 from raftfs.server.state.lifecycle.table import lifecycle_version, list_due_passes, load_lifecycle, longest_overdue_ms
 from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
@@ -363,3 +363,23 @@ def test_standby_deletes_only_noncurrent_versions_at_replicated_paths(driver: Dr
     wait(driver, 2)
     driver.do(Expire("/logs", version, nominate(driver, *files(driver)), files(driver)))
     assert (files(driver), versions(driver, "/logs/replicated/a")) == (["/logs/replicated/a"], [2])
+
+
+def test_locked_version_outlasts_the_rule(driver: Driver) -> None:
+    set_rule(driver, expire_s=1, noncurrent_s=1)
+    assert driver.do(SetLockConfiguration("/logs")).code < Code.NOT_FOUND
+    write(driver, "/logs/d/held", "/logs/d/free")
+    revision = driver.stat("/logs/d/held").revision
+    assert driver.do(SetLegalHold("/logs/d/held", revision, True)).code is Code.OK
+    for _ in range(2):
+        wait(driver, 2)
+        driver.do(
+            Expire("/logs", version_of(driver), nominate(driver, *files(driver)), ["/logs/d/held", "/logs/d/free"])
+        )
+    assert (files(driver), stored_contents(driver)) == ([], 1)
+    assert driver.read("/logs/d/held", revision) == b"/logs/d/held"
+    assert driver.reader.run_query(scan_stored_rules, "/logs", "", driver.now_ms).locked == 1
+    assert driver.do(SetLegalHold("/logs/d/held", revision, False)).code is Code.OK
+    run_pass(driver)
+    driver.do(Prune())
+    assert (stored_contents(driver), versions(driver, "/logs/d/held")) == (0, [])

@@ -8,12 +8,11 @@ from raftfs.server.consensus.messages import Message
 from raftfs.server.state import Command
 
 COMMAND_TAGS = """
-    CreateScheduledSnapshot
-    Append CommitChunk CommitFile Copy Delegate Erase FoldPatches Forget GiveBack LeaseAcquire LeaseRelease LeaseRenew
-    LockSet MakeDirectory NoteLag PatchFile Place Prune Remove Rename ReplaceChunk Seal SetClock SetMetadata SetQuota
-    SetSettings ShareCreate ShareRevoke SnapshotCreate SnapshotDelete SwitchVersion TokenCreate TokenRevoke
-    Transaction TruncateContent Undelete UploadAbort UploadBegin UploadChunk UploadCopy UploadExpire
-    Expire SetLifecycle
+    Append CommitChunk CommitFile Copy CreateScheduledSnapshot Delegate Erase Expire FoldPatches Forget GiveBack
+    LeaseAcquire LeaseRelease LeaseRenew LockSet MakeDirectory NoteLag PatchFile Place Prune Remove Rename
+    ReplaceChunk Seal SetClock SetCorsOrigins SetLegalHold SetLifecycle SetLockConfiguration SetMetadata SetPolicy
+    SetQuota SetRetention SetSettings ShareCreate ShareRevoke SnapshotCreate SnapshotDelete SwitchVersion TokenCreate
+    TokenRevoke Transaction TruncateContent Undelete UploadAbort UploadBegin UploadChunk UploadCopy UploadExpire
 """
 MESSAGE_TAGS = """
     Append AppendAck Behind PreVote PreVoteGrant Probe ProbeAck ReadIndexAnswer ReadIndexRequest RejoinAnswer

@@ -7,7 +7,6 @@ import asyncio
 import logging
 from collections import Counter
 from collections.abc import Awaitable
-from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TypeVar
 
@@ -45,12 +44,17 @@ class LifecycleWorker:
         self._passes: list[_Pass] = []
 
     async def run_round(self) -> None:
-        """Advance the due passes in turn, so that a large directory does not hold up the others. After an error, the
-        next round repeats the page."""
+        """Advance the due passes in turn, so that a large directory does not hold up the others. After an error, a
+        later round repeats the page."""
         while passes := self._runnable_passes():
             for one in passes:
-                with suppress(PreconditionFailed):  # the rules have changed, so the pass is no longer due
+                try:
                     await self._run_page(one)
+                except PreconditionFailed:  # the rules have changed, so the pass is no longer due
+                    pass
+                except Exception:  # the next round belongs to the other directories
+                    one.resume_s = self._clock.monotonic() + 2 * limits.LIFECYCLE_ROUND_S
+                    raise
 
     def _runnable_passes(self) -> list[_Pass]:
         due = []

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import time
 from pathlib import Path
 
+import aiohttp
 import pytest
 
 from raftfs import AsyncClient, LifecycleRule, errors, limits
 from raftfs.client import Transaction
+from raftfs.client.doctor import diagnose
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.server.state import Envelope, encode, lifecycle_records
+from raftfs.server.state.commands import SetLifecycle
 
 
 async def test_rules_are_returned_unchanged_and_replaced_conditionally(url: str) -> None:
@@ -52,3 +57,23 @@ async def test_format_4_has_no_rules_and_accepts_none(tmp_path: Path) -> None:
         for call in (client.set_lifecycle, client.lifecycle_preview):
             with pytest.raises(errors.UpgradeUnfinished):
                 await call("/", [LifecycleRule(id="all", expire_s=1)])
+
+
+async def test_overdue_pass_is_reported_until_it_has_run(tmp_path: Path) -> None:
+    async with InProcessCluster(tmp_path, nodes=1) as cluster, AsyncClient(cluster.urls[0]) as client:
+
+        async def reports() -> list[bool]:
+            async with aiohttp.request("GET", f"{cluster.urls[0]}/metrics") as response:
+                metrics = await response.text()
+            return [
+                (await client.lifecycle("/")).overdue_s > 0,
+                float(metrics.partition("\nraftfs_lifecycle_overdue_seconds ")[2].split()[0]) > 0,
+                "lifecycle" in {one.about for one in (await diagnose(client)).findings},
+            ]
+
+        node = cluster.nodes["n1"]
+        command = SetLifecycle("/", [lifecycle_records.LifecycleRule("r", expire_s=1000)])
+        await node.consensus.propose(encode(Envelope(command, int(time.time() - 1800) * 1000)), timeout_s=60)
+        assert await reports() == [True] * 3
+        await node.service.lifecycle.run_round()
+        assert await reports() == [False] * 3
