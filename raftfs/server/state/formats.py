@@ -225,7 +225,7 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         "ALTER TABLE share ADD COLUMN lists INTEGER NOT NULL DEFAULT 1",
         "ALTER TABLE share ADD COLUMN policy BLOB",
         "DROP INDEX share_for_all",
-        "CREATE UNIQUE INDEX share_for_all ON share (path, policy IS NULL) WHERE digest IS NULL",
+        "CREATE INDEX share_by_path ON share (digest, path)",
         "CREATE TABLE cors_origin (position INTEGER PRIMARY KEY, origin TEXT NOT NULL)",
     ),
 }
