@@ -63,7 +63,7 @@ def list_lifecycle_paths(db: sqlite3.Connection, after: str) -> list[str]:
 
 
 def longest_overdue_ms(db: sqlite3.Connection, now_ms: int) -> int:
-    for _, late_ms in _rows_in_effect(db, "late_ms", "due_ms < ?1 AND late_ms < ?1 ORDER BY late_ms", now_ms):
+    for _, late_ms in _rows_in_effect(db, "late_ms", "due_ms < ? AND late_ms < ? ORDER BY late_ms", now_ms, now_ms):
         return int(now_ms - late_ms)
     return 0
 
