@@ -18,8 +18,7 @@ UNSUPPORTED_FIELDS = {
     "RequestCharged", "Expiration", "Restore", "RestoreStatus", "ArchiveStatus", "ReplicationStatus", "AbortDate",
     "AbortRuleId", "BucketArn", "BucketLocationType", "BucketLocationName", "AccessPointAlias", "MFADelete",
     "EmailAddress", "URI", "SSEKMSKeyId", "SSEKMSEncryptionContext", "BucketKeyEnabled", "ServerSideEncryption",
-    "SSECustomerAlgorithm", "SSECustomerKeyMD5", "ObjectLockMode", "ObjectLockRetainUntilDate",
-    "ObjectLockLegalHoldStatus",
+    "SSECustomerAlgorithm", "SSECustomerKeyMD5",
 }  # fmt: skip
 """Fields of undocumented features, and of AWS's own regions, archives and billing."""
 CHECKSUM_FIELDS = {name for name in MODEL.shape_for("Checksum").members if name != "ChecksumType"}
@@ -58,11 +57,13 @@ def parts() -> list[bytes]:
 def made(s3: Any, bucket: str, parts: list[bytes]) -> dict[str, Any]:
     """Upload a two-part object with all attributes, and return the response to each step."""
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    s3.put_object_lock_configuration(Bucket=bucket, ObjectLockConfiguration={"ObjectLockEnabled": "Enabled"})
     which = {"Bucket": bucket, "Key": "d/k"}
     created = s3.create_multipart_upload(
         **which, ChecksumAlgorithm="SHA256", Metadata={"a": "b"}, Tagging="a=b", CacheControl="c", ContentEncoding="e",
         ContentDisposition="d", ContentLanguage="l", Expires="Thu, 01 Jan 2032 00:00:00 GMT", ContentType="t/t",
-        WebsiteRedirectLocation="/w",
+        WebsiteRedirectLocation="/w", ObjectLockMode="GOVERNANCE", ObjectLockRetainUntilDate="2140-01-01T00:00:00Z",
+        ObjectLockLegalHoldStatus="ON",
     )  # fmt: skip
     which["UploadId"] = created["UploadId"]
     sent = [
