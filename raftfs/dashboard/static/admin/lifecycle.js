@@ -2,13 +2,13 @@
 
 import {getJson} from "../api/client.js";
 import {make, nameElement} from "../common/dom.js";
-import {formatBytes, formatCount, formatFileCount, formatSeconds, formatTimeAgo} from "../common/format.js";
+import {formatCount, formatSeconds, formatTimeAgo} from "../common/format.js";
 import {emptyState} from "../common/empty_state.js";
 import {tryOrNotify} from "../common/notifications.js";
 import {join} from "../api/paths.js";
 import {askDirectory} from "../common/directory_picker.js";
 import {askRule, ruleButtons} from "./lifecycle_dialogs.js";
-import {describeActions, describeFilter, formatQuantity, lifecycleUrl} from "./lifecycle_rules.js";
+import {describeActions, describeFilter, describeTotals, lifecycleUrl} from "./lifecycle_rules.js";
 import {homeDirectory, hasRole, hasRoleAnywhere} from "../api/permissions.js";
 import {fillTable, loadTable, tableView} from "../common/tables.js";
 import {pathUrl} from "../common/views.js";
@@ -22,8 +22,7 @@ const ruleText = rule => make("div", {}, describeFilter(rule), make("div", {clas
 /** Describe the last pass, which covers all rules of a directory. */
 function passStatus({last_pass: pass, overdue_s}) {
   return make("div", {}, pass ? formatTimeAgo(pass.finished_ms) : "Not yet",
-    pass && make("div", {class: "soft"}, `Deleted ${formatFileCount(pass.files)} (${formatBytes(pass.file_bytes)}) and `
-      + `${formatQuantity(pass.versions, "old version")} (${formatBytes(pass.version_bytes)})`),
+    pass && make("div", {class: "soft"}, `Deleted ${describeTotals(pass) || "nothing"}`),
     pass?.locked ? make("div", {class: "warn"}, `${formatCount(pass.locked)} overdue, but protected by object lock`) : null,
     overdue_s ? make("div", {class: "warn"}, `Files may be overdue by ${formatSeconds(overdue_s)}`) : null);
 }

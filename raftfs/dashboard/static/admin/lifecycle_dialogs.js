@@ -2,11 +2,10 @@
 
 import {request} from "../api/client.js";
 import {make, nameElement} from "../common/dom.js";
-import {formatBytes, formatFileCount} from "../common/format.js";
 import {showForm} from "../common/form_dialog.js";
 import {notify} from "../common/notifications.js";
 import {labelled} from "../common/tables.js";
-import {AGE_UNITS, ageUnit, describeActions, describeFilter, formatQuantity, lifecycleUrl, replaceRule} from "./lifecycle_rules.js";
+import {AGE_UNITS, ageUnit, describeActions, describeFilter, describeTotals, lifecycleUrl, replaceRule} from "./lifecycle_rules.js";
 
 const PREVIEW_DELAY_MS = 300;
 const PREVIEW_PAGES_MAX = 100;
@@ -26,11 +25,7 @@ function ageField(label, placeholder, seconds) {
 }
 
 function describePreview(total, isComplete) {
-  const parts = [
-    total.files && `${formatFileCount(total.files)} (${formatBytes(total.file_bytes)})`,
-    total.versions && `${formatQuantity(total.versions, "old version")} (${formatBytes(total.version_bytes)})`,
-  ].filter(Boolean);
-  if (parts.length) return `This rule would delete ${isComplete ? "" : "at least "}${parts.join(" and ")} now.`;
+  if (total.files || total.versions) return `This rule would delete ${isComplete ? "" : "at least "}${describeTotals(total)} now.`;
   return `This rule would delete nothing now${isComplete ? "" : " in the part of the folder that has been checked"}.`;
 }
 

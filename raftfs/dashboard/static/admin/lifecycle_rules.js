@@ -10,7 +10,7 @@ export const lifecycleUrl = path => `v1/lifecycle${encodePath(path)}`;
 /** Return the largest entry of AGE_UNITS that expresses an age exactly. */
 export const ageUnit = seconds => AGE_UNITS.find(([, length]) => seconds % length === 0);
 
-export const formatQuantity = (value, noun) => `${formatCount(value)} ${noun}${value === 1 ? "" : "s"}`;
+const formatQuantity = (value, noun) => `${formatCount(value)} ${noun}${value === 1 ? "" : "s"}`;
 
 function formatAge(seconds) {
   const [unit, length] = ageUnit(seconds);
@@ -39,6 +39,12 @@ export function describeActions(rule) {
     rule.abort_uploads_s && `Abort S3 uploads after ${formatAge(rule.abort_uploads_s)}.`,
   ].filter(Boolean).join(" ");
 }
+
+/** Describe the files and versions of a pass or a preview. Return "" if there are none. */
+export const describeTotals = ({files, file_bytes, versions, version_bytes}) => [
+  files && `${formatQuantity(files, "file")} (${formatBytes(file_bytes)})`,
+  versions && `${formatQuantity(versions, "old version")} (${formatBytes(version_bytes)})`,
+].filter(Boolean).join(" and ");
 
 /** Replace the rule `before` with `after`, and return the directory's rules. `before` is null to add a rule, and `after`
  *  is null to remove one. The other rules stay as they are now, even if they have changed since the page showed them. */
