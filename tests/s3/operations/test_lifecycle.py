@@ -213,7 +213,9 @@ def test_rules_delete_what_they_select(short_days: Any, bucket: str) -> None:
     s3 = short_days
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     for key in ("aged", "dated", "disabled", "marker", "tagged", "untagged", *["versions"] * 4):
-        s3.put_object(Bucket=bucket, Key=key, Tagging="kind=log" if key == "tagged" else "")
+        s3.put_object(Bucket=bucket, Key=key)
+        if key in ("tagged", "versions"):  # the history also retains each version's state before this change
+            s3.put_object_tagging(Bucket=bucket, Key=key, Tagging={"TagSet": [TAG if key == "tagged" else OTHER_TAG]})
     s3.delete_object(Bucket=bucket, Key="marker")
     uploads = {key: s3.create_multipart_upload(Bucket=bucket, Key=key)["UploadId"] for key in ("aborted", "other/")}
     noncurrent = {"NoncurrentDays": 1}
@@ -221,7 +223,7 @@ def test_rules_delete_what_they_select(short_days: Any, bucket: str) -> None:
         s3, bucket, rule("a", Prefix="aged", **ONE_DAY), rule("b", Prefix="dated", Expiration={"Date": "2015-01-01"}),
         rule("c", Prefix="disabled", Status="Disabled", **ONE_DAY), rule("d", Filter={"Tag": TAG}, **ONE_DAY),
         rule("e", Prefix="m", NoncurrentVersionExpiration=noncurrent, Expiration={"ExpiredObjectDeleteMarker": True}),
-        rule("f", Prefix="v", NoncurrentVersionExpiration=noncurrent | {"NewerNoncurrentVersions": 1}),
+        rule("f", Filter={"Tag": OTHER_TAG}, NoncurrentVersionExpiration=noncurrent | {"NewerNoncurrentVersions": 1}),
         rule("g", Prefix="ab", AbortIncompleteMultipartUpload={"DaysAfterInitiation": 1}),
         rule("h", Prefix="u", Expiration={"Days": 1000}),
     )  # fmt: skip

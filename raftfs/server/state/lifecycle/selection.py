@@ -64,18 +64,20 @@ class Selection:
         items = [one for one in rows if isinstance(one, Removal) or (isinstance(one, VersionSpan) and one.is_file)]
         current, versions, markers, locked = None, list[VersionSpan](), list[int](), 0
         ranks = dict[int, int]()  # revision of a content → 0 if it is current, 1 for the newest noncurrent one, ...
+        newest = dict[int, VersionRow]()  # revision of a content → its last row, whose tags S3 shows
         noncurrent = 0
         for one in items:
             if isinstance(one, Removal):
                 markers.append(one.revision)
                 continue
             written = origin_of(one.version)
+            newest.setdefault(written, one.version)
             if one.until is None:
                 current, ranks[written] = one.version, 0
                 continue
             if written not in ranks:
                 ranks[written] = noncurrent = noncurrent + 1
-            if self._is_version_due(path, one, ranks[written]):
+            if self._is_version_due(path, one, ranks[written], newest[written]):
                 if self._is_locked(path, written):
                     locked += 1
                 elif self._is_deletable(path, one):
@@ -99,9 +101,9 @@ class Selection:
             return True
         return rule.expire_s is not None and self._ages.has_passed(written_ms, end_of_age_ms(rule.expire_s, written_ms))
 
-    def _is_version_due(self, path: str, span: VersionSpan, rank: int) -> bool:
+    def _is_version_due(self, path: str, span: VersionSpan, rank: int, newest: VersionRow) -> bool:
         assert span.ended_ms is not None, "it is noncurrent"
-        for rule in self._matching_rules(path, span.version):
+        for rule in self._matching_rules(path, newest):
             if rule.noncurrent_keep and rank <= rule.noncurrent_keep:
                 continue
             if rule.noncurrent_s is not None or rule.noncurrent_keep:
