@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -68,6 +69,8 @@ def run(
     tls = load_tls_credentials(listen, tls_cert, tls_key, insecure=insecure)
     receivers = _parse_webhooks(notify or [], notify_secret)
     set_up_logging("INFO", log_format, "s3")
+    if lifecycle_day != _DAY_S:
+        logging.getLogger("raftfs.s3").warning("a day in lifecycle rules lasts only %d seconds", lifecycle_day)
     keys = AccessKeyCache(GatewayClient(**connection.client_kwargs()).options)
     settings = S3GatewaySettings(region, tuple(name.lower() for name in domain or ["localhost"]), lifecycle_day)
     serve_gateway(S3Server(S3Config(listen, settings, tls, receivers=receivers), keys), keys.endpoints, exit_with_stdin)

@@ -123,9 +123,9 @@ class Selection:
         if at < len(self._snapshots) and self._snapshots[at] < span.until:
             return False
         row = self._db.execute(
-            "SELECT rev_to FROM version_past WHERE inode = ?1 AND rev_from = ?2 UNION ALL"
-            " SELECT NULL FROM version WHERE inode = ?1 AND rev_from = ?2",
-            (span.version.inode, span.revision),
+            "SELECT rev_to FROM version_past WHERE inode = :inode AND rev_from = :revision UNION ALL"
+            " SELECT NULL FROM version WHERE inode = :inode AND rev_from = :revision",
+            {"inode": span.version.inode, "revision": span.revision},
         ).fetchone()
         if row is None:  # only an ended object lock still has it, and pruning deletes that
             return False
