@@ -2,87 +2,28 @@
 
 from __future__ import annotations
 
-import json
-import os
 import random
-import subprocess
-import time
 import uuid
 from collections.abc import Iterator
-from pathlib import Path
 
 import boto3
 import pytest
-from botocore.config import Config
-from botocore.exceptions import BotoCoreError, ClientError
 
 from raftfs import errors, limits
 from raftfs.client import Slice
 from raftfs.follow.bucket import Bucket
-from raftfs.testing.ports import free_ports
 from tests.follow.test_bucket import ONE_CHUNK_ONLY, catch_up, expected_objects, read_objects, source  # noqa: F401
-from tests.support.host_resources import skip_unsupported
-from tests.system.s3_clients.conftest import CLIENTS_DIR
+from tests.system.s3_clients.servers import minio, running, seaweedfs
 
 # ruff: noqa: F811
 
 CHUNK = limits.CHUNK_BYTES
-KEY, SECRET = "replicator", "replicator-secret"
-
-
-def minio(directory: Path, port: int) -> list[str]:
-    return ["minio/bin/minio", "server", "--quiet", "--address", f"127.0.0.1:{port}", str(directory / "data")]
-
-
-def seaweedfs(directory: Path, port: int) -> list[str]:
-    identity = {"name": KEY, "credentials": [{"accessKey": KEY, "secretKey": SECRET}], "actions": ["Admin"]}
-    (directory / "s3.json").write_text(json.dumps({"identities": [identity]}))
-    names = ["s3.port.grpc", *(f"{one}.port{kind}" for one in ("master", "volume", "filer") for kind in ("", ".grpc"))]
-    ports = [f"-{name}={number}" for name, number in zip(names, free_ports(len(names)), strict=True)]
-    return [
-        "seaweedfs/bin/weed", "server", f"-dir={directory}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3",
-        "-s3.ip.bind=127.0.0.1", f"-s3.port={port}", "-s3.port.iceberg=0", f"-s3.config={directory / 's3.json'}",
-        "-master.telemetry=false", "-master.volumeSizeLimitMB=100", "-volume.max=100", *ports,
-    ]  # fmt: skip
 
 
 @pytest.fixture(scope="module", params=[minio, pytest.param(seaweedfs, marks=pytest.mark.deep)])
 def server(request, tmp_path_factory) -> Iterator[dict[str, str]]:
-    """Start a server and yield the arguments for ``boto3.client``."""
-    directory, (port,) = tmp_path_factory.mktemp("server"), free_ports(1)
-    program, *arguments = request.param(directory, port)
-    if not (CLIENTS_DIR / program).exists():
-        skip_unsupported(f"{program} is not installed: see scripts/clients.sh")
-    environment = {
-        "HOME": str(directory), "PATH": os.environ["PATH"], "MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET,
-        "MINIO_UPDATE": "off", "MINIO_BROWSER": "off", "MINIO_CALLHOME_ENABLE": "off",
-    }  # fmt: skip
-    options = {
-        "endpoint_url": f"http://127.0.0.1:{port}", "region_name": "us-east-1", "aws_access_key_id": KEY,
-        "aws_secret_access_key": SECRET,
-    }  # fmt: skip
-    with (
-        (directory / "log").open("w") as log,
-        subprocess.Popen(
-            [CLIENTS_DIR / program, *arguments], env=environment, cwd=directory, stdout=log, stderr=log
-        ) as one,
-    ):
-        try:
-            s3, end_s = (
-                boto3.client("s3", config=Config(retries={"max_attempts": 0}), **options),
-                time.monotonic() + 180,
-            )
-            while True:
-                try:
-                    s3.list_buckets()
-                    break
-                except (BotoCoreError, ClientError):
-                    assert one.poll() is None, (directory / "log").read_text()
-                    assert time.monotonic() < end_s, "the server has not started"
-                    time.sleep(0.2)
-            yield options
-        finally:
-            one.kill()
+    with running(request.param, tmp_path_factory.mktemp("server")) as options:
+        yield options
 
 
 @pytest.fixture(params=["plain", "object lock"])

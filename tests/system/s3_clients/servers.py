@@ -1,0 +1,91 @@
+"""Starts S3 servers on loopback, each with the root key ``KEY``."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import boto3
+from botocore.config import Config
+from botocore.exceptions import BotoCoreError, ClientError
+
+from raftfs.testing.ports import free_ports
+from tests.support.clusters import wait_until
+from tests.support.host_resources import skip_unsupported
+from tests.system.s3_clients.conftest import CLIENTS_DIR
+
+KEY, SECRET = "application", "application-secret"
+
+
+def minio(directory: Path, port: int) -> list[str | Path]:
+    return [
+        CLIENTS_DIR / "minio/bin/minio",
+        "server",
+        "--quiet",
+        "--address",
+        f"127.0.0.1:{port}",
+        str(directory / "data"),
+    ]
+
+
+def seaweedfs(directory: Path, port: int) -> list[str | Path]:
+    identity = {"name": KEY, "credentials": [{"accessKey": KEY, "secretKey": SECRET}], "actions": ["Admin"]}
+    (directory / "s3.json").write_text(json.dumps({"identities": [identity]}))
+    names = ["s3.port.grpc", *(f"{one}.port{kind}" for one in ("master", "volume", "filer") for kind in ("", ".grpc"))]
+    ports = [f"-{name}={number}" for name, number in zip(names, free_ports(len(names)), strict=True)]
+    return [
+        CLIENTS_DIR / "seaweedfs/bin/weed",
+        "server", f"-dir={directory}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3",
+        "-s3.ip.bind=127.0.0.1", f"-s3.port={port}", "-s3.port.iceberg=0", f"-s3.config={directory / 's3.json'}",
+        "-master.telemetry=false", "-master.volumeSizeLimitMB=100", "-volume.max=100", *ports,
+    ]  # fmt: skip
+
+
+def raftfs(directory: Path, port: int) -> list[str | Path]:
+    http, peer = free_ports(2)
+    return [
+        sys.executable, "-m", "raftfs_cli", "serve", "--dir", directory / "data", "--s3-listen", f"127.0.0.1:{port}",
+        "--listen", f"127.0.0.1:{http}", "--peer-port", str(peer),
+    ]  # fmt: skip
+
+
+@contextmanager
+def running(server: Callable[[Path, int], list[str | Path]], directory: Path) -> Iterator[dict[str, str]]:
+    """Run a server and yield the arguments for ``boto3.client``."""
+    (port,) = free_ports(1)
+    command = server(directory, port)
+    if not os.path.exists(command[0]):
+        skip_unsupported(f"{command[0]} is not installed: see scripts/clients.sh")
+    environment = {
+        "HOME": str(directory), "PATH": os.environ["PATH"], "MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET,
+        "MINIO_UPDATE": "off", "MINIO_BROWSER": "off", "MINIO_CALLHOME_ENABLE": "off",
+        "RAFTFS_S3_KEY": KEY, "RAFTFS_S3_SECRET": SECRET,
+    }  # fmt: skip
+    options = {
+        "endpoint_url": f"http://127.0.0.1:{port}", "region_name": "us-east-1", "aws_access_key_id": KEY,
+        "aws_secret_access_key": SECRET,
+    }  # fmt: skip
+    s3 = boto3.client("s3", config=Config(retries={"max_attempts": 0}), **options)
+
+    def is_serving() -> bool:
+        assert process.poll() is None, (directory / "log").read_text()
+        try:
+            s3.list_buckets()
+        except (BotoCoreError, ClientError):
+            return False
+        return True
+
+    with (
+        (directory / "log").open("w") as log,
+        subprocess.Popen(command, env=environment, cwd=directory, stdout=log, stderr=log) as process,
+    ):
+        try:
+            wait_until(f"{server.__name__} to start", is_serving, timeout_s=180)
+            yield options
+        finally:
+            process.kill()
