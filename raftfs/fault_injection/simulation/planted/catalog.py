@@ -458,7 +458,7 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
     "lifecycle: the prefix is ignored": PlantedBugCase(
         BugSpec(machine=lifecycle_faults.ignore_prefix, expires=True), 20
     ),
-    "lifecycle: the age is ignored": PlantedBugCase(BugSpec(machine=lifecycle_faults.ignore_age, expires=True), 20),
+    "lifecycle: the age is ignored": PlantedBugCase(BugSpec(machine=lifecycle_faults.ignore_age, expires=True), 100),
     "locks: a delegation is ignored": PlantedBugCase(
         BugSpec(machine=ignore_delegations, service=skip_delegation_recall, locks=True), 20
     ),

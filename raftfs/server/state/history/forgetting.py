@@ -25,12 +25,13 @@ from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX
 from raftfs.server.state.files.standby import StandbyState
 from raftfs.server.state.files.tree import FileTree, ResolvedPath, require_revision_matches
 from raftfs.server.state.queries.path_history import NameBinding, PathHistory, Removal, VersionSpan, name_bindings
+from raftfs.server.state.queries.removed_names import find_removed_name
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.forgotten import add_forgotten_version, load_forgotten_versions
 from raftfs.server.state.storage.namespace import VERSION_COLUMNS, VersionRow
 from raftfs.server.state.storage.revision_spans import first_revision_of_command, last_revision_before_command
-from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
+from raftfs.server.state.storage.schema import INTEGER_MAX
 
 _IS_REQUESTED = "inode = :inode AND rev_from IN (SELECT value FROM json_each(:wanted)) AND content IS NOT NULL"
 
@@ -229,23 +230,10 @@ class VersionForgetter:
     def _try_archive_removed_file(self, path: str, span: _VersionAtPath) -> bool:
         """Move a deleted file's last version to ``version_past``; otherwise it would stay among the live rows until it
         is pruned. Return False if the file was renamed rather than deleted, and so may still be live."""
-        binding, directory, ancestors, was_removed = span.binding, ROOT_INODE, list[int](), False
-        for name in paths.components(path):
-            if was_removed:
-                ancestors.append(directory)
-            else:
-                ended = self._db.execute(
-                    "SELECT gone FROM dirent_past WHERE parent = ? AND name = ? AND rev_to = ?",
-                    (directory, name, binding.until),
-                ).fetchone()
-                if ended is not None and not ended[0]:
-                    return False
-                was_removed = ended is not None
-            parent, inode = directory, namespace.lookup_inode_at(self._db, directory, name, binding.until - 1)
-            assert inode is not None, "the path was there"
-            directory = inode
-        if not was_removed:
+        binding = span.binding
+        if (removed := find_removed_name(self._db, path, binding.until)) is None:
             return False
+        parent, name, ancestors = removed
         assert binding.ended_ms is not None, "it has ended"
         if ancestors:  # it was removed with a directory, and must not reappear if that directory is restored
             namespace.retire_name(self._db, parent, name, binding.until, binding.ended_ms, moved=True)
