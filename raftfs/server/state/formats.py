@@ -205,8 +205,8 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         # See ``lifecycle.table`` and ``lifecycle.ages``. totals and rules are MessagePack. Versions are never reused.
         """CREATE TABLE lifecycle (
             version INTEGER PRIMARY KEY AUTOINCREMENT, path TEXT NOT NULL UNIQUE, since INTEGER NOT NULL,
-            set_ms INTEGER NOT NULL, due_ms INTEGER NOT NULL, late_ms INTEGER NOT NULL, passed_ms INTEGER, totals BLOB,
-            rules BLOB NOT NULL)""",
+            dated_after INTEGER NOT NULL, set_ms INTEGER NOT NULL, due_ms INTEGER NOT NULL, late_ms INTEGER NOT NULL,
+            passed_ms INTEGER, totals BLOB, rules BLOB NOT NULL)""",
         "CREATE INDEX lifecycle_by_due ON lifecycle (due_ms)",
         "CREATE TABLE lifecycle_hour (revision INTEGER PRIMARY KEY, time_ms INTEGER NOT NULL)",
         "CREATE TABLE lifecycle_step (id INTEGER PRIMARY KEY, from_ms INTEGER NOT NULL, until_ms INTEGER NOT NULL)",

@@ -37,7 +37,7 @@ class Lifecycle(_ReplicationRecord, frozen=True):
     """The rules of a directory.
 
     - ``version``: unique to this setting of the rules, which happened at ``set_ms``.
-    - ``since``: the revision from which the directory has had rules without interruption.
+    - ``dated_after``: the times of later revisions are known, so moves and restores in them restart a file's age.
     - ``due_ms``, ``late_ms``: when the next pass should start, and when it counts as overdue.
     - ``passed_ms``, ``totals``: the end and the result of the last pass with these rules.
     """
@@ -45,7 +45,7 @@ class Lifecycle(_ReplicationRecord, frozen=True):
     path: str
     version: int
     rules: list[LifecycleRule]
-    since: int
+    dated_after: int
     set_ms: int
     due_ms: int = 0
     late_ms: int = 0

@@ -30,7 +30,7 @@ from raftfs.server.state import (
     encode,
 )
 from raftfs.server.state.commands import ClockStep, Expire, SetClock, SetLegalHold, SetLifecycle, SetLockConfiguration
-from raftfs.server.state.lifecycle.scan import scan_stored_rules
+from raftfs.server.state.lifecycle.scan import scan_proposed_rules, scan_stored_rules
 from raftfs.server.state.lifecycle.table import lifecycle_version, list_due_passes, load_lifecycle, longest_overdue_ms
 from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
@@ -187,6 +187,40 @@ def test_age_starts_again_when_a_file_is_moved_copied_or_restored(tmp_path: Path
         assert files(driver) == ["/old/copied"]
 
 
+def test_age_counts_from_a_recent_move_that_preceded_the_rule(tmp_path: Path) -> None:
+    def open_with_events_of_two_hours(path: Path) -> StateMachine:
+        return open_test_machine(path, event_age_ms_max=2 * HOUR_MS, events_min=0)
+
+    with Driver(tmp_path / "state.db", open_with_events_of_two_hours) as driver:
+        write(driver, "/old/early", "/old/recent", "/logs/restored")
+        driver.do(Rename("/old/early", "/logs/early"))
+        driver.now_ms += 100 * HOUR_MS
+        for command in (Rename("/old/recent", "/logs/recent"), Remove("/logs/restored"), Undelete("/logs/restored")):
+            driver.do(command)
+        preview = driver.reader.run_query(
+            scan_proposed_rules, "/logs", [LifecycleRule("r", expire_s=1)], "", driver.now_ms
+        )
+        assert [one.path for one in preview.files] == ["/logs/early"]
+        for age_h, remaining in ((10, 2), (9, 2), (10, 0)):  # outlasts both the events and changes of the rule
+            set_rule(driver, expire_s=age_h * 3600)
+            wait(driver, 4 * 3600)
+            run_pass(driver)
+            assert len(files(driver)) == remaining
+
+
+def test_restoring_over_a_file_restarts_its_age(driver: Driver) -> None:
+    write(driver, "/logs/a", "/logs/b", "/old/b", "/old/d/c")
+    old = driver.stat("/logs/a").revision
+    set_rule(driver, expire_s=100)
+    wait(driver, 90)
+    write(driver, "/logs/a")
+    assert driver.do(Undelete("/logs/a", revision=old, replace=True)).code is Code.REPLACED
+    driver.do(Copy("/old/b", "/logs/b", replace=True))
+    driver.do(Copy("/old/d", "/logs/d"))
+    wait(driver, 90)
+    assert not run_pass(driver)
+
+
 @pytest.mark.parametrize("is_reported", [True, False])
 def test_clock_step_does_not_count_towards_an_age(driver: Driver, is_reported: bool) -> None:
     write(driver, "/logs/a", "/logs/a")
@@ -222,6 +256,14 @@ def test_emptied_directories_are_removed_unless_they_have_settings(driver: Drive
     wait(driver, 2)
     run_pass(driver)
     assert driver.list_paths("/") == ["/logs", "/logs/meta", "/logs/quota", "/logs/ruled", "/logs/was-empty"]
+
+
+def test_rule_on_the_root_does_not_remove_an_emptied_bucket(driver: Driver) -> None:
+    write(driver, "/bucket/d/1")
+    set_rule(driver, "/", expire_s=1)
+    wait(driver, 2, "/")
+    run_pass(driver, "/")
+    assert driver.list_paths("/") == ["/bucket"]
 
 
 @pytest.mark.parametrize(

@@ -51,6 +51,12 @@ def arrival_revision(db: sqlite3.Connection, path: str) -> int | None:
     return arrived
 
 
+def last_undated_revision(db: sqlite3.Connection, meta: StateMeta) -> int:
+    """Return the revision that precedes the oldest event."""
+    oldest = db.execute("SELECT since FROM event ORDER BY revision LIMIT 1").fetchone()
+    return meta.revision if oldest is None else int(oldest[0])
+
+
 def date_current_revision(db: sqlite3.Connection, meta: StateMeta) -> None:
     last = db.execute("SELECT time_ms FROM lifecycle_hour ORDER BY revision DESC LIMIT 1").fetchone()
     if last is None or meta.clock_ms >= last[0] + meta.rules.lifecycle_interval_ms_max:

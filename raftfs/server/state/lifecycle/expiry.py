@@ -75,8 +75,9 @@ class Expirer:
         return [AppliedOperation(Code.OK, False, stat.inode, stat.size, stat.revision) for stat in removed]
 
     def _is_disposable(self, path: str, selection: Selection) -> bool:
-        """Return True for an empty directory with no settings of its own, which S3 clients would see as a key."""
-        found = namespace.find(self._db, path)
+        """Return True for an empty directory with no settings of its own, which S3 clients would see as a key. A
+        top-level directory is a bucket to them."""
+        found = namespace.find(self._db, path) if path.count("/") > 1 else None
         return (
             found is not None
             and found.metadata is None

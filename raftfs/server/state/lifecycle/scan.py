@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from raftfs import limits, paths
 from raftfs.errors import InvalidRequest
 from raftfs.server.state.commands import SourceFile
+from raftfs.server.state.lifecycle.ages import last_undated_revision
 from raftfs.server.state.lifecycle.selection import Selection
 from raftfs.server.state.lifecycle.table import check_rules, load_lifecycle
 from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule
@@ -47,9 +48,8 @@ def scan_proposed_rules(
         check_rules(rules, meta.rules)
     except Rejected as rejection:
         raise InvalidRequest(rejection.detail) from None
-    return _scan(
-        db, Lifecycle(path, 0, rules, meta.revision if present is None else present.since, now_ms), after, now_ms
-    )
+    dated_after = last_undated_revision(db, meta) if present is None else present.dated_after
+    return _scan(db, Lifecycle(path, 0, rules, dated_after, now_ms), after, now_ms)
 
 
 def _scan(db: sqlite3.Connection, lifecycle: Lifecycle, after: str, now_ms: int) -> DuePage:

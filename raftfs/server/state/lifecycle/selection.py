@@ -51,7 +51,7 @@ class Selection:
         if not rules or self.is_replicated(path):
             return False
         arrived = arrival_revision(self._db, path) or 0
-        if arrived <= max(origin_of(version), self._lifecycle.since):
+        if arrived <= max(origin_of(version), self._lifecycle.dated_after):
             return True
         arrived_ms = self._ages.time_of_revision(arrived)
         return any(self._has_expired(rule, arrived_ms) for rule in rules)

@@ -15,7 +15,12 @@ import msgspec
 
 from raftfs.server.state.commands import Code, Result, SetLifecycle
 from raftfs.server.state.files.tree import require_existing
-from raftfs.server.state.lifecycle.ages import LIFECYCLE_SINCE, arrival_revision, date_current_revision
+from raftfs.server.state.lifecycle.ages import (
+    LIFECYCLE_SINCE,
+    arrival_revision,
+    date_current_revision,
+    last_undated_revision,
+)
 from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule, PassTotals
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import Rules
@@ -43,11 +48,11 @@ def _has_table(db: sqlite3.Connection) -> bool:
 
 
 def load_lifecycle(db: sqlite3.Connection, path: str) -> Lifecycle | None:
-    columns = "version, rules, totals, since, set_ms, due_ms, late_ms, passed_ms"
+    columns = "version, rules, totals, dated_after, set_ms, due_ms, late_ms, passed_ms"
     for _, version, rules, totals, *times in list(_rows_in_effect(db, columns, "path = ?", path)):
-        since, set_ms, due_ms, late_ms, passed_ms = times
+        dated_after, set_ms, due_ms, late_ms, passed_ms = times
         return Lifecycle(
-            path, version, _decode_rules(rules), since, set_ms, due_ms, late_ms, passed_ms,
+            path, version, _decode_rules(rules), dated_after, set_ms, due_ms, late_ms, passed_ms,
             totals and _decode_totals(totals),
         )  # fmt: skip
     return None
@@ -105,11 +110,11 @@ class LifecycleTable:
             )
         self._db.execute("DELETE FROM lifecycle WHERE path = ?", (path,))
         if command.rules:
-            since = meta.revision if present is None else present.since
+            dated_after = last_undated_revision(self._db, meta) if present is None else present.dated_after
             times = self._schedule(command.rules, meta.clock_ms + meta.rules.lifecycle_first_pass_ms)
             self._db.execute(
-                "INSERT INTO lifecycle VALUES (NULL, ?, ?, ?, ?, ?, NULL, NULL, ?)",
-                (path, since, meta.clock_ms, *times, _encode(command.rules)),
+                "INSERT INTO lifecycle VALUES (NULL, ?, ?, ?, ?, ?, ?, NULL, NULL, ?)",
+                (path, meta.revision, dated_after, meta.clock_ms, *times, _encode(command.rules)),
             )
         return Result(Code.OK, meta.revision)
 

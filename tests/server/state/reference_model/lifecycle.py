@@ -79,13 +79,12 @@ def _has_expired(model: Model, names: Names, revision: int, lifecycle: ModelLife
     node: ModelEntry | None = model.tree.get(names)
     if node is None or node.is_directory or node.revision != revision or lifecycle.rule.expire_s is None:
         return False
-    arrival = _arrival(model, names)
-    start_ms = max(node.modified_ms, model.times[arrival] if arrival > lifecycle.since else 0)
+    start_ms = max(node.modified_ms, model.times[_arrival(model, names)])
     return start_ms + lifecycle.rule.expire_s * 1000 <= model.now_ms
 
 
 def _is_disposable(model: Model, names: Names) -> bool:
-    node = model.tree.get(names)
+    node = model.tree.get(names) if len(names) > 1 else None
     if node is None or node.metadata or _in_effect(model, names) or any(path[:-1] == names for path in model.tree):
         return False
     return model.quotas.get(node.identity, (None, None)) == (None, None)
