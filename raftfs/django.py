@@ -7,6 +7,7 @@ import posixpath
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import datetime
+from io import BytesIO
 from tempfile import SpooledTemporaryFile
 from typing import Any, Final, Self
 from urllib.parse import quote
@@ -150,9 +151,9 @@ class _StoredFile(File):
 
 @contextmanager
 def _rewindable(content: Any) -> Iterator[File]:
-    """Yield the content as a seekable binary file, so that it can be sent again. Text and streams are spooled."""
+    """Yield the content as a local, seekable binary file, so that it can be sent again. Anything else is spooled."""
     file = content if hasattr(content, "chunks") else File(content)
-    if _is_seekable(file) and isinstance(file.read(0), bytes):
+    if _is_local_and_seekable(file) and isinstance(file.read(0), bytes):
         yield file
         return
     with SpooledTemporaryFile(limits.BUFFERED_BODY_BYTES_MAX, dir=settings.FILE_UPLOAD_TEMP_DIR) as spool:
@@ -161,8 +162,13 @@ def _rewindable(content: Any) -> Iterator[File]:
         yield File(spool)
 
 
-def _is_seekable(file: File) -> bool:
+def _is_local_and_seekable(file: File) -> bool:
+    """A file that is not local may read from the storage's own client, which cannot upload and serve it at once."""
     try:
+        while isinstance(file, File):
+            file = file.file
+        if not isinstance(file, BytesIO | SpooledTemporaryFile):
+            file.fileno()
         file.seek(0)  # File.seekable() returns True for streams that have no such method
     except (AttributeError, OSError):
         return False

@@ -106,6 +106,14 @@ def test_streams_are_saved_and_overwriting_is_optional() -> None:
         assert storage.client.read("/d/a") == stored
 
 
+def test_a_stored_file_can_be_saved_under_another_name() -> None:
+    storage = Storage("/d")
+    for data in (b"small", os.urandom(100_000)):
+        with storage.open(storage.save("a", ContentFile(data))) as original:
+            for content in (original, File(original)):
+                assert storage.client.read(f"/d/{storage.save('copy', content)}") == data
+
+
 def test_open_files_are_written_atomically_and_names_stay_inside_the_location() -> None:
     storage = Storage("/d")
     with storage.open("e/f", "w") as file:
