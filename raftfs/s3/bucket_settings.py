@@ -8,7 +8,7 @@ from bisect import bisect_left
 from typing import Final, NamedTuple
 
 from raftfs.client.gateway_client import GatewayClient
-from raftfs.errors import Forbidden, NoSuchRoute, RaftfsError
+from raftfs.errors import Forbidden, NoSuchRoute, NotADirectory, NotFound, RaftfsError
 from raftfs.s3.protocol.attributes import StoredObject
 from raftfs.s3.protocol.expiration import NO_LIFECYCLE, BucketLifecycle
 
@@ -87,9 +87,10 @@ class BucketSettingsCache:
         now_s = time.monotonic()
         try:
             entry, lifecycle_version = await self._store.stat_directory(path)
-        except RaftfsError:
+        except RaftfsError as error:
             self._cache.pop(path, None)
-            return BucketSettings()
+            # An empty list of CORS rules, so that the default origins do not replace rules that could not be read.
+            return BucketSettings(cors="" if isinstance(error, NotFound | NotADirectory) else "[]")
         found = settings_from_metadata(entry.metadata)
         if lifecycle_version:
             found = found._replace(lifecycle=await self._read_lifecycle(path, lifecycle_version))

@@ -81,6 +81,9 @@ async def create_bucket(call: S3Call) -> Response:
         changes.set_metadata(call.bucket_path, metadata)
     if wants_lock:
         changes.set_object_lock_config(call.bucket_path)  # also enables versioning
+    # First, or a failure in between would leave a bucket with the public access of an earlier one of this name.
+    if not await call.store.exists(call.bucket_path):
+        await policies.remove_public_access(call)
     try:
         await call.store.commit(changes)
     except (errors.AlreadyExists, errors.PreconditionFailed):
@@ -95,7 +98,6 @@ async def create_bucket(call: S3Call) -> Response:
         if call.settings.region != "us-east-1" or (metadata and metadata.items() - entry.metadata.items()):
             raise S3Error("BucketAlreadyOwnedByYou", BucketName=call.bucket) from None
     else:
-        await policies.remove_public_access(call)  # left by an earlier directory of this name
         call.bucket_cache.invalidate(call.bucket_path)
     if call.request.header("x-amz-acl") == PUBLIC_READ:
         await public_access.make_public(call, call.bucket_path)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from functools import partial
 from typing import Any
 
 import pytest
@@ -11,6 +12,8 @@ import urllib3
 from botocore.exceptions import ClientError
 
 from raftfs import Client, errors
+from raftfs.client.gateway_client import GatewayClient
+from raftfs.s3.bucket_settings import BucketSettingsCache
 from tests.s3.conftest import Endpoint
 from tests.s3.operations.test_objects import error_code
 from tests.support.clusters import wait_until
@@ -221,6 +224,14 @@ def test_a_policy_needs_a_writer_of_the_bucket_and_ends_with_its_key(endpoint: E
     assert readable(endpoint, filled) == set()
 
 
+def test_a_policy_outlasts_the_rotation_of_its_key(endpoint: Endpoint, filled: str) -> None:
+    create_key = partial(endpoint.fs.token_create, filled, [f"writer:/{filled}"], s3=True, replace=True)
+    put_policy(endpoint.client(filled, create_key()), filled, allow("s3:GetObject", f"{filled}/top"))
+    create_key()
+    endpoint.fs.token_revoke(filled)
+    assert readable(endpoint, filled) == {"top"}
+
+
 def test_only_a_public_access_block_that_blocks_nothing_is_accepted(s3: Any, bucket: str) -> None:
     off = dict.fromkeys(("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets"), False)
     s3.put_public_access_block(Bucket=bucket, PublicAccessBlockConfiguration=off)
@@ -261,3 +272,10 @@ def test_default_cors_origins_apply_to_buckets_without_rules(endpoint: Endpoint,
         assert (allowed(origin), allowed("https://example.com")) == (False, True)
     finally:
         fs.set_cluster_cors([])
+
+
+async def test_a_bucket_with_unreadable_settings_does_not_get_the_default_cors(endpoint: Endpoint, bucket: str) -> None:
+    token = endpoint.fs.token_create(f"{bucket}-elsewhere", ["reader:/missing"])
+    async with GatewayClient(endpoint.fs.options.endpoints, token=token) as store:
+        cache = BucketSettingsCache(store, lifecycle_day_s=86_400)
+        assert [(await cache.read(path)).cors for path in (f"/{bucket}", "/missing")] == ["[]", ""]
