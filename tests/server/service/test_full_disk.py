@@ -200,6 +200,28 @@ async def test_full_majority_rejects_new_data_but_allows_deletion(tmp_path: Path
         await three.put("/new", BIG)
 
 
+async def test_old_versions_are_restored_on_full_disks_until_half_of_the_reserve_is_used(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path) as three:
+        propose = three.leader.proposer.propose
+        good = (await propose(CommitFile("/f", 4, data=b"good"))).revision
+        await three.put("/f", b"encrypted")
+        for space in three.spaces.values():
+            space.reserve_bytes = 150 * 2**20
+        make_disks_full(three, *three.spaces)
+        await poll_free_space(three)
+        revert = Undelete("/f", good, replace=True)
+        await propose(revert)
+        assert await three.read("n2", "/f") == b"good"
+        with pytest.raises(errors.StorageFull):
+            await propose(Transaction([], [revert, CommitFile("/new", 1, data=b"1")]))
+        for name, space in three.spaces.items():
+            three.volumes[name].free_bytes = space.reserve_bytes // 2 - 1
+        for _ in range(2):
+            await poll_free_space(three)
+        with pytest.raises(errors.StorageFull):
+            await propose(revert)
+
+
 @pytest.mark.parametrize("placed", [False, True])
 async def test_full_member_uses_half_its_reserve_for_small_files_while_another_is_down(
     tmp_path: Path, placed: bool

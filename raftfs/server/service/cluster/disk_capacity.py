@@ -41,6 +41,8 @@ ALLOWED_WHEN_FULL = (
 )  # fmt: skip
 """These commands free space, are needed by clients to free space safely, or reference data that is already stored."""
 
+_WithoutFileData = commands.Undelete | commands.Remove | commands.MakeDirectory | commands.SetMetadata
+
 
 def needs_free_space(command: Command) -> bool:
     if isinstance(command, commands.CommitFile | commands.Append):
@@ -56,13 +58,21 @@ def _is_deletion(command: Command) -> bool:
     return isinstance(command, commands.Remove) or (isinstance(command, commands.Expire) and bool(command.files))
 
 
+def _is_restore(command: Command) -> bool:
+    """Return True for a command that restores old versions and stores no new data. After an attack that has filled the
+    disks, locked snapshots may prevent freeing any space."""
+    operations = command.operations if isinstance(command, commands.Transaction) else [command]
+    return any(isinstance(one, commands.Undelete) for one in operations) and all(
+        isinstance(one, _WithoutFileData) for one in operations
+    )
+
+
 def _is_needed_to_promote_standby(command: Command) -> bool:
     """Return True for a replication transaction that undoes an unfinished step or stores only directories and metadata.
     A full standby cannot be promoted without such transactions."""
     if not isinstance(command, commands.Transaction) or command.marker is None:
         return False
-    only_rows = commands.Undelete | commands.Remove | commands.MakeDirectory | commands.SetMetadata
-    return command.marker.marker.is_promoted or all(isinstance(one, only_rows) for one in command.operations)
+    return command.marker.marker.is_promoted or all(isinstance(one, _WithoutFileData) for one in command.operations)
 
 
 def _inline_bytes(command: Command) -> int:
@@ -97,9 +107,7 @@ class FullDiskPolicy:
         """Raise the error of ``disk_full_write_error`` or ``_require_reserve_for_deletion`` if full disks prevent this
         command."""
         if self._full_peers or self._space.full:
-            needs_space = needs_free_space(command) and not (
-                _is_needed_to_promote_standby(command) and not self._full_voters_blocking_quorum()
-            )
+            needs_space = needs_free_space(command) and not self._may_use_reserve(command)
             if needs_space and (error := self.disk_full_write_error(chunks=isinstance(command, commands.UploadBegin))):
                 raise error
             if _is_deletion(command):
@@ -108,6 +116,13 @@ class FullDiskPolicy:
         if self._bytes_until_poll < 0:  # within one round, small files could exhaust the reserve of a small disk
             self._bytes_until_poll = math.inf
             self._background.spawn(self._poll_peer_disks(), "free space")
+
+    def _may_use_reserve(self, command: Command) -> bool:
+        if _is_needed_to_promote_standby(command):
+            return not self._full_voters_blocking_quorum()
+        voters = self._consensus.configuration.voters
+        with_reserve = voters.difference(self._low_reserve_members(), self._unreachable_peers())
+        return _is_restore(command) and len(with_reserve) > len(voters) // 2
 
     def _require_reserve_for_deletion(self) -> None:
         """Reject a deletion (not applied) if it could use up the reserve. A deletion takes space until its history is
