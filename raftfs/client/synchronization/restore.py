@@ -75,10 +75,8 @@ class _Plan:
 
 
 async def restore(client: StoreCalls, path: str, revision: int, *, dry_run: bool) -> RestoreSummary:
-    try:
-        await client.stat(path, revision=revision)
-    except (errors.NotFound, errors.NotADirectory):
-        raise errors.NotFound(f"{path} did not exist at revision {revision}", outcome="not_applied") from None
+    if await RemoteTree(client, revision).entry(path) is None:
+        raise errors.NotFound(f"{path} did not exist at revision {revision}", outcome="not_applied")
     if not dry_run and ((await client.cluster_status()).format or 0) < _REVERT_SINCE:
         raise errors.UpgradeUnfinished(
             f"restoring in place requires data format {_REVERT_SINCE}: upgrade all members, or use undelete",
@@ -94,7 +92,17 @@ async def restore(client: StoreCalls, path: str, revision: int, *, dry_run: bool
             with suppress(errors.RaftfsError):  # it expires anyway
                 await client.snapshot_delete(undo.name)
             undo = None
-    failed = {} if dry_run else await _Restorer(client, path, plan).run()
+    restorer = _Restorer(client, path, plan)
+    try:
+        failed = {} if dry_run else await restorer.run()
+    except errors.RaftfsError as error:
+        if error.outcome != "not_applied" or restorer.has_changed_files:
+            error.outcome = "unknown"
+            error.detail += (
+                f". The restore may be partly done: repeat it with revision {revision}, or undo it with revision "
+                f"{before if undo is None else undo.name}"
+            )
+        raise
     restored, removed = (
         [one for one in found if one not in failed] for found in (plan.restored, (step.path for step in plan.removals))
     )
@@ -156,6 +164,7 @@ class _Restorer:
     def __init__(self, client: StoreCalls, path: str, plan: _Plan) -> None:
         self._client, self._path, self._plan = client, path, plan
         self._failed: dict[str, str] = {}
+        self.has_changed_files = False
 
     async def run(self) -> dict[str, str]:
         """Apply the plan, and return the reason for each path that could not be restored or removed."""
@@ -179,7 +188,7 @@ class _Restorer:
             if (source := self._plan.added_directories.get(wanted.inode)) is not None:
                 with suppress(*_PATH_ERRORS, errors.Forbidden, errors.QuotaExceeded):
                     await self._client.rename(source, wanted.path)
-                    moved = True
+                    moved = self.has_changed_files = True
         return moved
 
     async def _undelete_directories(self) -> bool:
@@ -188,7 +197,7 @@ class _Restorer:
         for wanted in self._plan.missing_directories:
             with suppress(*_PATH_ERRORS, errors.Pruned, errors.InvalidRequest, errors.QuotaExceeded):
                 await self._client.undelete(wanted.path, parents=True)
-                undeleted = True
+                undeleted = self.has_changed_files = True
         return undeleted
 
     async def _apply(self, steps: list[_Step]) -> None:
@@ -201,6 +210,7 @@ class _Restorer:
         transaction.operations += steps
         try:
             await self._client.commit(transaction)
+            self.has_changed_files = True
         except (*_PATH_ERRORS, errors.Forbidden, errors.QuotaExceeded) as error:
             if len(steps) > 1:
                 await self._commit(steps[: len(steps) // 2])

@@ -58,8 +58,11 @@ async def test_restore_works_at_the_quota_and_resumes_after_a_failure(fs: AsyncC
     await fs.remove(f"{folder}/c")
     await write_all(fs, folder, {"a": b"", "b": b"123456", "z": b"1234"})
     await fs.set_quota(folder, files_max=3, bytes_max=9)
-    with pytest.raises(QuotaExceeded, match=r"^the quota"):
+    with pytest.raises(
+        QuotaExceeded, match=rf"^the quota.* repeat it with revision {revision}.* before-restore-"
+    ) as caught:
         await fs.restore(folder, revision=revision)
+    assert caught.value.outcome == "unknown"
     await fs.set_quota(folder, files_max=3, bytes_max=10)
     assert (await fs.restore(folder, revision=revision)).restored == [f"{folder}/c"]
     assert await tree_of(fs, folder) == good
@@ -111,6 +114,8 @@ async def test_restore_without_a_state_to_restore_changes_nothing(fs: AsyncClien
     revision = await write_all(fs, folder, {"x": b""})
     with pytest.raises(NotFound, match="did not exist at revision"):
         await fs.restore(folder, revision=earlier)
+    with pytest.raises(InvalidRequest, match=f"revision.*{revision + 1000}"):
+        await fs.restore(folder, revision=revision + 1000)
     with pytest.raises(InvalidRequest, match="revision or at"):
         await fs.restore(folder)
     assert await fs.revision() == revision
