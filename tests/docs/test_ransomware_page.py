@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import re
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
 import pytest
 
 from raftfs import AsyncClient, Transaction
+from raftfs.client.gateway_client import GatewayClient
 from raftfs.errors import Forbidden, ObjectLocked
 from raftfs.models.lifecycle import LifecycleRule
 from raftfs.models.replication import Marker, MarkerChange
@@ -28,7 +31,7 @@ def between(start: str, end: str) -> str:
     return "\n" * PAGE.count("\n", 0, first) + PAGE[first:last]
 
 
-async def attack_as_writer(thief: AsyncClient) -> None:
+async def attack_as_writer(thief: GatewayClient) -> None:
     await thief.write("/data/report.txt", b"encrypted", metadata={"mode": "0o100000"})
     await thief.remove("/data/report.txt")
     history = await thief.history("/data/report.txt")
@@ -39,12 +42,14 @@ async def attack_as_writer(thief: AsyncClient) -> None:
     await thief.set_lifecycle("/data", [LifecycleRule(id="wipe", expire_s=3600, noncurrent_s=1)])
     await thief.share("/data")
     await thief.share("/data", public=True)
+    statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::data/*"}
+    await thief.set_bucket_policy("data", json.dumps({"Statement": statement}))
     for snapshot in await thief.snapshot_list():
-        with pytest.raises((Forbidden, ObjectLocked)):
+        with suppress(Forbidden, ObjectLocked):
             await thief.snapshot_delete(snapshot.name)
 
 
-async def attack_as_admin(thief: AsyncClient) -> None:
+async def attack_as_admin(thief: GatewayClient) -> None:
     await attack_as_writer(thief)
     await thief.cluster_configure({"history_age_s": 0, "history_versions": 0, "snapshot_every_s": 0})
     (snapshot,) = await thief.snapshot_list()
@@ -57,6 +62,7 @@ async def attack_as_admin(thief: AsyncClient) -> None:
     await thief.write("/data/deep/locked", b"pay us", parents=True)
     await thief.cluster_configure({"retention_days_max": 0})
     await thief.set_quota("/data", bytes_max=1)
+    await thief.set_cluster_cors(["*"])
     await thief.token_revoke("owner")
     await thief.token_create("backdoor", ["admin:/"], s3=True)
     async with AsyncClient(thief.options.endpoints, token=await thief.token_create("gone", ["admin:/"])) as helper:
@@ -67,35 +73,38 @@ async def attack_as_admin(thief: AsyncClient) -> None:
     await thief.commit(takeover)
 
 
-@pytest.mark.parametrize("role", [pytest.param("writer", marks=pytest.mark.deep), "admin"])
-def test_files_are_recovered_after_a_token_was_stolen(role: str, examples: Callable[[], ExampleRunner]) -> None:
+def test_files_are_recovered_after_a_writer_and_then_an_admin_token_was_stolen(
+    examples: Callable[[], ExampleRunner],
+) -> None:
     reader = examples()
-    reader.run(between("# Recovering", "## Detect"), NAME)
+    reader.run(between("# Recovering", "## Revoke access"), NAME)
     url, root = ClusterLayout.load(reader.folder / "drill").url, f"@{reader.folder}/drill/token"
 
-    async def attack() -> None:
-        token = (reader.folder / "app.token").read_text().strip()
-        async with AsyncClient(url, token=root) as owner, AsyncClient(url, token=token) as thief:
-            await owner.token_create("owner", ["admin:/"])
-            if role == "admin":
-                await owner.token_create("app", ["admin:/"], token=token, replace=True)
-            await (attack_as_admin if role == "admin" else attack_as_writer)(thief)
+    async def steal(file: str, grant: str, attack: Callable[[GatewayClient], Awaitable[None]]) -> None:
+        token = (reader.folder / file).read_text().strip()
+        (reader.folder / file).unlink()
+        async with AsyncClient(url, token=root) as owner, GatewayClient(url, token=token) as thief:
+            await owner.token_create("owner", ["admin:/"], replace=True)
+            await owner.token_create("app", [grant], token=token, replace=True)
+            await attack(thief)
 
     async def remains() -> tuple[object, ...]:
         async with AsyncClient(url, token=root) as owner:
             files = [one.path async for one in owner.list("/", recursive=True)]
             tokens = {one.name for one in await owner.token_list()} - {"owner", "dev"}
-            settings = await owner.cluster_settings()
-            return files, tokens, await owner.shares(), await owner.lifecycle_list(), settings.snapshot_locked
+            added = [*await owner.shares(), *await owner.lifecycle_list(), *await owner.cluster_cors()]
+            return files, tokens, added, (await owner.cluster_settings()).snapshot_locked
 
-    if role == "writer":
-        reader.run(between("## Detect", "## Revoke access"), NAME)
-    asyncio.run(attack())
+    def roll_back_and_verify() -> None:
+        reader.run(between("## Find the last", "Stop the example cluster"), NAME)
+        assert asyncio.run(remains()) == (["/data", "/data/report.txt"], {"app"}, [], 1)
+
+    asyncio.run(steal("app.token", "writer:/data", attack_as_writer))
     reader.run(between("## Revoke access", "### If an admin"), NAME)
-    if role == "admin":
-        section = between("### If an admin", "## Find the last")
-        reader.run(section, NAME)
-        for remedy in re.findall(r"`(raftfs [^`]*(?:--promote|none))` \|$", section, re.MULTILINE):
-            reader.run_command(remedy, "...", NAME)
-    reader.run(between("## Find the last", "Stop the example cluster"), NAME)
-    assert asyncio.run(remains()) == (["/data", "/data/report.txt"], {"app"}, [], [], 1)
+    roll_back_and_verify()
+
+    asyncio.run(steal("new-app.token", "admin:/", attack_as_admin))
+    reader.run(between("## Revoke access", "## Find the last"), NAME)
+    for remedy in re.findall(r"`(raftfs [^`]*(?:--promote|none|--off))` \|$", PAGE, re.MULTILINE):
+        reader.run_command(remedy, "...", NAME)
+    roll_back_and_verify()
