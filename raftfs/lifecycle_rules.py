@@ -4,6 +4,7 @@ reports it, so a change of behavior needs a new data format."""
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import Final, Protocol
 from urllib.parse import parse_qsl
 
@@ -37,8 +38,13 @@ def matches(rule: Rule, key: str, size: int, metadata: Mapping[str, str]) -> boo
         and key.startswith(rule.prefix)
         and (rule.larger_than is None or size > rule.larger_than)
         and (rule.smaller_than is None or size < rule.smaller_than)
-        and (not rule.tags or rule.tags.items() <= set(parse_qsl(metadata.get(_TAGS_KEY, ""), keep_blank_values=True)))
+        and (not rule.tags or rule.tags.items() <= _parse_tags(metadata.get(_TAGS_KEY, "")))
     )
+
+
+@lru_cache(maxsize=16)  # a file is matched against up to a thousand rules
+def _parse_tags(encoded: str) -> frozenset[tuple[str, str]]:
+    return frozenset(parse_qsl(encoded, keep_blank_values=True))
 
 
 def end_of_age_ms(age_s: int, written_ms: int) -> int:

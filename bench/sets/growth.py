@@ -25,7 +25,7 @@ def measure(run: Run) -> None:
         with cluster.client() as client:
             client.mkdir("/many")
         for previous, files in itertools.pairwise([0, *steps]):
-            fill(cluster, range(previous, files))
+            _fill(cluster, range(previous, files))
             column = f"{files:,} files"
             _measure_restarts(run, cluster, column)
             asyncio.run(_measure_requests(run, cluster, files, column))
@@ -39,7 +39,7 @@ def _content(number: int) -> bytes:
     return b"%0100d" % number
 
 
-def fill(cluster: LocalCluster, numbers: range) -> None:
+def _fill(cluster: LocalCluster, numbers: range) -> None:
     with cluster.client() as client:
         for start in range(0, len(numbers), _FILES_PER_TRANSACTION):
             with client.transaction() as transaction:

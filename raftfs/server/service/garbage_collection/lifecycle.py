@@ -26,7 +26,7 @@ T = TypeVar("T")
 
 @dataclass
 class _Pass:
-    """A pass in progress. ``after``: the last key that it has handled. ``totals``: by field of ``PassTotals``.
+    """A pass in progress. ``after``: the position that it has reached. ``totals``: by field of ``PassTotals``.
     ``blocked``: why some expired files could not be deleted. ``resume_s``: the monotonic end of a pause."""
 
     path: str
@@ -83,13 +83,13 @@ class LifecycleWorker:
             del one.totals["locked"]
             return
         self._passes.remove(one)
-        await self._proposer.propose(Expire(one.path, one.version, totals=PassTotals(**one.totals)))
+        await self._paced(self._proposer.propose(Expire(one.path, one.version, totals=PassTotals(**one.totals))))
 
     async def _delete_versions(self, one: _Pass, histories: list[str]) -> None:
         if histories:
             await self._retention.holds.update_hold_snapshots(will_prune=True)
         while histories:
-            command = Expire(one.path, one.version, histories=histories[: limits.LIFECYCLE_BATCH_PATHS_MAX])
+            command = Expire(one.path, one.version, histories=histories[: limits.LIFECYCLE_BATCH_HISTORIES_MAX])
             result = await self._paced(self._proposer.propose(command))
             one.totals.update(
                 versions=len(result.operations), version_bytes=sum(each.size for each in result.operations)
@@ -97,8 +97,8 @@ class LifecycleWorker:
             histories = histories[result.pruned :]
 
     async def _expire_files(self, one: _Pass, files: list[SourceFile]) -> None:
-        for first in range(0, len(files), limits.LIFECYCLE_BATCH_PATHS_MAX):
-            command = Expire(one.path, one.version, files[first : first + limits.LIFECYCLE_BATCH_PATHS_MAX])
+        for first in range(0, len(files), limits.LIFECYCLE_BATCH_FILES_MAX):
+            command = Expire(one.path, one.version, files[first : first + limits.LIFECYCLE_BATCH_FILES_MAX])
             try:
                 result = await self._paced(self._proposer.propose(command))
             except (StorageFull, Overloaded) as error:  # continue with the versions, whose deletion frees space

@@ -4,17 +4,16 @@ age, because every write would pay for it."""
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from raftfs import limits, paths
 from raftfs.errors import InvalidRequest
 from raftfs.server.state.commands import SourceFile
 from raftfs.server.state.lifecycle.ages import last_undated_revision
+from raftfs.server.state.lifecycle.candidates import CandidateWalk
 from raftfs.server.state.lifecycle.selection import Selection
 from raftfs.server.state.lifecycle.table import check_rules, load_lifecycle
 from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule
-from raftfs.server.state.queries.key_history import walk_historical_keys
 from raftfs.server.state.rejections import Rejected
 from raftfs.server.state.storage.schema import load_meta
 from raftfs.server.state.storage.steady_time import load_steady_ms
@@ -22,8 +21,8 @@ from raftfs.server.state.storage.steady_time import load_steady_ms
 
 @dataclass
 class DuePage:
-    """The ``files`` that have expired, and the paths whose ``histories`` have something to delete. ``next``: the key
-    after which the next page starts; None at the end."""
+    """The ``files`` that have expired, and the paths whose ``histories`` have something to delete. ``next``: the
+    position (see ``candidates``) after which the next page starts; None at the end."""
 
     files: list[SourceFile] = field(default_factory=list)
     file_bytes: int = 0
@@ -53,41 +52,29 @@ def scan_proposed_rules(
 
 
 def _scan(db: sqlite3.Connection, lifecycle: Lifecycle, after: str, now_ms: int) -> DuePage:
-    meta, page, scanned = load_meta(db), DuePage(), 0
+    meta, page, examined, scanned = load_meta(db), DuePage(), 0, 0
     meta.clock_ms, meta.steady_ms = now_ms, load_steady_ms(db, now_ms, meta.rules)
     selection = Selection(db, lifecycle, meta)
-    for number, key in enumerate(_keys(db, lifecycle.path, lifecycle.rules, after)):
-        if number >= limits.LIFECYCLE_PAGE_FILES_MAX or scanned >= limits.LIFECYCLE_PAGE_ROWS_MAX:
+    for step in CandidateWalk(db, lifecycle, selection, limits.LIFECYCLE_WINDOW_ROWS).steps(after):
+        if examined >= limits.LIFECYCLE_PAGE_FILES_MAX or scanned >= limits.LIFECYCLE_PAGE_ROWS_MAX:
             page.next = after
             break
-        after, path = key, paths.join(lifecycle.path, key)
-        if key.endswith("/") or len(path.encode()) > meta.rules.path_bytes_max:  # no command can name such a file
+        after, path = step.position, paths.join(lifecycle.path, step.position)
+        scanned += step.rows
+        if step.current is None and not step.has_history:
             continue
-        due = selection.examine_history(path)
-        scanned += due.scanned
-        page.locked += due.locked
-        if due.current is not None and selection.is_file_due(path, due.current):
-            page.files.append(SourceFile(path, due.current.rev_from))
-            page.file_bytes += due.current.size
-        if due.versions or due.markers:
-            page.histories.append(path)
-            page.versions += len(due.versions)
-            page.version_bytes += sum(span.version.size for span in due.versions)
+        examined += 1
+        if len(path.encode()) > meta.rules.path_bytes_max:  # no command can name such a file
+            continue
+        if step.current is not None and selection.is_file_due(path, step.current, step.arrived):
+            page.files.append(SourceFile(path, step.current.rev_from))
+            page.file_bytes += step.current.size
+        if step.has_history:
+            due = selection.examine_history(path)
+            scanned += due.scanned
+            page.locked += due.locked
+            if due.versions or due.markers:
+                page.histories.append(path)
+                page.versions += len(due.versions)
+                page.version_bytes += sum(span.version.size for span in due.versions)
     return page
-
-
-def _keys(db: sqlite3.Connection, path: str, rules: Sequence[LifecycleRule], after: str) -> Iterator[str]:
-    """Yield the present and past keys after ``after`` that have the prefix of an enabled rule, in order."""
-    last = None
-    for prefix in sorted({rule.prefix for rule in rules if rule.enabled}):
-        if last is not None and prefix.startswith(last):
-            continue
-        last = prefix
-        if after > prefix and not after.startswith(prefix):
-            continue
-        directory, slash, name = prefix.rpartition("/")
-        base = directory + slash
-        if base != "/":
-            top = paths.join(path, directory) if directory else path
-            start = after[len(base) :] if after.startswith(prefix) else ""
-            yield from (base + key for key, _ in walk_historical_keys(db, top, name, start))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 from bisect import bisect_left
+from collections.abc import Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
@@ -17,7 +18,7 @@ from raftfs.server.state.queries.removed_names import find_removed_name
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.locked_versions import has_locked_versions, is_version_locked, origin_of
 from raftfs.server.state.storage.namespace import VersionRow
-from raftfs.server.state.storage.schema import ROOT_INODE, StateMeta
+from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE, StateMeta
 
 _VERSIONING_KEY: Final = "s3:versioning"
 
@@ -26,7 +27,6 @@ class DueHistory(NamedTuple):
     """The ``versions`` of a path that are due, oldest first, and the revisions of the delete ``markers`` that are due
     once those are deleted. ``locked``: the versions that object lock retains. ``scanned``: the rows read."""
 
-    current: VersionRow | None
     versions: list[VersionSpan]
     markers: list[int]
     locked: int
@@ -39,18 +39,37 @@ class Selection:
     def __init__(self, db: sqlite3.Connection, lifecycle: Lifecycle, meta: StateMeta) -> None:
         self._db, self._lifecycle, self._meta, self._bounds = db, lifecycle, meta, meta.rules
         self._ages, self._history = Ages(db, meta.clock_ms), PathHistory(db, meta.revision)
-        self._has_locks = has_locked_versions(db)
+        self.has_locks = has_locked_versions(db)
         self._snapshots = [row[0] for row in db.execute("SELECT revision FROM snapshot ORDER BY revision")]
         stored = load_standby_marker(db)
         self._standby = stored.marker if stored and are_standby_paths_read_only(db, stored.marker) else None
         self._versioned: dict[str, bool] = {}
 
-    def is_file_due(self, path: str, version: VersionRow) -> bool:
-        """Return True if the current file at a path has expired."""
+    def latest_due_times(self, rules: Sequence[LifecycleRule]) -> tuple[int, int]:
+        """Return two bounds: ``rules`` expire no file written after the first time, and delete no version that ended
+        after the second. A pass skips everything newer, so these must cover all conditions below."""
+        now_ms, written_ms, ended_ms = self._meta.clock_ms, -1, -1
+        for rule in rules:
+            if rule.expire_at_ms is not None and rule.expire_at_ms <= now_ms:
+                written_ms = INTEGER_MAX
+            elif rule.expire_s is not None:
+                written_ms = max(written_ms, now_ms - rule.expire_s * 1000)
+            if rule.noncurrent_s is not None or rule.noncurrent_keep:
+                ended_ms = max(ended_ms, now_ms - (rule.noncurrent_s or 0) * 1000)
+            elif rule.expire_s is not None or rule.expire_at_ms is not None:
+                ended_ms = max(ended_ms, now_ms - self._bounds.lifecycle_expired_history_s * 1000)
+        return written_ms, ended_ms
+
+    def may_delete_markers(self, directory: str, rules: Sequence[LifecycleRule]) -> bool:
+        return any(rule.expire_delete_markers for rule in rules) or self._is_versioned(directory)
+
+    def is_file_due(self, path: str, version: VersionRow, arrived: int | None = None) -> bool:
+        """Return True if the current file at a path has expired. ``arrived``: its ``arrival_revision``, if known."""
         rules = [rule for rule in self._matching_rules(path, version) if self._has_expired(rule, version.modified_ms)]
         if not rules or self.is_replicated(path):
             return False
-        arrived = arrival_revision(self._db, path) or 0
+        if arrived is None:
+            arrived = arrival_revision(self._db, path) or 0
         if arrived <= max(origin_of(version), self._lifecycle.dated_after):
             return True
         arrived_ms = self._ages.time_of_revision(arrived)
@@ -62,7 +81,7 @@ class Selection:
     def examine_history(self, path: str) -> DueHistory:
         rows = list(islice(self._history.iter_versions_and_deletions(path), self._bounds.undelete_rows_max))
         items = [one for one in rows if isinstance(one, Removal) or (isinstance(one, VersionSpan) and one.is_file)]
-        current, versions, markers, locked = None, list[VersionSpan](), list[int](), 0
+        versions, markers, locked = list[VersionSpan](), list[int](), 0
         ranks = dict[int, int]()  # revision of a content → 0 if it is current, 1 for the newest noncurrent one, ...
         newest = dict[int, VersionRow]()  # revision of a content → its last row, whose tags S3 shows
         noncurrent = 0
@@ -73,7 +92,7 @@ class Selection:
             written = origin_of(one.version)
             newest.setdefault(written, one.version)
             if one.until is None:
-                current, ranks[written] = one.version, 0
+                ranks[written] = 0
                 continue
             if written not in ranks:
                 ranks[written] = noncurrent = noncurrent + 1
@@ -88,7 +107,7 @@ class Selection:
             markers.clear()
         elif markers:
             markers = self._due_markers(path, markers, items[0])
-        return DueHistory(current, versions[::-1], markers, locked, len(rows))
+        return DueHistory(versions[::-1], markers, locked, len(rows))
 
     def _matching_rules(self, path: str, version: VersionRow) -> list[LifecycleRule]:
         if path == self._lifecycle.path or not paths.is_inside(path, self._lifecycle.path):
@@ -132,7 +151,7 @@ class Selection:
         return find_removed_name(self._db, path, span.until) is not None if row[0] is None else row[0] == span.until
 
     def _is_locked(self, path: str, origin: int) -> bool:
-        return self._has_locks and is_version_locked(self._db, path, origin, self._meta.clock_ms, self._meta.steady_ms)
+        return self.has_locks and is_version_locked(self._db, path, origin, self._meta.clock_ms, self._meta.steady_ms)
 
     def _due_markers(self, path: str, markers: list[int], newest: Removal | VersionSpan) -> list[int]:
         """Choose among delete markers that hide no version. Only S3 shows them, so outside versioned buckets they are
