@@ -6,7 +6,7 @@ import re
 from typing import Final
 
 _BYTES_BY_UNIT: Final = {"": 1, "K": 1024, "M": 1024**2, "G": 1024**3, "T": 1024**4}
-_SECONDS_BY_UNIT: Final = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 7 * 86_400}
+_SECONDS_BY_UNIT: Final = {"s": 1, "m": 60, "min": 60, "h": 3600, "d": 86_400, "w": 7 * 86_400}
 
 
 def parse_size(text: str) -> int | None:
@@ -17,11 +17,17 @@ def parse_size(text: str) -> int | None:
 
 def parse_duration(text: str, unit: str = "") -> int | None:
     """Parse a duration such as ``12h`` into seconds, or return None. A bare number requires a default ``unit``."""
-    found = re.fullmatch(r"([0-9]{1,9})([smhdw]?)", text)
+    found = re.fullmatch(r"([0-9]{1,9})(min|[smhdw]?)", text)
     return None if found is None or not (found[2] or unit) else int(found[1]) * _SECONDS_BY_UNIT[found[2] or unit]
 
 
-def format_duration(seconds: int) -> str:
-    """Return the exact duration as ``parse_duration`` accepts it, in days at most."""
-    unit = next(unit for unit in "dhms" if seconds % _SECONDS_BY_UNIT[unit] == 0)
+def parse_rule_age(text: str) -> int | None:
+    """Like ``parse_duration``, but minutes must be written ``min``. Someone who means months by ``6m`` would otherwise
+    delete nearly all files."""
+    return None if text.endswith("m") else parse_duration(text)
+
+
+def format_rule_age(seconds: int) -> str:
+    """Return the exact age as ``parse_rule_age`` accepts it, in days at most."""
+    unit = next(unit for unit in ("d", "h", "min", "s") if seconds % _SECONDS_BY_UNIT[unit] == 0)
     return f"{seconds // _SECONDS_BY_UNIT[unit]}{unit}"

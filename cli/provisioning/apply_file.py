@@ -21,7 +21,7 @@ from raftfs.models.object_lock import ObjectLockConfigRequest
 from raftfs.net.tokens import CHOSEN_S3_SECRET, CHOSEN_S3_SECRET_RULE, read_secret_file
 from raftfs.s3.cors import CorsRule
 from raftfs.s3.protocol.request import is_bucket_name
-from raftfs_cli.arguments.amounts import parse_duration, parse_size
+from raftfs_cli.arguments.amounts import parse_duration, parse_rule_age, parse_size
 
 KEY_ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")
 KEY_ID_RULE: Final = "must be 1 to 63 letters, digits, '.', '_', '@' or '-', starting with a letter or digit"
@@ -38,6 +38,7 @@ def _amount(parse: Callable[[str], int | None], expected: str) -> Callable[[obje
 
 
 _parse_age = _amount(parse_duration, 'a duration with a unit, such as "12h" or "7d"')
+_parse_rule_age = _amount(parse_rule_age, 'a duration with a unit, such as "90min", "12h" or "180d"')
 _parse_size = _amount(parse_size, 'a number or a size such as "500M" or "10G"')
 
 
@@ -72,7 +73,7 @@ def _require_unique(what: str, names: Iterable[str]) -> None:
             raise ValueError(f"{what} {name} is listed more than once")
 
 
-_Age = Annotated[int, Field(ge=1, le=limits.LIFECYCLE_AGE_S_MAX), BeforeValidator(_parse_age)]
+_Age = Annotated[int, Field(ge=1, le=limits.LIFECYCLE_AGE_S_MAX), BeforeValidator(_parse_rule_age)]
 _Bounded = Annotated[int, Field(le=limits.QUOTA_BYTES_MAX)]
 _Size = Annotated[_Bounded, BeforeValidator(_parse_size)]
 _Limit = Annotated[_Bounded | None, BeforeValidator(_parse_limit)]

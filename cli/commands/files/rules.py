@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from raftfs import limits
-from raftfs.errors import NotFound, PreconditionFailed, RaftfsError
+from raftfs.errors import AlreadyExists, NotFound, PreconditionFailed, RaftfsError
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection, store_paths
-from raftfs_cli.arguments.amounts import format_duration, parse_duration, parse_size
+from raftfs_cli.arguments.amounts import format_rule_age, parse_rule_age, parse_size
 from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
@@ -42,8 +42,9 @@ def set_rule(
         typer.Option(metavar="N", min=1, help="Keep a file's N newest old versions, and delete only older ones."),
     ] = None,
     prefix: Annotated[
-        str, typer.Option(metavar="TEXT", help="Apply only to paths that start with TEXT, relative to the directory.")
-    ] = "",
+        str | None,
+        typer.Option(metavar="TEXT", help="Apply only to paths that start with TEXT, relative to the directory."),
+    ] = None,
     larger_than: Annotated[str | None, typer.Option(metavar="SIZE", help="Apply only to larger files.")] = None,
     smaller_than: Annotated[str | None, typer.Option(metavar="SIZE", help="Apply only to smaller files.")] = None,
     id_: Annotated[
@@ -51,7 +52,8 @@ def set_rule(
     ] = None,
     dry_run: _DryRun = False,
 ) -> None:
-    """Add a lifecycle rule to a directory, or replace the rule with the same id. It also applies to existing files.
+    """Add a lifecycle rule to a directory, or replace the rule with the same id and filter. It also applies to existing
+    files.
 
     Without --history, an expired file can be restored with `raftfs undelete` for one day.
     """
@@ -60,6 +62,9 @@ def set_rule(
 
     if (expire, history, keep) == (None, None, None):
         raise typer.BadParameter("specify at least one of --expire, --history and --keep")
+    if "" in (path, prefix):  # an unset shell variable must not select all files
+        raise typer.BadParameter("the path and --prefix must not be empty; for all files, use / or omit --prefix")
+    prefix = prefix or ""
     if prefix.startswith("/") or "*" in prefix:
         raise typer.BadParameter("must be relative to the directory and have no wildcards: app/", param_hint="--prefix")
     rule = build_model(
@@ -68,6 +73,8 @@ def set_rule(
         noncurrent_keep=keep or 0, larger_than=_parse_size(larger_than, "--larger-than"),
         smaller_than=_parse_size(smaller_than, "--smaller-than"),
     )  # fmt: skip
+    if rule.smaller_than is not None and rule.smaller_than <= (rule.larger_than or 0):
+        raise typer.BadParameter("must be greater than --larger-than and 0", param_hint="--smaller-than")
     if dry_run:
         found = connection.run_with_client(lambda client: client.lifecycle_preview(path, [rule]))
         output.result(found, f"This rule would now delete {_amounts(found)}", *(f"  {one}" for one in found.examples))
@@ -76,7 +83,9 @@ def set_rule(
     async def work(client: AsyncClient) -> Lifecycle:
         while True:
             present = await client.lifecycle(path)
-            rules = {one.id: one for one in present.rules} | {rule.id: rule}
+            rules = {one.id: one for one in present.rules}
+            _require_same_filter(rules.get(rule.id, rule), rule)
+            rules[rule.id] = rule
             with suppress(PreconditionFailed):
                 return await client.set_lifecycle(path, list(rules.values()), if_version=present.version)
 
@@ -131,11 +140,21 @@ def remove_rule(
     output.result({"removed": ids, "dry_run": dry_run}, *(f"{verb} rule {one} from {path}" for one in ids))
 
 
+def _require_same_filter(old: LifecycleRule, new: LifecycleRule) -> None:
+    """Someone who only wants to change a rule's age must not extend the rule to other files by omitting its filter."""
+    fields = {"prefix", "larger_than", "smaller_than", "tags"}
+    if old.model_dump(include=fields) != new.model_dump(include=fields):
+        raise AlreadyExists(
+            f"rule {old.id!r} has another filter ({_filter(old)}): repeat that filter, choose another --id, or remove "
+            "the rule first"
+        )
+
+
 def _parse_age(text: str | None, option: str) -> int | None:
     if text is None:
         return None
-    if not (found := parse_duration(text)) or found > limits.LIFECYCLE_AGE_S_MAX:
-        raise typer.BadParameter(f"{text!r} is not an age such as 90m, 12h or 7d", param_hint=option)
+    if not (found := parse_rule_age(text)) or found > limits.LIFECYCLE_AGE_S_MAX:
+        raise typer.BadParameter(f"{text!r} is not an age such as 90min, 12h, 7d or 180d", param_hint=option)
     return found
 
 
@@ -163,14 +182,14 @@ def _filter(rule: LifecycleRule) -> str:
 
 
 def _expiration(rule: LifecycleRule) -> str:
-    parts = [] if rule.expire_s is None else [format_duration(rule.expire_s)]
+    parts = [] if rule.expire_s is None else [format_rule_age(rule.expire_s)]
     if rule.expire_at_ms is not None:
         parts.append(f"from {datetime.fromtimestamp(rule.expire_at_ms / 1000, UTC):%Y-%m-%d %H:%M} UTC")
     return ", ".join(parts) or "never"
 
 
 def _history(rule: LifecycleRule) -> str:
-    parts = [] if rule.noncurrent_s is None else [format_duration(rule.noncurrent_s)]
+    parts = [] if rule.noncurrent_s is None else [format_rule_age(rule.noncurrent_s)]
     return ", ".join(parts + [f"keep {rule.noncurrent_keep}"] * bool(rule.noncurrent_keep)) or "default"
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import Annotated
 
@@ -57,6 +58,8 @@ def serve(
             from raftfs_cli.provisioning.standalone import StandaloneServer, StoreDirectory
 
     options = ["--listen", s3_listen, "--log-format", log_format, *["--insecure"] * insecure, *(gateway_options or [])]
+    if day := os.environ.get("RAFTFS_S3_LIFECYCLE_DAY"):  # the gateway does not inherit raftfs's variables
+        options.insert(0, f"--lifecycle-day={day}")
     _check_address("--s3-listen", s3_listen, insecure or any(word.startswith("--tls-cert") for word in options))
     directory = StoreDirectory(dir.absolute())
     if config is None:

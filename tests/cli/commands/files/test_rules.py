@@ -1,11 +1,21 @@
-"""``raftfs rule`` on a cluster of real processes with default settings."""
+"""``raftfs rule``, on clusters with default settings."""
 
 from __future__ import annotations
 
+import asyncio
 import json
+import re
 import time
+from pathlib import Path
 
+import pytest
+
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.server.state import CommitFile, Envelope, encode
+from raftfs.server.state.commands import SetLifecycle
+from raftfs.server.state.lifecycle_records import LifecycleRule
 from raftfs.testing import LocalCluster
+from raftfs_cli.main import run
 from tests.cli.conftest import Raftfs
 
 
@@ -32,11 +42,33 @@ def test_rule_expires_files_and_reports_its_pass(cluster: LocalCluster, raftfs: 
     assert raftfs("rule", "remove", "/logs").code == 3
 
 
+def test_changing_an_age_does_not_drop_the_filter(raftfs: Raftfs) -> None:
+    assert raftfs("mkdir", "/mixed").code == 0
+    change = ("rule", "set", "/mixed", "--id", "tmp", "--expire")
+    assert raftfs(*change, "1d", "--prefix", "tmp/").code == 0
+    assert "has another filter (tmp/*)" in raftfs(*change, "2d").err
+    assert raftfs(*change, "90min", "--prefix", "tmp/").out.split()[-3:] == ["tmp/*", "90min", "default"]
+    assert raftfs("rule", "remove", "/mixed").code == 0
+
+
+async def test_list_counts_what_is_overdue(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    async with InProcessCluster(tmp_path, nodes=1) as cluster:
+        for command in (CommitFile("/a", 2, data=b"12"), SetLifecycle("/", [LifecycleRule("r", expire_s=1000)])):
+            entry = encode(Envelope(command, int(time.time() - 1800) * 1000))
+            await cluster.nodes["n1"].consensus.propose(entry, timeout_s=60)
+        assert await asyncio.to_thread(run, ["--endpoint", cluster.urls[0], "rule", "list"]) == 0
+    assert re.search(r"OVERDUE by 0:\d\d:\d\d, with 1 file \(2 B\) and 0 old", capfd.readouterr().out)
+
+
 def test_invalid_arguments_set_no_rule(raftfs: Raftfs) -> None:
     for words, hint in (
         (("/",), "--expire"),
         (("/", "--expire", "7"), "7d"),
         (("/", "--expire", "0d"), "7d"),
+        (("/", "--history", "6m"), "90min"),
+        (("", "--expire", "7d"), "empty"),
+        (("/", "--expire", "7d", "--prefix", ""), "empty"),
+        (("/", "--expire", "7d", "--smaller-than", "0"), "greater"),
         (("/", "--expire", "7d", "--prefix", "/logs"), "relative"),
         (("/", "--expire", "7d", "--prefix", "*.log"), "wildcards"),
         (("/", "--history", "90d"), "history_age_s=7776000"),

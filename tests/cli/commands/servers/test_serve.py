@@ -81,8 +81,9 @@ def bucket_names(s3: Any) -> list[str]:
 
 @pytest.mark.cluster
 def test_store_follows_its_environment_across_restarts(start: Callable[..., Store], tmp_path: Path) -> None:
-    store = start(tmp_path)
+    store = start(tmp_path, RAFTFS_S3_LIFECYCLE_DAY="10")
     assert bucket_names(store.s3()) == ["logs", "uploads"]
+    assert "a day in lifecycle rules lasts only 10 seconds" in store.log.read_text()
     store.s3().put_object(Bucket="uploads", Key="a", Body=b"kept")
     with Client(store.url) as anonymous, pytest.raises(errors.Unauthorized):
         anonymous.read("/uploads/a")
