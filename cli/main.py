@@ -23,6 +23,10 @@ def main() -> None:
         from raftfs_cli import unmount
 
         sys.exit(unmount.run(sys.argv[1:]))
+    if sys.argv[1:] == ["container"]:  # the image's CMD
+        from raftfs_cli.process import container
+
+        container.exec_default_command()
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors="backslashreplace")  # escape names that the terminal cannot display

@@ -7,7 +7,6 @@ x-server: &server
   build:
     context: ../..
     dockerfile: deploy/containers/Containerfile
-  command: ["node", "run", "--config", "/etc/raftfs/node.toml"]
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -72,10 +71,11 @@ services:
       - ./certs/frontend.crt:/etc/raftfs/tls/frontend.crt:ro
       - ./certs/frontend.key:/etc/raftfs/tls/frontend.key:ro
 
-  # Creates the buckets and keys of store.toml, and exits.
+  # Creates the buckets and keys of store.toml, and exits:
+  #   docker compose run --rm apply
   apply:
     <<: *server
-    profiles: [s3]
+    profiles: [apply]
     command: ["apply", "/etc/raftfs/store.toml", "--wait=300"]
     environment:
       <<: *health
@@ -94,9 +94,6 @@ services:
   s3:
     <<: *server
     profiles: [s3]
-    depends_on:
-      apply:
-        condition: service_completed_successfully
     command:
       - s3
       - run

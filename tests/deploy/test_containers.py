@@ -19,6 +19,7 @@ from raftfs.config import FrontendConfig, MemberConfig, NodeConfig
 from raftfs.net.addresses import split_address
 from raftfs.server.node import Node
 from raftfs.testing.processes import raftfs_environment
+from raftfs_cli.process import container
 from raftfs_cli.provisioning.apply_file import load_apply_file
 from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.support.ports import free_address
@@ -94,12 +95,31 @@ def test_s3_service_mounts_the_files_that_its_command_needs() -> None:
     assert subprocess.run([sys.executable, "-m", "raftfs_cli", *run], capture_output=True, check=False).returncode == 0
 
 
-def test_apply_service_has_a_valid_file_and_precedes_the_gateway(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_apply_service_has_a_valid_file(monkeypatch: pytest.MonkeyPatch) -> None:
     service = COMPOSE["services"]["apply"]
     for name in service["environment"]:
         monkeypatch.setenv(name, "a value of this variable")
     assert load_apply_file(CONTAINERS_DIR / read_only_mounts("apply")[service["command"][1]]).keys
-    assert COMPOSE["services"]["s3"]["depends_on"] == {"apply": {"condition": "service_completed_successfully"}}
+
+
+@pytest.mark.parametrize(
+    ("variables", "has_node_config", "command", "url"),
+    [
+        ({}, True, "node", ":7401/livez"),
+        ({}, False, "serve", ":7401/livez"),  # only a container with its own command runs without both
+        ({"RAFTFS_S3_KEY": "app"}, True, "node", ":7401/livez"),
+        ({"RAFTFS_S3_KEY": "app"}, False, "serve", ":7410/readyz"),
+        ({"RAFTFS_APPLY": "store.toml"}, False, "serve", ":7410/readyz"),
+        ({"RAFTFS_NODE_CONFIG": container.NODE_CONFIG}, True, "serve", ":7410/readyz"),
+        ({"RAFTFS_S3_KEY": "app", "RAFTFS_HEALTH_URL": "http://127.0.0.1:9000/a"}, False, "serve", ":9000/a"),
+    ],
+)
+def test_configuration_selects_the_default_command_and_the_health_url(
+    variables: dict[str, str], has_node_config: bool, command: str, url: str
+) -> None:
+    variables = dict(re.findall(r"(RAFTFS_HEALTH_URL)=(\S+)", CONTAINERFILE)) | variables
+    assert container.default_command(variables, has_node_config=has_node_config)[0] == command
+    assert container.health_url(variables, has_node_config=has_node_config) == f"http://127.0.0.1{url}"
 
 
 def test_image_copies_exactly_the_files_that_a_wheel_needs() -> None:

@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 
 import pytest
+import yaml
 
 from tests.deploy.harness.image import CONTAINERS_DIR, MACHINE_BY_SERVICE, ComposeProject, build
 from tests.deploy.harness.wheels import ROOT
@@ -24,6 +25,11 @@ PUT_OBJECT = (
     "import boto3; boto3.client('s3', endpoint_url='http://127.0.0.1:7410', aws_access_key_id='my_app', "
     "aws_secret_access_key='{0}').put_object(Bucket='uploads', Key='{0}', Body=b'kept')"
 )
+PLAIN_NODE = """id = "n1"
+cluster_id = "plain"
+data_dir = "/var/lib/raftfs"
+members = [{ id = "n1", peer = "127.0.0.1:7411", url = "http://127.0.0.1:7401" }]
+"""
 
 
 def test_compose_services_retain_a_file_across_a_restart(fleet, tmp_path):
@@ -35,6 +41,11 @@ def test_compose_services_retain_a_file_across_a_restart(fleet, tmp_path):
     folder = tmp_path / "containers"
     shutil.copytree(CONTAINERS_DIR, folder)
     check_single_container(fleet, image, folder)
+    # The mount point of node.toml stays in the image, so the containers without that file come first.
+    check_node_without_variables(
+        image, folder, "/etc/raftfs/own.toml", command=["node", "run", "-c", "/etc/raftfs/own.toml"]
+    )
+    check_node_without_variables(image, folder, "/etc/raftfs/node.toml")
     check_three_nodes(fleet, image, folder)
 
 
@@ -49,6 +60,20 @@ def check_single_container(fleet, image, folder):
             subprocess.run([*on_host, sys.executable, "-c", PUT_OBJECT.format(secret)], check=True)
             assert project.execute("raftfs", "raftfs", "--token", "@token", "cat", "/uploads/first-secret") == "kept"
             assert project.down() == {"raftfs": 0}
+    finally:
+        project.down()
+
+
+def check_node_without_variables(image, folder, config, **service):
+    """The image's default health URL is that of a node, with the default command and with any other."""
+    (folder / "plain.toml").write_text(PLAIN_NODE)
+    service |= {"environment": {}, "volumes": ["plain:/var/lib/raftfs", f"./plain.toml:{config}:ro"]}
+    (folder / "plain.yaml").write_text(yaml.safe_dump({"services": {"n1": service}}))
+    project = ComposeProject(image, folder, "plain.yaml")
+    try:
+        project.up()
+        wait_until_healthy(project, image)
+        assert project.down() == {"n1": 0}
     finally:
         project.down()
 
