@@ -19,7 +19,7 @@ from raftfs.client import AsyncClient
 from raftfs.client.options import Options, create_client_ignoring_env
 from raftfs.config import NodeConfig
 from raftfs.disk import fsync
-from raftfs.errors import ConfigError, NotFound, RaftfsError
+from raftfs.errors import ConfigError, RaftfsError
 from raftfs.net.addresses import in_the_clear, split_address
 from raftfs.net.tokens import digest_of, make_token, read_token
 from raftfs.server.node import Node
@@ -50,7 +50,7 @@ class StoreDirectory:
 
     @property
     def key_id_file(self) -> Path:
-        """Holds the ID of the key that was last created from the environment."""
+        """Holds the ID of the key from the environment, if any."""
         return self.path / "s3-key-id"
 
     def load_or_create_root_token(self) -> str:
@@ -58,6 +58,11 @@ class StoreDirectory:
         if (self.path / "node.json").exists():
             raise ConfigError(
                 f"{self.path} is the data_dir of a node: start it with `raftfs node run`, or choose another --dir"
+            )
+        if (self.path / ".minio.sys").exists():
+            raise ConfigError(
+                f"{self.path} holds MinIO's data, which raftfs cannot read: use a new directory or volume, and copy "
+                "the objects with `mc mirror`"
             )
         if not self.token_file.exists():
             fsync.make_directory(self.path)
@@ -166,8 +171,8 @@ class StandaloneServer:
         while True:
             try:
                 await self._register_addresses(client)
-                await Reconciler(client, _log_change).apply(self._wanted)
-                return await self._revoke_previous_key(client)
+                await self._revoke_previous_key(client)
+                return await Reconciler(client, _log_change).apply(self._wanted)
             except ConfigError:
                 raise
             except TEMPORARY_ERRORS as error:
@@ -186,19 +191,17 @@ class StandaloneServer:
             await client.cluster_move(me.id, me.peer, me.url)
 
     async def _revoke_previous_key(self, client: AsyncClient) -> None:
-        """Someone who changes the key ID in the environment expects the old key to stop working."""
-        file = self._directory.key_id_file
-        previous = file.read_text() if file.exists() else None
-        if previous == self._key_id:
+        """Someone who changes the key ID in the environment expects the old key to stop working, even if the rest of
+        the set-up fails. An ID is recorded before its key is created, so that a crash cannot leave a key behind."""
+        file, current = self._directory.key_id_file, self._key_id or ""
+        previous = file.read_text() if file.exists() else ""
+        if previous == current:
             return
-        if previous and all(key.id != previous for key in self._wanted.keys):
-            with suppress(NotFound):
-                await client.token_revoke(previous)
-                _log_change(Change(f"key {previous}", "revoke"))
-        if self._key_id is None:
-            file.unlink()
-        else:
-            fsync.write_durably(file, self._key_id.encode())
+        is_wanted = any(key.id == previous for key in self._wanted.keys)
+        if not is_wanted and any(token.s3 and token.name == previous for token in await client.token_list()):
+            await client.token_revoke(previous)
+            _log_change(Change(f"key {previous}", "revoke"))
+        fsync.write_durably(file, current.encode())
 
     def _signal_gateway(self, number: int) -> None:
         if self._gateway is not None and self._gateway.returncode is None:

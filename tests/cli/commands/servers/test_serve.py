@@ -23,6 +23,7 @@ from raftfs.testing.ports import free_ports, is_port_free
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.main import run
 from raftfs_cli.provisioning.environment import load_desired_state
+from raftfs_cli.provisioning.standalone import StoreDirectory
 from raftfs_cli.terminal import exit_codes
 from tests.docs.conftest import code_blocks
 from tests.support.clusters import WAIT_S_MAX, wait_until
@@ -89,8 +90,9 @@ def test_store_follows_its_environment_across_restarts(start: Callable[..., Stor
         anonymous.read("/uploads/a")
     with Client(store.url, token=store.token) as fs:
         fs.write("/new", b"a file with the name of the next bucket")
-    assert store.stop() == 0
-    assert is_port_free(store.s3_port)
+    assert [path for path in (tmp_path / "store").iterdir() if path.stat().st_mode & 0o077] == []
+    store.process.kill()
+    wait_until("the gateway exits with its parent", lambda: is_port_free(store.s3_port))
 
     (tmp_path / "secret").write_text("second secret\n")
     changed = {"RAFTFS_S3_KEY": "other", "RAFTFS_S3_SECRET": "", "RAFTFS_S3_SECRET_FILE": "secret"}
@@ -98,6 +100,7 @@ def test_store_follows_its_environment_across_restarts(start: Callable[..., Stor
     wait_until("the set-up fails", lambda: "/new: a file has this path" in store.log.read_text())
     assert not store.is_healthy()
     with Client(store.url, token=store.token) as fs:
+        assert fs.token_list() == [], "the previous key is revoked although the set-up fails"
         fs.remove("/new")
         assert [member.url for member in fs.cluster_status().members] == [store.url]
     s3 = store.s3("other", "second secret")
@@ -113,7 +116,7 @@ def test_store_follows_its_environment_across_restarts(start: Callable[..., Stor
     assert "the S3 gateway was killed by signal 9" in store.log.read_text()
 
 
-@pytest.mark.cluster
+@pytest.mark.deep
 def test_store_grows_to_three_nodes_as_the_manual_says(
     start: Callable[..., Store], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -143,6 +146,7 @@ def test_store_grows_to_three_nodes_as_the_manual_says(
         own = config.replace("n1", folder.name, 1).replace("certs/n1", f"certs/{folder.name}")
         (folder / "node.toml").write_text(own)
     assert alone.stop() == 0
+    assert is_port_free(alone.s3_port)
     stores = [start(folder, *serve.split()[3:]) for folder in folders]
     wait_until("the first node serves S3 again", stores[0].is_healthy)
     follow(add)
@@ -150,7 +154,6 @@ def test_store_grows_to_three_nodes_as_the_manual_says(
     stores[0].process.kill()
     stores[1].s3().put_object(Bucket="uploads", Key="b", Body=b"without the first node")
     assert stores[2].s3().get_object(Bucket="uploads", Key="a")["Body"].read() == content
-    wait_until("the gateway of the killed node exits", lambda: is_port_free(stores[0].s3_port))
     forgetful = start(folders[0])
     assert forgetful.process.wait(WAIT_S_MAX) == exit_codes.USAGE
     assert "start it with --config" in forgetful.log.read_text()
@@ -171,3 +174,11 @@ def test_invalid_variable_is_named(monkeypatch: pytest.MonkeyPatch, changes: dic
         monkeypatch.setenv(name, value)
     with pytest.raises(errors.ConfigError, match=message):
         load_desired_state(None)
+
+
+@pytest.mark.parametrize(("name", "message"), [("node.json", "raftfs node run"), (".minio.sys", "MinIO's data")])
+def test_directory_of_another_server_is_left_alone(tmp_path: Path, name: str, message: str) -> None:
+    (tmp_path / name).touch()
+    with pytest.raises(errors.ConfigError, match=message):
+        StoreDirectory(tmp_path).single_node_config("127.0.0.1:7400", "127.0.0.1:7411")
+    assert os.listdir(tmp_path) == [name]
