@@ -6,6 +6,7 @@ import os
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable
+from itertools import permutations
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal
 
@@ -188,6 +189,9 @@ class ApplyFile(ConfigModel):
     def _check(self) -> None:
         _require_unique("the directory", (directory.path for directory in self.directories))
         _require_unique("the key", (key.id for key in self.keys))
+        for outer, inner in permutations([one.path for one in self.directories if one.object_lock], 2):
+            if paths.is_inside(inner, outer):
+                raise ValueError(f"object_lock of {outer} also applies to {inner}: remove it there")
 
 
 def load_apply_file(path: Path) -> ApplyFile:

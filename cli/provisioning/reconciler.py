@@ -17,7 +17,8 @@ from raftfs.models import Entry
 from raftfs.s3 import bucket_settings, cors
 from raftfs_cli.provisioning.apply_file import ApplyFile, DirectorySpec, KeySpec
 
-TEMPORARY_ERRORS: Final = (errors.Unavailable, errors.DeadlineExceeded, errors.UnknownOutcome)
+TEMPORARY_ERRORS: Final = (errors.Unavailable, errors.DeadlineExceeded, errors.UnknownOutcome, errors.UpgradeUnfinished)
+"""A new cluster reports UpgradeUnfinished until it has switched to the current data format."""
 _RACE_ERRORS: Final = (errors.PreconditionFailed, errors.AlreadyExists)
 _ATTEMPTS_MAX: Final = 5
 _RETRY_S: Final = 0.5

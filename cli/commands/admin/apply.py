@@ -16,6 +16,9 @@ from raftfs_cli.terminal import output
 def apply(
     file: Annotated[Path, typer.Argument(metavar="FILE", help="TOML file that describes the desired state.")],
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would change.")] = False,
+    check: Annotated[
+        bool, typer.Option("--check", help="Only validate the file and its secrets, without contacting a cluster.")
+    ] = False,
     wait: Annotated[
         float, typer.Option(metavar="SECONDS", min=0, help="Keep retrying this long while the cluster is unavailable.")
     ] = 0,
@@ -30,6 +33,9 @@ def apply(
     from raftfs_cli.provisioning.reconciler import Change, Reconciler
 
     wanted, changes = load_apply_file(file), list[Change]()
+    if check:
+        output.result({"changed": False, "dry_run": True, "changes": []}, f"{file} is valid")
+        return
 
     def report(change: Change) -> None:
         changes.append(change)

@@ -117,6 +117,41 @@ def test_cluster_wide_defaults_converge(raftfs: Raftfs, fs: Client) -> None:
     assert (fs.cluster_settings().snapshot_every_s, fs.cluster_cors()) == (21_600, ["https://example.org"])
 
 
+def test_all_features_converge_together(raftfs: Raftfs, fs: Client) -> None:
+    text = """
+        [settings]
+        snapshot_every_s = "1d"
+        snapshot_keep_s = "2d"
+        snapshot_locked = false
+        retention_days_max = 4000
+        [default_cors]
+        origins = ["https://b.example.org", "https://A.example.org", "https://b.example.org"]
+        [[directories]]
+        path = "/all"
+        object_lock = true
+        default_retention = {mode = "compliance", years = 1}
+        quota_files = 0
+        public = "list"
+        cors = [{origins = ["*"], methods = ["PUT", "GET"], expose_headers = ["ETag"], max_age_s = 0}]
+        rules = [
+            {id = "z", keep = 2, prefix = "é/", tags = {b = "1", a = ""}, larger_than = 0, smaller_than = "1M"},
+            {id = "a", expire = "90s", enabled = false},
+        ]
+        [[directories]]
+        path = "/all/inner"
+        public = "read"
+        [[keys]]
+        id = "all"
+        secret_env = "APP_SECRET"
+        grants = ["reader:/all/", "writer:/all/inner", "reader:/all"]
+        requests_per_s = 5
+    """
+    before = fs.revision()
+    assert apply(raftfs, text, "--check").out == "store.toml is valid\n"
+    assert fs.revision() == before
+    converge(raftfs, text)
+
+
 def test_file_or_token_in_the_way_is_reported_and_kept(raftfs: Raftfs, fs: Client) -> None:
     fs.write("/b", b"data")
     fs.token_create("app")
@@ -160,6 +195,7 @@ def test_token_create_reads_a_chosen_secret(raftfs: Raftfs, fs: Client, monkeypa
         (DIRECTORY + 'quota_bytes = "10 GB"', "quota_bytes: must be a number or a size"),
         (DIRECTORY + "public = true", "public: must be 'no', 'read' or 'list'"),
         (DIRECTORY + 'default_retention = {mode = "compliance", days = 1}', "requires object_lock"),
+        ("directories = [{path = '/b/c', object_lock = true}, {path = '/b', object_lock = true}]", "applies to /b/c"),
         (DIRECTORY + DIRECTORY.replace("/b", "/b/"), "the directory /b is listed more than once"),
         ('[[directories]]\npath = "/a/b"\nversioning = true', "apply only to buckets"),
         ('[[directories]]\npath = "/a/../b"', "directories.0.path"),
