@@ -53,5 +53,17 @@
         tasks_from: let_in
       when: not raftfs_insecure | default(false) | bool
 
+- name: Set up buckets, keys and settings
+  hosts: raftfs_nodes
+  gather_facts: false
+  become: true
+  any_errors_fatal: true
+  tasks:
+    - name: Apply raftfs_apply_file
+      ansible.builtin.include_role:
+        name: raftfs
+        tasks_from: apply
+      when: raftfs_apply_file | default('') != ''
+
 - name: Remount filesystems whose configuration changed
   ansible.builtin.import_playbook: plays/mounts.yml

@@ -11,6 +11,7 @@ import json
 import math
 import re
 import time
+import tomllib
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -304,6 +305,28 @@ def replicator_problems(
     return problems
 
 
+def apply_problems(file: str, secrets: object) -> list[str]:
+    """Return the reasons why the playbooks cannot pass an apply file and its secrets to ``raftfs apply``, which checks
+    the rest."""
+    if not Path(file).is_absolute() or not Path(file).is_file():
+        return [f"raftfs_apply_file is {file}. It must be the absolute path of a file on the controller."]
+    if not isinstance(secrets, Mapping):
+        return ["raftfs_apply_secrets must be a dictionary, such as {APP_SECRET: ...}"]
+    try:
+        keys = tomllib.loads(Path(file).read_text("utf-8-sig")).get("keys")
+    except ValueError as error:
+        return [f"{file} is not valid TOML: {error}"]
+    problems = [
+        f"raftfs_apply_secrets.{name} must be a string: put it in quotes"
+        for name, value in secrets.items()
+        if value is None or isinstance(value, int | float | list | dict)  # a vault's strings have their own type
+    ]
+    for key in keys if isinstance(keys, list) else []:
+        if isinstance(key, dict) and str(key.get("secret_env")) not in secrets:
+            problems.append(f"The key {key.get('id')} in {file} needs a secret_env that raftfs_apply_secrets defines")
+    return problems
+
+
 def pair(asked: Sequence[Mapping[str, Any]], cluster: str) -> dict[str, Any]:
     """Return how two sites stand. ``asked``: the results of ``raftfs follow --status --json`` for this site, whose id
     is ``cluster``, and for the other one.
@@ -365,6 +388,7 @@ class FilterModule:
 
     def filters(self) -> dict[str, Callable[..., Any]]:
         return {
+            "raftfs_apply_problems": apply_problems,
             "raftfs_certificate_is_due": certificate_is_due,
             "raftfs_frontend_targets": frontend_targets,
             "raftfs_host_name": host_name,

@@ -46,6 +46,12 @@
         raftfs_asked_words: [node, check, --config, /dev/stdin]
         raftfs_asked_text: "{{ lookup('ansible.builtin.template', 'node.toml.j2') }}"
 
+    - name: Validate the apply file
+      ansible.builtin.include_role:
+        name: raftfs
+        tasks_from: apply_ready
+      when: raftfs_expects == 'site' and raftfs_apply_file != ''
+
 - name: Check the frontends
   hosts: raftfs_frontends:!raftfs_now_leaving
   gather_facts: false

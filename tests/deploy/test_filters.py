@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib.util
 import json
 import time
+from pathlib import Path
 from types import ModuleType
 from typing import Any
 
@@ -288,3 +289,24 @@ def test_duration_of_commands_is_rounded_up() -> None:
     first = {"start": "2026-12-31 23:59:59.000000", "end": "2027-01-01 00:00:00.010000"}
     last = {"start": "2027-01-01 00:00:05.000000", "end": "2027-01-01 00:00:06.500000"}
     assert (filters.seconds([first]), filters.seconds([first, last])) == (1.1, 7.5)
+
+
+@pytest.mark.parametrize(
+    ("text", "secrets", "problem"),
+    [
+        (None, {}, "absolute path of a file"),
+        ("keys = [", {}, "is not valid TOML"),
+        ("", "A=12345678", "must be a dictionary"),
+        ("", {"A": 12345678}, "raftfs_apply_secrets.A must be a string"),
+        ('keys = [{id = "app", secret_env = "B"}]', {"A": "12345678"}, "The key app"),
+        ('keys = [{id = "app", secret_file = "A"}]', {"A": "12345678"}, "needs a secret_env"),
+    ],
+)
+def test_apply_file_problem_is_named_without_the_secret(
+    tmp_path: Path, text: str | None, secrets: object, problem: str
+) -> None:
+    if text is not None:
+        (tmp_path / "store.toml").write_text(text)
+    [found] = filters.apply_problems(str(tmp_path / "store.toml"), secrets)
+    assert problem in found
+    assert "12345678" not in found

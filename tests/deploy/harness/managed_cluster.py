@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from raftfs import AsyncClient
-from tests.deploy.harness.controller import AnsibleController, PlaybookResult
+from tests.deploy.harness.controller import DEPLOY, AnsibleController, PlaybookResult
 from tests.deploy.harness.fleet import DATA, Fleet, FleetMachine
 from tests.deploy.harness.trusted_cas import TrustedCAs
 from tests.deploy.harness.wheels import Wheels
@@ -19,6 +19,11 @@ CLIENT_PORT: Final = 7401
 FRONTEND_PORT: Final = 7400
 SETTLE_S_MAX: Final = 120.0
 PROMETHEUS_DIR: Final = "/srv"
+APP_SECRET: Final = "secret-from-the-vault"
+APPLY_VARIABLES: Final = {
+    "raftfs_apply_file": str(DEPLOY / "inventories/example-store.toml"),
+    "raftfs_apply_secrets": {"APP_SECRET": APP_SECRET},
+}
 
 
 class CheckFailed(Exception):
@@ -110,8 +115,8 @@ class ManagedCluster:
         return recap
 
     async def play_example(self, path: Path) -> None:
-        """Deploy an unmodified example inventory. Extra variables only adapt it to the test's machines."""
-        given = ("raftfs_wheelhouse", "raftfs_check_time_sync")
+        """Deploy an unmodified example inventory. Extra variables adapt it to the machines, and add the apply file."""
+        given = ("raftfs_wheelhouse", "raftfs_check_time_sync", *APPLY_VARIABLES)
         extra = {name: self.variables[name] for name in given}
         await self._controller.play_inventory(path, "site.yml", extra=extra)
         self.trust.refresh()

@@ -14,7 +14,7 @@ from botocore.config import Config
 from raftfs.client.doctor import diagnose
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from tests.deploy.harness.controller import PlaybookResult
-from tests.deploy.harness.managed_cluster import PROMETHEUS_DIR
+from tests.deploy.harness.managed_cluster import APP_SECRET, PROMETHEUS_DIR
 from tests.deploy.scenario import backup_phases, membership_phases, placement_phase, standby_phase, upgrade_phases
 from tests.deploy.scenario.runner import CheckFailed, PhaseSpec, Scenario, log_progress
 
@@ -80,6 +80,9 @@ async def dry_run_before_deploy(trial: Scenario) -> None:
 async def first_deploy(trial: Scenario) -> None:
     """Deploy the unmodified example inventory on bare machines. The clients run from here on."""
     await trial.site.play_example(trial.example)
+    async with trial.site.connect() as client:
+        if await client.token_s3_secret("my_app") != APP_SECRET or not (await client.lifecycle("/logs")).rules:
+            raise CheckFailed("the apply file was not applied")
     await trial.start_traffic()
     await trial.wait_for_writes()
 
@@ -96,10 +99,15 @@ async def deploy_all_groups(trial: Scenario) -> None:
 
 
 async def second_run(trial: Scenario) -> None:
-    """A second run changes nothing."""
+    """A second run changes nothing, and no run has revealed the secret of the apply file."""
     again = await trial.site.play("site.yml")
     if again.changed_hosts:
         raise CheckFailed(f"the second run changed something: {again.changed_hosts}")
+    pattern = f"[{APP_SECRET[0]}]{APP_SECRET[1:]}"  # sudo logs this command, which must not match itself
+    search = f"journalctl --no-pager --all | grep '{pattern}'; grep -rlsI -D skip '{pattern}' /etc /home /root /tmp"
+    found = await trial.site.run(trial.site.members[0], search, check=False)
+    if found or APP_SECRET in again.output:
+        raise CheckFailed(f"the secret of the apply file is in {found or 'the output of the playbook'}")
 
 
 async def dry_run_after_deploy(trial: Scenario) -> None:

@@ -15,7 +15,7 @@ from typing import Any, Final, Literal, NamedTuple
 from raftfs.fault_injection.checkers import history
 from tests.deploy.harness.controller import DEPLOY
 from tests.deploy.harness.fleet import Fleet
-from tests.deploy.harness.managed_cluster import SETTLE_S_MAX, CheckFailed, ManagedCluster
+from tests.deploy.harness.managed_cluster import APPLY_VARIABLES, SETTLE_S_MAX, CheckFailed, ManagedCluster
 from tests.deploy.harness.wheels import Wheels
 from tests.deploy.machines import FRONTENDS, NODES
 from tests.deploy.scenario import history_checker
@@ -137,6 +137,7 @@ class Scenario:
             fleet, wheels, folder, "files",
             members=NODES, frontends=FRONTENDS, backups=FRONTENDS, pki=self.example / "pki",
         )  # fmt: skip
+        self.site.variables |= APPLY_VARIABLES
         self.second: ManagedCluster | None = None
         self.traffic: Traffic | None = None
         self._traffic_since_s = 0.0

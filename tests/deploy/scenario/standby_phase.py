@@ -10,7 +10,7 @@ from typing import Final
 
 from raftfs.errors import Forbidden, NotFound
 from tests.deploy.harness.controller import PlaybookResult
-from tests.deploy.harness.managed_cluster import ManagedCluster
+from tests.deploy.harness.managed_cluster import APPLY_VARIABLES, ManagedCluster
 from tests.deploy.scenario.backup_phases import expect_output
 from tests.deploy.scenario.runner import CheckFailed, Scenario, log_progress
 
@@ -50,6 +50,7 @@ async def _install(trial: Scenario, first: ManagedCluster, second: ManagedCluste
         "raftfs_other_token": str(token),
         "raftfs_follow_paths": [_TOP],
         "raftfs_follow_options": ["--rate=50M", "--with=tokens"],
+        **APPLY_VARIABLES,
     }
     reader = {"raftfs_other_token": str(await _create_token(first, "reader", "reader:/"))}
     weak, twin, bare = await asyncio.gather(
@@ -65,7 +66,8 @@ async def _install(trial: Scenario, first: ManagedCluster, second: ManagedCluste
     await _expect_replication(trial, first, second, "installed")
     await _expect_file(second, "large", _LARGE)
     again, dry_run = await asyncio.gather(second.play("site.yml"), second.play("site.yml", "--check"))
-    _expect_unchanged(again)
+    expect_output(installed, "raftfs_apply_file is skipped")
+    _expect_unchanged(again, "raftfs_apply_file is skipped")
     _expect_unchanged(dry_run)
     if (secret := token.read_text().strip()) in installed.output + bare.output + weak.output:
         raise CheckFailed("a playbook has shown the token of the other site")

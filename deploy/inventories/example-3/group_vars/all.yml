@@ -14,6 +14,11 @@ raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.2.0-py3-none-any.whl"
 # The mount point of a dedicated data disk. The node does not start until the disk is mounted.
 # raftfs_data_mount: /var/lib/raftfs
 
+# Buckets, S3 keys and cluster settings (docs/how-to/apply.md), and the secrets of those keys:
+# raftfs_apply_file: "{{ inventory_dir }}/../example-store.toml"
+# raftfs_apply_secrets:
+#   APP_SECRET: "{{ vault_app_secret }}"
+
 # Additional settings for node.toml (docs/reference/configuration.md):
 # raftfs_node_settings:
 #   log_level: INFO

@@ -160,6 +160,18 @@ argument_specs:
       - For hosts in raftfs_s3, after the `install` tasks. The gateway is stateless and connects to all members in
         raftfs_nodes.
     options:
+      raftfs_apply_file:
+        type: str
+        default: ""
+        description: >-
+          Absolute path of a file on the controller that describes buckets, S3 keys and cluster settings
+          (docs/how-to/apply.md). site.yml applies it, unless the cluster is a standby.
+      raftfs_apply_secrets:
+        type: dict
+        default: {}
+        description: >-
+          The secrets of the keys in raftfs_apply_file, by the names in their `secret_env`. Keep the values in Ansible
+          Vault, for example.
       raftfs_s3_port:
         type: int
         default: 7410

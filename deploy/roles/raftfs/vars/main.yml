@@ -118,3 +118,8 @@ raftfs_pair: "{{ raftfs_sites_asked.results | raftfs_pair(raftfs_cluster_id) }}"
 # The options with which a member names its own cluster as a target.
 raftfs_as_target: "{{ {'urls': raftfs_urls, 'files': {} if raftfs_insecure | bool else {'ca': 'ca.crt', 'cert': 'node.crt', 'key': 'node.key'}}
   | raftfs_site_words('to', raftfs_tls_on_machine) }}"
+
+# For apply.yml. Check mode does not start a cluster. A new cluster with replicators is about to become a standby.
+raftfs_is_up: "{{ not ansible_check_mode or raftfs_status.quorum | default(false) }}"
+raftfs_is_standby: "{{ not (raftfs_standby_asked.stdout | from_json).is_promoted if raftfs_standby_asked.rc | default(3) == 0
+  else groups['raftfs_replicators'] | default([]) | length > 0 }}"
