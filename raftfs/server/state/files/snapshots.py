@@ -41,13 +41,16 @@ def _supports_locks(db: sqlite3.Connection) -> bool:
     return bool(db.execute("PRAGMA user_version").fetchone()[0] >= STEADY_TIME_SINCE)
 
 
-def _select_snapshots(db: sqlite3.Connection, clauses: str, *parameters: object) -> list[Snapshot]:
-    """Return the snapshots that the SQL after WHERE selects. The expiry of a locked one includes later clock steps."""
+def _select_snapshots(
+    db: sqlite3.Connection, clauses: str, *parameters: object, meta: StateMeta | None = None
+) -> list[Snapshot]:
+    """Return the snapshots that the SQL after WHERE selects. The expiry of a locked one includes later clock steps.
+    Commands pass ``meta``, because its row is written only at the end of a log entry."""
     columns = "expires_at_ms"
     if _supports_locks(db):
+        stepped_ms = "SELECT clock_ms - steady_ms FROM meta" if meta is None else meta.clock_ms - meta.steady_ms
         columns = (
-            "max(expires_at_ms, coalesce(steady_end_ms + (SELECT clock_ms - steady_ms FROM meta), 0)),"
-            " steady_end_ms IS NOT NULL, is_scheduled"
+            f"max(expires_at_ms, coalesce(steady_end_ms + ({stepped_ms}), 0)), steady_end_ms IS NOT NULL, is_scheduled"
         )
     rows = db.execute(f"SELECT name, revision, created_ms, {columns} FROM snapshot WHERE {clauses}", parameters)
     return msgspec.convert(rows.fetchall(), list[Snapshot], strict=False)
@@ -90,8 +93,8 @@ def delete_snapshot(db: sqlite3.Connection, name: str, revision: int) -> None:
     db.execute("UPDATE pruning SET by_age = min(by_age, :at), by_number = min(by_number, :at)", {"at": revision})
 
 
-def find_snapshot(db: sqlite3.Connection, name: str) -> Snapshot:
-    if not (found := _select_snapshots(db, "name = ?", name)):
+def find_snapshot(db: sqlite3.Connection, name: str, meta: StateMeta | None = None) -> Snapshot:
+    if not (found := _select_snapshots(db, "name = ?", name, meta=meta)):
         raise SnapshotNotFound(f"there is no snapshot {name!r}: it was deleted, has expired, or never existed")
     return found[0]
 
@@ -117,7 +120,7 @@ class Snapshots:
         if command.expires_ms is not None:
             check_range("expires_ms", command.expires_ms, 1, self._meta.rules.clock_ms_max)
         revision = self._resolve_revision(command.revision)
-        existing = next(iter(_select_snapshots(self._db, "name = ?", command.name)), None)
+        existing = next(iter(_select_snapshots(self._db, "name = ?", command.name, meta=self._meta)), None)
         if command.locked:
             self._check_lock(command, existing)
         if existing is not None:
@@ -196,14 +199,10 @@ class Snapshots:
                 "UPDATE snapshot SET steady_end_ms = ?, is_scheduled = ? WHERE name = ?",
                 (steady_end_ms, is_scheduled, name),
             )
-        return Result(code, meta.revision, snapshot=find_snapshot(self._db, name))
+        return Result(code, meta.revision, snapshot=find_snapshot(self._db, name, meta))
 
     def _remaining_lock_ms(self, snapshot: Snapshot) -> int:
-        if not snapshot.is_locked:
-            return 0
-        # The row of ``meta`` is written only at the end of a log entry, so ``snapshot.expires_at_ms`` may be outdated.
-        query = "SELECT max(0, expires_at_ms - ?, steady_end_ms - ?) FROM snapshot WHERE name = ?"
-        return int(self._db.execute(query, (self._meta.clock_ms, self._meta.steady_ms, snapshot.name)).fetchone()[0])
+        return max(0, (snapshot.expires_at_ms or 0) - self._meta.clock_ms) if snapshot.is_locked else 0
 
     def _require_unlocked(self, snapshot: Snapshot) -> None:
         if remaining_ms := self._remaining_lock_ms(snapshot):
@@ -216,7 +215,7 @@ class Snapshots:
     def delete(self, command: SnapshotDelete) -> Result:
         self._validate_snapshot_name(command.name)
         try:
-            existing = find_snapshot(self._db, command.name)
+            existing = find_snapshot(self._db, command.name, self._meta)
         except SnapshotNotFound as error:
             raise Rejected(Code.SNAPSHOT_NOT_FOUND, error.detail) from None
         self._require_unlocked(existing)

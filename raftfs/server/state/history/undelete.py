@@ -30,12 +30,12 @@ from raftfs.server.state.storage.schema import INTEGER_MAX
 
 
 class Undeleter:
-    """``check_relink`` rejects putting a removed entry at a path, where that takes more than constant time."""
+    """``check_subtree`` rejects putting an entry, as of a revision (None: now), at a path under object lock."""
 
     def __init__(
-        self, tree: FileTree, copier: RenameAndCopyHandler, check_relink: Callable[[str, VersionRow], None]
+        self, tree: FileTree, copier: RenameAndCopyHandler, check_subtree: Callable[[str, VersionRow, int | None], None]
     ) -> None:
-        self._tree, self._copier, self._check_relink = tree, copier, check_relink
+        self._tree, self._copier, self._check_subtree = tree, copier, check_subtree
         self._db, self._meta = tree.db, tree.meta
 
     def undelete(self, command: Undelete) -> Result:
@@ -77,10 +77,11 @@ class Undeleter:
         require_target_replaceable(command.path, found, target, resolved.present, replace=command.replace)
         removed = self._find_removed_name(command.path, revision) if self._caller_may_write(command.path) else None
         if removed is None:
+            self._check_subtree(target, found, revision)
             restored = self._copier.copy_entry_within_quota(target, found, resolved, revision)
         else:
             self._tree.check_quota(target, resolved, self._tree.quotas.usage_of(found))
-            self._check_relink(target, found)
+            self._check_subtree(target, found, None)
             restored = self._relink_removed_entry(found, removed, resolved)
         return Result(resolved.write_result_code, self._meta.revision, namespace.to_stat(target, restored))
 

@@ -88,8 +88,12 @@ class ObjectLockGuard:
             self._versions.require_enabled(path)
             self._versions.check_retention(lock.retention)
 
-    def _put(self, apply: Callable[[], Result], path: str, lock: ObjectLock | None, *, replaces_trees: bool) -> Result:
-        """Apply a command that puts a file or directory at ``path``. ``replaces_trees``: it may replace a directory."""
+    def _put(
+        self, apply: Callable[[], Result], path: str, lock: ObjectLock | None, *, replaces_trees: bool,
+        file_locks: Mapping[str, ObjectLock] = {},
+    ) -> Result:  # fmt: skip
+        """Apply a command that puts a file or directory at ``path``. ``replaces_trees``: it may replace a directory.
+        ``file_locks``: the locks of single files, which get these instead of ``lock``."""
         check_path(path, self._meta.rules)
         self._check_requested_lock(path, lock)
         replaced, before = self._count_locked_files(path) if replaces_trees else [], self._meta.revision
@@ -101,7 +105,8 @@ class ObjectLockGuard:
                 if each not in added:
                     self._versions.record_change(each, None, Protection())
             for each, version in added.items():
-                self._versions.record_change(each, version, self._versions.protection_of_new_version(each, lock))
+                protection = self._versions.protection_of_new_version(each, file_locks.get(each, lock))
+                self._versions.record_change(each, version, protection)
         elif lock is not None:  # not raised, because an empty append may have consumed its upload
             return Result(Code.INVALID, before, detail=f"the request creates no version of {path} that could be locked")
         return result
@@ -162,8 +167,15 @@ class ObjectLockGuard:
         moved = self._count_locked_files(source)
         if self.directories.covering(source) is None:
             self.check_subtree(target, self._find(source))
-        lock = self._lock_of_unseen_version(source)
-        result = self._put(partial(handler, command), target, lock, replaces_trees=command.replace)
+        locks, is_locked = dict[str, ObjectLock](), self.directories.covering(target) is not None
+        for path in moved:
+            new_path = target + path.removeprefix(source)
+            if is_locked:
+                check_path(new_path, self._meta.rules)  # as in ``check_subtree``
+            if (lock := self._lock_of_unseen_version(path)) is not None:
+                self._check_requested_lock(new_path, lock)
+                locks[new_path] = lock
+        result = self._put(partial(handler, command), target, None, replaces_trees=command.replace, file_locks=locks)
         for path in moved:
             self._versions.record_change(path, None, Protection())
         return result
@@ -171,7 +183,7 @@ class ObjectLockGuard:
     def _lock_of_unseen_version(self, path: str) -> ObjectLock | None:
         """Return the lock that this transaction has requested for the file. If the file is moved, no version remains at
         ``path``, so the lock must follow it."""
-        row = newest_row(self._db, path)
+        row = None if self._meta.revision == self._tree.revision_before_command else newest_row(self._db, path)
         if row is None or row.until is not None or row.origin <= self._tree.revision_before_command:
             return None
         lock = row.protection.to_lock()
@@ -262,11 +274,11 @@ class ObjectLockGuard:
         check_path(path, self._meta.rules)
         return namespace.find(self._db, path)
 
-    def check_subtree(self, target: str, entry: VersionRow | None) -> None:
+    def check_subtree(self, target: str, entry: VersionRow | None, at: int | None = None) -> None:
         """Reject putting ``entry`` at ``target`` if that could lock more files than one command may, or a file whose
-        path is too long for any command to unlock it."""
+        path is too long for any command to unlock it. ``at``: the revision of ``entry``, if it is from the history."""
         if entry is not None and entry.is_directory and self.directories.covering(target):
-            for path, _ in self._walk(target, entry, is_counted=True):
+            for path, _ in self._walk(target, entry, is_counted=True, at=at):
                 check_path(path, self._meta.rules)
 
     def _count_locked_files(self, path: str) -> list[str]:
@@ -278,7 +290,9 @@ class ObjectLockGuard:
         if self.directories.covering(path) and (found := self._find(path)) is not None:
             yield from self._walk(path, found, is_counted=is_counted)
 
-    def _walk(self, top: str, entry: VersionRow, *, is_counted: bool) -> Iterator[tuple[str, VersionRow]]:
+    def _walk(
+        self, top: str, entry: VersionRow, *, is_counted: bool, at: int | None = None
+    ) -> Iterator[tuple[str, VersionRow]]:
         waiting, rules = [(top, entry)], self._meta.rules
         maximum, cost = rules.copy_entries_max, rules.locked_entry_cost_copies
         rejection = f"{top} has too many entries to change at once under object lock: do this for them one by one"
@@ -287,7 +301,10 @@ class ObjectLockGuard:
             if not version.is_directory:
                 yield path, version
                 continue
-            children = namespace.children(self._db, version.inode, "", maximum + 1)
+            if at is None:
+                children = namespace.children(self._db, version.inode, "", maximum + 1)
+            else:
+                children = namespace.list_children_at(self._db, version.inode, "", maximum + 1, at)
             if is_counted:
                 self._tree.count_copied_entries_or_reject(cost * len(children), rejection)
             waiting += [(paths.join(path, name), child) for name, child in children]

@@ -130,11 +130,11 @@ def origin_of(version: VersionRow) -> int:
 
 def rows_of_data(db: sqlite3.Connection, path: str, origin: int) -> list[LockedRow]:
     """Return the rows of the data that was written at the revision ``origin``, oldest first."""
-    return select_locked_rows(db, "origin = :origin AND +path = :path ORDER BY +since", path=path, origin=origin)
+    return select_locked_rows(db, "origin = :origin AND path = :path ORDER BY +since", path=path, origin=origin)
 
 
 def rows_of_revision(db: sqlite3.Connection, path: str, revision: int) -> list[LockedRow]:
-    return select_locked_rows(db, "rev_from = :revision AND +path = :path ORDER BY id", path=path, revision=revision)
+    return select_locked_rows(db, "rev_from = :revision AND path = :path ORDER BY id", path=path, revision=revision)
 
 
 def newest_row(db: sqlite3.Connection, path: str) -> LockedRow | None:

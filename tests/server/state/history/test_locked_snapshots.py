@@ -125,3 +125,10 @@ def test_taken_names_and_slots_do_not_stop_the_schedule(small: Driver) -> None:
 def test_impossible_schedules_and_locks_are_rejected(driver: Driver, command: SetSettings, reason: str) -> None:
     driver.do(SetSettings({**HOURLY.values, "snapshot_keep_s": None}))
     assert reason in driver.assert_rejected(command, Code.INVALID).detail
+
+
+def test_reported_expiry_accounts_for_a_rewind_in_the_same_log_entry(driver: Driver) -> None:
+    driver.do(Prune(), at_ms=400 * DAY_MS)
+    commands = (SetClock(DAY_MS), SnapshotCreate("s", expires_ms=HOUR_MS, locked=True))
+    created = driver.apply_entry(*(encode(Envelope(one, DAY_MS)) for one in commands))[-1].snapshot
+    assert [created] == driver.reader.snapshots()

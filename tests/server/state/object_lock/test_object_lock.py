@@ -8,6 +8,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from raftfs import limits
 from raftfs.errors import InvalidRequest, Pruned
 from raftfs.server import state
 from raftfs.server.state import Code, CommitFile, DefaultRetention, Forget, ObjectLock, Remove, Retention, SetRetention
@@ -307,3 +308,37 @@ def test_write_without_a_lock_has_the_fingerprint_of_format_4() -> None:
     write = ["CommitFile", "/f", 0, None, None, "application/octet-stream", {}, None, False, False, []]
     encoded = msgspec.msgpack.encode(omit_unused_locks(state.Transaction([], [CommitFile("/f", 0)])))
     assert msgspec.msgpack.decode(encoded) == ["Transaction", [], [write], None]
+
+
+def test_lock_requested_in_a_transaction_follows_the_move_of_its_directory(store: LockedStore) -> None:
+    writes = [CommitFile("/b/tmp/held", 1, b"1", parents=True, lock=HOLD), CommitFile("/b/tmp/plain", 1, b"2")]
+    store.assert_rejected(
+        state.Transaction([], [*writes, state.Rename("/b/tmp", "/out")]), Code.OBJECT_LOCK_NOT_ENABLED
+    )
+    store.must(state.Transaction([], [*writes, state.Rename("/b/tmp", "/b/d")]))
+    found = store.reader.locked_versions("/", limit=9)[0]
+    assert [(one.stat.path, one.lock.legal_hold) for one in found] == [("/b/d/held", True), ("/b/d/plain", False)]
+
+
+def test_no_version_is_locked_at_a_path_that_no_command_can_name(tmp_path: Path) -> None:
+    deep = "/".join(["x" * 200] * (limits.PATH_BYTES_MAX // 201))
+    longer = "/b/" + "y" * 250
+    with LockedStore(tmp_path / "state.db") as store:
+        revision = store.must(CommitFile(f"/b/d/{deep}", 1, b"1", parents=True)).revision
+        store.assert_rejected(state.Rename("/b/d", longer), Code.INVALID)
+        store.assert_rejected(state.Undelete("/b/d", revision, longer), Code.INVALID)
+        store.must(state.Undelete("/b/d", revision, "/b/e"))
+
+
+def test_cost_of_a_rename_does_not_grow_with_the_number_of_earlier_names(store: LockedStore) -> None:
+    store.put("/b/0")
+    steps = [0] * 100
+
+    def count_step() -> None:
+        steps[number] += 1
+
+    for number in range(len(steps)):
+        store.machine._db.set_progress_handler(count_step, 10)
+        store.must(state.Rename(f"/b/{number}", f"/b/{number + 1}"))
+        store.do(state.SetLegalHold(f"/b/{number + 1}", None, legal_hold=True))
+    assert steps[-1] < 1.2 * steps[5]
