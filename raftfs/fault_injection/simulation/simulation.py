@@ -11,7 +11,7 @@ import random
 import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, TextIO
@@ -24,6 +24,7 @@ from raftfs.errors import CorruptData
 from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.simulation.checks.guarantees import Oracle
 from raftfs.fault_injection.simulation.checks.large_files import large_file_path, verify_large_files
+from raftfs.fault_injection.simulation.checks.retention_replica import RetentionReplica
 from raftfs.fault_injection.simulation.environment.chunk_files import SimChunkStore
 from raftfs.fault_injection.simulation.environment.disk import SimJournal, SimKernel
 from raftfs.fault_injection.simulation.environment.durable_names import SkipNamePredicate
@@ -43,6 +44,7 @@ from raftfs.fault_injection.simulation.workloads.lifecycle import ExpiringClient
 from raftfs.fault_injection.simulation.workloads.locking import LockingClient
 from raftfs.fault_injection.simulation.workloads.membership import MembershipOperator, member_config
 from raftfs.fault_injection.simulation.workloads.placement import PlacementOperator
+from raftfs.fault_injection.simulation.workloads.retention import RetentionClient
 from raftfs.fault_injection.simulation.workloads.uploads import APPENDED_BYTES_MAX, UploadingClient
 from raftfs.limits import COLLECT_PERIOD_S_DEFAULT
 from raftfs.server.consensus import Configuration
@@ -54,6 +56,7 @@ from raftfs.server.service.service import Service
 from raftfs.server.state import StateMachine
 
 _FAULT_PHASE_S: Final = (1.5, 3.5)
+_RETENTION_FAULT_PHASE_S: Final = 10.0
 _LONG_RUN_FACTOR: Final = 2.0  # lengthens the fault phase of seeds with membership changes or large files
 _BACKFILL_PERIOD_S: Final = 0.2  # short, because a new member votes only after a backfill pass
 _LIVENESS_TIMEOUT_S: Final = 20.0
@@ -101,14 +104,15 @@ class Report:
 
 
 class SimulationFailed(AssertionError):
-    """A run violated the guarantee ``rule``. ``seed`` reproduces the run, and ``plant`` names any planted bug."""
+    """A run violated the guarantee ``rule``. ``seed`` reproduces the run, and ``plant`` names any planted bug.
+    ``retention``: it was a run of ``RETENTION_SCENARIO``."""
 
-    def __init__(self, seed: int, rule: str, detail: str, plant: str | None = None) -> None:
-        super().__init__(seed, rule, detail, plant)
-        self.seed, self.rule, self.detail, self.plant = seed, rule, detail, plant
+    def __init__(self, seed: int, rule: str, detail: str, plant: str | None = None, retention: bool = False) -> None:
+        super().__init__(seed, rule, detail, plant, retention)
+        self.seed, self.rule, self.detail, self.plant, self.retention = seed, rule, detail, plant, retention
 
     def __str__(self) -> str:
-        planted = "" if self.plant is None else f' --plant "{self.plant}"'
+        planted = " --retention" * self.retention if self.plant is None else f' --plant "{self.plant}"'
         again = f"python -m raftfs.fault_injection.simulate --seed {self.seed} --trace{planted}"
         return f"seed {self.seed}: {self.detail}\nagain: {again}"
 
@@ -126,6 +130,7 @@ class BugSpec:
     (of ``SingleFaultScenarios`` and ``EvictionScenarios``). ``slow`` lists disk slowdown factors, ``append_bytes``
     limits the entry bytes per message, and ``grace_s`` is the grace period of unreferenced chunks. The flags enable
     workloads and faults: ``uploads`` adds large files, ``places`` a placement table, ``rollbacks`` disk rollbacks.
+    ``retains`` replaces all clients with ones that attack locked versions and snapshots.
     """
 
     components: MemberComponents = field(default_factory=MemberComponents)
@@ -153,6 +158,10 @@ class BugSpec:
     script: str | None = None
     grace_s: float | None = None
     fills_disks: bool = False
+    retains: bool = False
+
+
+RETENTION_SCENARIO: Final = BugSpec(retains=True, uploads=True, nodes=3)
 
 
 class Simulation:
@@ -216,7 +225,10 @@ class Simulation:
             stack.enter_context(fsync.simulated(SimKernel()))
             if self._trace_file is None:
                 stack.enter_context(_logging_disabled())
-            self._build_cluster(Path(stack.enter_context(_tmpfs_directory())))
+            self._build_cluster(root := Path(stack.enter_context(_tmpfs_directory())))
+            if self._plant.retains:
+                replica = RetentionReplica(root / "replica.db", self._nodes, self._plant.machine)
+                self._oracle.retention = stack.enter_context(closing(replica))
             try:
                 self._loop.run_until_complete(self._run_phases())
                 self._oracle.check_client_results()
@@ -229,9 +241,10 @@ class Simulation:
 
     def _to_simulation_failure(self, error: BaseException) -> BaseException:
         if isinstance(error, Violation):
-            return SimulationFailed(self.seed, error.rule, str(error))
+            return SimulationFailed(self.seed, error.rule, str(error), retention=self._plant.retains)
         if isinstance(error, Exception):
-            return SimulationFailed(self.seed, "the code does not raise", f"{type(error).__name__}: {error}")
+            detail = f"{type(error).__name__}: {error}"
+            return SimulationFailed(self.seed, "the code does not raise", detail, retention=self._plant.retains)
         return error
 
     def _new_rng(self) -> random.Random:
@@ -270,7 +283,7 @@ class Simulation:
                 f"c{number + 1}", loop, self._nodes, self._oracle, self._client_net, self._new_rng(), self._trace,
                 paths, idempotency_keys=self._plant.idempotency_keys,
             )
-            for number in range(rng.choice((3, 4, 5)))
+            for number in range(0 if self._plant.retains else rng.choice((3, 4, 5)))
         ]  # fmt: skip
         self._clients += self._create_workload_clients(paths)
         plant = self._plant
@@ -283,6 +296,8 @@ class Simulation:
         self._fault_phase_s = rng.uniform(*_FAULT_PHASE_S)
         if self._plant.script is not None:
             self._fault_phase_s = 0.0
+        elif self._plant.retains:
+            self._fault_phase_s = _RETENTION_FAULT_PHASE_S
         elif self._reconfigures or self._has_large_files or self._plant.rollbacks:
             self._fault_phase_s *= _LONG_RUN_FACTOR
         if self._reconfigures:
@@ -320,7 +335,9 @@ class Simulation:
         if self._uses_locks:
             kinds += [("locker1", LockingClient), ("locker2", LockingClient)]
         large = [large_file_path(number) for number in range(3)]
-        if self._has_large_files:
+        if self._plant.retains:
+            kinds += [(f"attacker{number + 1}", RetentionClient) for number in range(6)]
+        elif self._has_large_files:
             kinds += [(f"uploader{number + 1}", UploadingClient) for number in range(3)]
         return [
             kind(
@@ -458,6 +475,9 @@ class Simulation:
                     await node.call(_trigger_scrub)
             await asyncio.sleep(_CHUNK_GC_PERIOD_S)
         await verify_large_files(self._oracle.large_files, nodes)
+        if self._oracle.retention is not None:
+            await self._oracle.retention.check_reads(nodes)
+            self._loop.event_counts.update(self._oracle.retention.checker.counts)
 
     def _record_failure(self, error: BaseException) -> None:
         if self._loop.failure is None:

@@ -22,6 +22,7 @@ from raftfs.fault_injection.checkers.linearizability import check, revision_faul
 from raftfs.fault_injection.simulation.checks.cluster_time import ClusterTimeChecker
 from raftfs.fault_injection.simulation.checks.large_files import ChunkDurabilityChecker, LargeFileModel
 from raftfs.fault_injection.simulation.checks.lifecycle import ExpiryChecker
+from raftfs.fault_injection.simulation.checks.retention_replica import RetentionReplica
 from raftfs.server.consensus.core.raft import SafetyViolation
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import (
@@ -86,6 +87,7 @@ class Oracle:
     cluster_time: ClusterTimeChecker = field(init=False)
     large_files: LargeFileModel = field(default_factory=LargeFileModel)
     expiry: ExpiryChecker = field(default_factory=ExpiryChecker)
+    retention: RetentionReplica | None = None  # replaces ``expiry``, which follows only one directory's rule
     chunks: ChunkDurabilityChecker = field(init=False)
     _last_observed: dict[str, tuple[int, bool, int, int]] = field(default_factory=dict)
     """Maps each node to (term, is leader, last log index, last log term) at its previous check."""
@@ -213,7 +215,10 @@ class Oracle:
                 envelope = decode_envelope(command)
                 self._record_applied_command(index, envelope, result)
                 try:
-                    self.expiry.check_command(envelope, result)
+                    if self.retention is None:
+                        self.expiry.check_command(envelope, result)
+                    else:
+                        self.retention.apply_command(index, envelope, result, node.machine.loop.now_s)
                     self.cluster_time.check_command_time_not_ahead(envelope.time_ms, node.machine.loop.now_s)
                 except Violation as violation:
                     self.fail(violation)

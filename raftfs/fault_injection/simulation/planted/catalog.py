@@ -18,8 +18,8 @@ from raftfs.fault_injection.overrides import override
 from raftfs.fault_injection.simulation.environment.chunk_files import CHUNK_PSEUDO_SUFFIX
 from raftfs.fault_injection.simulation.environment.plain_pysyncobj import StockPySyncObjRaft
 from raftfs.fault_injection.simulation.faults import full_disks
-from raftfs.fault_injection.simulation.planted import chunk_faults, eviction_faults, lifecycle_faults
-from raftfs.fault_injection.simulation.simulation import BugSpec
+from raftfs.fault_injection.simulation.planted import chunk_faults, eviction_faults, lifecycle_faults, retention_faults
+from raftfs.fault_injection.simulation.simulation import RETENTION_SCENARIO, BugSpec
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.cluster_time import ClusterClock, ClusterTimeBounds
 from raftfs.server.consensus.core.elections import ElectionTimer
@@ -361,6 +361,10 @@ def _bug_spec_for_membership(raft: type[Raft]) -> BugSpec:
     return BugSpec(MemberComponents(raft=raft), changes=("add", "remove"), harm=("depose", "isolate", "partition"))
 
 
+def _retention_bug(machine: Callable[[StateMachine], None], harm: str = "kill") -> PlantedBugCase:
+    return PlantedBugCase(replace(RETENTION_SCENARIO, machine=machine, harm=(harm,)), 30)
+
+
 def _chunk_bug(**options: Any) -> BugSpec:
     return BugSpec(uploads=True, **options)
 
@@ -471,6 +475,10 @@ PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
     "full disks: only the leader reclaims space": PlantedBugCase(
         BugSpec(service=full_disks.reclaim_only_as_leader, fills_disks=True, harm=("pause",)), 8
     ),
+    "retention: Forget ignores locks": _retention_bug(retention_faults.forget_locked_versions),
+    "retention: a lock has no reference": _retention_bug(retention_faults.omit_content_reference),
+    "retention: locked snapshots can be deleted": _retention_bug(retention_faults.delete_locked_snapshots),
+    "retention: clock steps count": _retention_bug(retention_faults.count_clock_steps, "jump_wall"),
     "chunks: bytes are not synced": PlantedBugCase(_chunk_bug(forgets=CHUNK_PSEUDO_SUFFIX), 20),
     "chunks: names are not synced": PlantedBugCase(_chunk_bug(forgets_names=chunk_faults.is_chunk_path), 20),
     "chunks: a put is forgotten": PlantedBugCase(_gc_bug(store=chunk_faults.KeepsGarbageMarkOnPut), 100),

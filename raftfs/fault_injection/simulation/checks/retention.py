@@ -1,0 +1,317 @@
+"""Checks that a retained version, and every file of a locked snapshot, stays listed and reads as it was written.
+
+What must be retained, and for how long, is derived from the accepted commands and from true time, never from the
+state's tables of locks. The state is only read as clients read it.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import cache
+from typing import Final, NamedTuple, get_args
+
+from msgspec.structs import fields, replace
+
+from raftfs import limits, paths
+from raftfs.errors import RaftfsError
+from raftfs.fault_injection.checkers.invariants import Violation
+from raftfs.server.state import Reader
+from raftfs.server.state import commands as c
+from raftfs.server.state.lock_records import DefaultRetention, ObjectLock, Retention
+from raftfs.server.state.queries.path_history import PastVersion
+from raftfs.server.state.storage.patches import apply_patches
+
+DAY_MS: Final = 86_400_000
+_RULE: Final = "retention"
+_OPTIONAL_FIELDS: Final[dict[type, dict[str, object]]] = {
+    kind: {one.name: one.default for one in fields(kind) if not one.required} for kind in get_args(c.Command)
+}
+
+
+class Version(NamedTuple):
+    stat: c.Stat
+    data: bytes
+
+
+@dataclass
+class Promise:
+    """The lock of some data at a path. ``end_ms`` is in elapsed time. ``revision`` names the version that was locked
+    first; it is None if the data was locked there before, so that any of its versions may be the retained one."""
+
+    revision: int | None
+    mode: str | None = None
+    end_ms: float = 0
+    legal_hold: bool = False
+
+
+class RetentionChecker:
+    """Follows a state machine, given each command right after it was applied. ``load_chunk`` reads a chunk."""
+
+    def __init__(self, reader: Reader, load_chunk: Callable[[bytes], bytes]) -> None:
+        self.reader, self.load_chunk = reader, load_chunk
+        self.promises: dict[tuple[str, int], Promise] = {}  # by path and the revision at which the data was written
+        self.tokens: dict[int, list[c.Grant]] = {0: [c.Grant("admin", paths.ROOT)]}
+        self.files: dict[str, c.Stat] = {}
+        self.counts = Counter[str]()
+        """How often each command and each ``Command.field`` was accepted, and how many reads were checked."""
+        self._versions: dict[int, Version] = {}  # by revision
+        self._trees: dict[int, dict[str, c.Stat]] = {0: {}}  # the files at each revision
+        self._snapshots: dict[str, tuple[int, float]] = {}  # name → (revision, end of its lock)
+        self._snapshot_names: set[str] = set()
+        self._defaults: dict[str, DefaultRetention | None] = {}
+        self._settings: dict[str, int | None] = {}
+        self._clock_ms, self._true_ms, self._elapsed_ms = 0, 0.0, 0.0
+
+    def observe(self, envelope: c.Envelope, result: c.Result, true_ms: float) -> None:
+        self._advance_time(envelope, true_ms)
+        command = envelope.command
+        if result.code >= c.Code.NOT_FOUND or result.replayed:
+            return
+        self._count_accepted(command)
+        operations = command.operations if isinstance(command, c.Transaction) else [command]
+        for one in operations:
+            self._follow_configuration(one)
+        self._follow_locks(command, result, envelope.token)
+        if result.revision not in self._trees:
+            self._follow_tree(operations, result.revision)
+        self._follow_snapshots(command, result)
+
+    def _advance_time(self, envelope: c.Envelope, true_ms: float) -> None:
+        """Count true time, and as much of an unreported clock step as the manual says a lock can lose by it."""
+        unreported_ms = (
+            envelope.time_ms - self._clock_ms - (envelope.clock_step.length_ms if envelope.clock_step else 0)
+        )
+        self._elapsed_ms += max(true_ms - self._true_ms, min(unreported_ms, limits.STEADY_ADVANCE_MS_MAX))
+        self._clock_ms, self._true_ms = max(self._clock_ms, envelope.time_ms), true_ms
+
+    def _count_accepted(self, command: c.Command) -> None:
+        self.counts[name := type(command).__name__] += 1
+        for field, default in _OPTIONAL_FIELDS[type(command)].items():
+            self.counts[f"{name}.{field}"] += getattr(command, field) not in (default, [], {})
+
+    def _follow_configuration(self, command: c.Command) -> None:
+        match command:
+            case c.SetLockConfiguration():
+                self._defaults[command.path] = command.default
+            case c.Remove():
+                self._defaults = {
+                    top: one for top, one in self._defaults.items() if not paths.is_inside(top, command.path)
+                }
+            case c.SetSettings():
+                self._settings |= command.values
+            case c.TokenCreate() if token := self.reader.token(name=command.name):
+                self.tokens[token.id] = command.grants
+            case c.SetClock(time_ms=now_ms) if now_ms < self._clock_ms:
+                self._clock_ms = now_ms
+                for revision, (stat, data) in self._versions.items():
+                    stat = replace(
+                        stat, created_ms=min(stat.created_ms, now_ms), modified_ms=min(stat.modified_ms, now_ms)
+                    )
+                    self._versions[revision] = Version(stat, data)
+
+    def _follow_locks(self, command: c.Command, result: c.Result, token: int) -> None:
+        match command:
+            case c.SetRetention() | c.SetLegalHold():
+                assert result.stat is not None
+                promise = self._promise_for(result.stat)
+                if isinstance(command, c.SetLegalHold):
+                    is_kept = promise.legal_hold and not self._is_administrator(token, command.path)
+                    promise.legal_hold = command.legal_hold or is_kept
+                else:
+                    self._bypass(promise, command, token)
+                    self._extend(promise, command.retention)
+                if not self._is_due(promise):
+                    promise.revision = None
+            case c.Forget():
+                for version in filter(None, map(self._versions.get, command.revisions)):
+                    found = self.promises.get((command.path, version.stat.contents_revision))
+                    if found is not None and not found.legal_hold:
+                        self._bypass(found, command, token)
+
+    def _bypass(self, promise: Promise, command: c.Forget | c.SetRetention, token: int) -> None:
+        if command.bypass_governance and promise.mode == "governance" and self._is_administrator(token, command.path):
+            promise.end_ms = 0
+
+    def _is_administrator(self, token: int, path: str) -> bool:
+        return any(
+            grant.role == "admin" and paths.is_inside(top, grant.prefix) and paths.is_inside(path, top)
+            for grant in self.tokens[token] for top in self._defaults
+        )  # fmt: skip
+
+    def _promise_for(self, stat: c.Stat) -> Promise:
+        promise = self.promises.get(key := (stat.path, stat.contents_revision))
+        if promise is None:
+            promise = self.promises[key] = Promise(stat.revision)
+        elif not self._is_due(promise):
+            promise.revision = None
+        return promise
+
+    def _extend(self, promise: Promise, retention: Retention | None) -> None:
+        if retention is not None:
+            if promise.end_ms <= self._elapsed_ms or promise.mode != "compliance":
+                promise.mode = retention.mode
+            promise.end_ms = max(promise.end_ms, self._elapsed_ms + retention.until_ms - self._clock_ms)
+
+    def _is_due(self, promise: Promise) -> bool:
+        return promise.legal_hold or self._elapsed_ms < promise.end_ms
+
+    def _follow_tree(self, operations: Sequence[c.Command], revision: int) -> None:
+        """Record the versions that a command has created, and the locks that they must have."""
+        before, self.files = self.files, _list_files(self.reader, revision)
+        self._trees[revision] = self.files
+        for path, stat in self.files.items():
+            if stat.revision not in self._versions:
+                data = self._data_in_command(operations, path) or self.read(self.reader, path, revision)
+                self._versions[stat.revision] = Version(stat, data)
+            if path in before and before[path].contents_revision == stat.contents_revision:
+                continue
+            for top, default in self._defaults.items():
+                if paths.is_inside(path, top):
+                    self._lock_new_version(stat, _requested_lock(operations, path), default)
+
+    def _data_in_command(self, operations: Sequence[c.Command], path: str) -> bytes | None:
+        """Return the bytes of a new version if the command has them all. Otherwise its first read defines them."""
+        match operations[-1]:
+            case c.CommitFile() as file if file.path == path:
+                return file.data
+            case c.CommitChunk(file=file, chunk=chunk) if file.path == path:
+                return self.load_chunk(chunk.digest)
+        return None
+
+    def _lock_new_version(self, stat: c.Stat, lock: ObjectLock | None, default: DefaultRetention | None) -> None:
+        promise = self._promise_for(stat)
+        if lock is not None:
+            by_default = Retention(default.mode, self._clock_ms + default.total_days * DAY_MS) if default else None
+            self._extend(promise, lock.retention or by_default)
+            promise.legal_hold |= lock.legal_hold
+            if not self._is_due(promise) and promise.revision is not None:
+                del self.promises[stat.path, stat.contents_revision]  # it has never been locked
+
+    def _follow_snapshots(self, command: c.Command, result: c.Result) -> None:
+        snapshots = {one.name: one.revision for one in self.reader.snapshots()}
+        lifetimes: dict[str, int] = {}
+        if isinstance(command, c.SnapshotCreate):
+            lifetimes = {command.name: command.expires_ms or 0} if command.locked else {}
+        elif self._settings.get("snapshot_locked"):
+            keep_s = self._settings.get("snapshot_keep_s") or limits.SNAPSHOT_KEEP_S_DEFAULT
+            lifetimes = dict.fromkeys(snapshots.keys() - self._snapshot_names, keep_s * 1000)
+        for name, lifetime_ms in sorted(lifetimes.items()):
+            revision, end_ms = self._snapshots.get(name, (0, 0))
+            revision = revision if self._elapsed_ms < end_ms else snapshots[name]
+            self._snapshots[name] = revision, max(end_ms, self._elapsed_ms + lifetime_ms)
+        self._snapshot_names = {*snapshots}
+
+    def check_version_listing(self) -> None:
+        """Check that the listing of all versions, on which S3's is based, includes the retained ones."""
+        missing = {key for key, promise in self.promises.items() if self._is_due(promise)}
+        after, before = "", None
+        while missing:
+            page = self.reader.key_history(paths.ROOT, limit=50, after=after, before=before)
+            missing -= {(one.stat.path, one.stat.contents_revision) for one in page.entries}
+            if page.after is None:
+                break
+            after, before = page.after, page.before
+        if missing:
+            raise Violation(_RULE, f"the listing of all versions lacks the retained {sorted(missing)}")
+
+    def check(self, reader: Reader) -> list[tuple[str, int, bytes]]:
+        """Raise ``Violation`` unless a state that has applied the same commands keeps every promise. Return the path,
+        the revision and the bytes of each read that was checked."""
+        reads = []
+        history = cache(lambda path: reader.history(path, limit=limits.PAGE_ENTRIES_MAX).entries)
+        with reader.transaction():
+            for (path, origin), promise in self.promises.items():
+                if self._is_due(promise):
+                    reads.append(self._check_version(reader, history(path), path, origin))
+                    self.counts["retained version read"] += 1
+            for name, (revision, end_ms) in self._snapshots.items():
+                if self._elapsed_ms < end_ms:
+                    reads += self._check_snapshot(reader, name, revision)
+                    self.counts["locked snapshot read"] += 1
+        return reads
+
+    def _check_version(
+        self, reader: Reader, history: list[PastVersion], path: str, origin: int
+    ) -> tuple[str, int, bytes]:
+        promise = self.promises[path, origin]
+        what = f"the data of revision {origin} at {path}, which has {promise},"
+        listed = [
+            one
+            for one in history
+            if one.stat.contents_revision == origin and promise.revision in (None, one.stat.revision)
+        ]
+        if not listed:
+            raise Violation(_RULE, f"{what} is not in the history")
+        if reader.object_lock(listed[-1].stat) is None:
+            raise Violation(_RULE, f"{what} has no lock")
+        self._check_read(reader, listed[-1].stat, listed[-1].since, what)
+        return self._check_read(reader, listed[-1].stat, listed[-1].at, what)
+
+    def _check_snapshot(self, reader: Reader, name: str, revision: int) -> list[tuple[str, int, bytes]]:
+        if not any((one.name, one.revision, one.is_locked) == (name, revision, True) for one in reader.snapshots()):
+            raise Violation(_RULE, f"the locked snapshot {name} was deleted or unlocked before its end")
+        try:
+            listed = _list_files(reader, revision)
+        except RaftfsError as error:
+            raise Violation(_RULE, f"the locked snapshot {name} cannot be listed: {error}") from None
+        if {path: one.revision for path, one in listed.items()} != {
+            path: one.revision for path, one in self._trees[revision].items()
+        }:
+            raise Violation(_RULE, f"the locked snapshot {name} lists other files than it did")
+        return [self._check_read(reader, one, revision, f"{one.path} in snapshot {name}") for one in listed.values()]
+
+    def _check_read(self, reader: Reader, listed: c.Stat, at: int, what: str) -> tuple[str, int, bytes]:
+        written = self._versions[listed.revision]
+        try:
+            stat, data = reader.stat(listed.path, at), self.read(reader, listed.path, at)
+        except RaftfsError as error:
+            raise Violation(_RULE, f"{what} cannot be read at revision {at}: {error}") from None
+        found = Version(replace(stat or listed, path=written.stat.path, inode=written.stat.inode), data)
+        if found != written:
+            raise Violation(_RULE, f"{what} reads as {found} at revision {at}, but was written as {written}")
+        return listed.path, at, data
+
+    def read(self, reader: Reader, path: str, revision: int) -> bytes:
+        if (file := reader.open(path, revision)) is None:
+            raise Violation(_RULE, f"{path} is listed at revision {revision}, but is not found there")
+        return self.read_content(reader, file.content, file.stat.size) if file.data is None else file.data
+
+    def read_content(self, reader: Reader, content: int, size: int) -> bytes:
+        data = b""
+        for piece in reader.read_pieces(content, 0, size):
+            if piece.digest is None:
+                data += piece.data or b""
+            elif reader.is_chunk_referenced(piece.digest):
+                data += apply_patches(self.load_chunk(piece.digest)[: piece.length], piece.offset, piece.patches)
+            else:
+                raise Violation(_RULE, f"content {content} needs a chunk that garbage collection may delete")
+        return data[:size]
+
+
+def never_accepted(kind: type, counts: Counter[str]) -> list[str]:
+    """Return the command's name if it was never accepted, and the fields that were only accepted with their default."""
+    names = (kind.__name__, *(f"{kind.__name__}.{field}" for field in _OPTIONAL_FIELDS[kind]))
+    return [name for name in names if not counts[name]]
+
+
+def _list_files(reader: Reader, revision: int) -> dict[str, c.Stat]:
+    page = reader.list(paths.ROOT, limit=limits.PAGE_ENTRIES_MAX, recursive=True, revision=revision)
+    assert page.next is None, "the generators use few names"
+    return {one.path: one for one in page.entries if not one.is_directory}
+
+
+def _requested_lock(operations: Sequence[c.Command], path: str) -> ObjectLock | None:
+    """Return the lock that a command requests for the version that it leaves at ``path``. Return None if it need not
+    lock that version, or if that depends on the intermediate states of a transaction."""
+    writes = [one.file if isinstance(one, c.PatchFile | c.CommitChunk) else one for one in operations]
+    match last := next((one for one in reversed(writes) if not isinstance(one, c.SetMetadata)), None):
+        case c.Forget():
+            return None
+        case c.CommitFile() | c.Append() if last.path == path:
+            return last.lock or ObjectLock()
+        case c.Copy() if last.source != last.target and paths.is_inside(path, last.target):
+            return last.lock or ObjectLock()
+    is_plain = not any(getattr(one, "lock", None) or isinstance(one, c.SetLockConfiguration) for one in writes)
+    return ObjectLock() if is_plain else None

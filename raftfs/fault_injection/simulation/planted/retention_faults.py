@@ -1,0 +1,83 @@
+"""Planted bugs in the state machine, each of which omits one guard of object lock or of locked snapshots."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from raftfs.fault_injection.overrides import OverridingProxy, override
+from raftfs.server.state import StateMachine
+from raftfs.server.state.commands import Expire, Prune, Result, TruncateContent
+from raftfs.server.state.lifecycle.selection import Selection
+
+
+def forget_locked_versions(machine: StateMachine) -> None:
+    override(machine._object_lock._versions, require_deletable=lambda *_, **__: None)
+
+
+def let_any_token_bypass(machine: StateMachine) -> None:
+    override(machine._object_lock._versions, _is_administrator=lambda _path: True)
+
+
+def omit_content_reference(machine: StateMachine) -> None:
+    contents = OverridingProxy(machine._tree.contents, add_reference=lambda _content: None)
+    override(machine._object_lock._versions, _tree=OverridingProxy(machine._tree, contents=contents))
+
+
+def truncate_locked_contents(machine: StateMachine) -> None:
+    def execute(query: str, *parameters: Any) -> Any:
+        return machine._db.execute("SELECT 0") if "locked_version" in query else machine._db.execute(query, *parameters)
+
+    erasure = machine._handlers[TruncateContent].__self__  # type: ignore[attr-defined]
+    override(erasure, _db=OverridingProxy(machine._db, execute=execute))
+
+
+def count_clock_steps(machine: StateMachine) -> None:
+    right = machine._advance_clock
+    override(machine, _advance_clock=lambda envelope: right(replace(envelope, clock_step=None)))
+
+
+def delete_locked_snapshots(machine: StateMachine) -> None:
+    override(machine._pruning._snapshots, _require_unlocked=lambda _snapshot: None)
+
+
+def expire_versions_in_snapshots(machine: StateMachine) -> None:
+    def delete_versions(histories: list[str], selection: Selection) -> Any:
+        override(selection, _snapshots=[])
+        return right(histories, selection)
+
+    expirer = machine._handlers[Expire].__self__  # type: ignore[attr-defined]
+    right = expirer._delete_versions
+    override(expirer, _delete_versions=delete_versions)
+
+
+def prune_versions_in_snapshots(machine: StateMachine) -> None:
+    def execute(query: str, *parameters: Any) -> Any:
+        return [] if query == "SELECT revision FROM snapshot" else machine._db.execute(query, *parameters)
+
+    override(machine._pruning, _db=OverridingProxy(machine._db, execute=execute))
+
+
+def never_release_locks(machine: StateMachine) -> None:
+    def prune(command: Prune) -> Result:
+        override(machine._pruning, _meta=OverridingProxy(machine._meta, steady_ms=0))
+        return right(command)
+
+    right = machine._pruning.prune
+    override(machine._pruning, prune=prune)
+
+
+RETENTION_BUGS: Final[dict[str, Callable[[StateMachine], None]]] = {
+    "Forget ignores locks": forget_locked_versions,
+    "any token is an administrator": let_any_token_bypass,
+    "a lock does not reference its content": omit_content_reference,
+    "erasure truncates locked contents": truncate_locked_contents,
+    "clock steps count": count_clock_steps,
+    "locked snapshots can be deleted": delete_locked_snapshots,
+    "Expire ignores snapshots": expire_versions_in_snapshots,
+    "pruning ignores snapshots": prune_versions_in_snapshots,
+    "locks never end": never_release_locks,
+}
+"""``StateSearch`` must find each of these."""

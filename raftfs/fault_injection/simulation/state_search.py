@@ -1,0 +1,127 @@
+"""Checks retention against a state machine alone, where a run spans weeks and is much faster than with a cluster."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from raftfs import limits
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.errors import DataTooNew
+from raftfs.fault_injection.checkers.invariants import Violation
+from raftfs.fault_injection.simulation.checks.retention import DAY_MS, RetentionChecker
+from raftfs.fault_injection.simulation.environment.node import EPOCH_MS
+from raftfs.fault_injection.simulation.workloads.command_generators import CommandSource, replicate
+from raftfs.server.state import Reader, StateMachine
+from raftfs.server.state import commands as c
+from raftfs.server.state.storage.pack_writer import PackSizeLimits
+
+_HOUR_MS: Final = 3_600_000
+_CHECK_PERIOD_SCRIPTS: Final = 20
+_LISTING_PERIOD_SCRIPTS: Final = 100
+
+
+class StateSearch:
+    """One run, which ``seed`` determines, on a new database at ``path``. ``plant`` plants a bug in a state machine."""
+
+    def __init__(self, seed: int, path: Path, plant: Callable[[StateMachine], None] = lambda _machine: None) -> None:
+        self._rng, self._path, self._plant = random.Random(f"raftfs state search {seed}"), path, plant
+        self._true_ms, self._offset_ms = 0, EPOCH_MS
+        self._machine = self._open_machine()
+        self.reader = Reader(path)
+        self._checker = RetentionChecker(self.reader, lambda digest: self._source.chunks[digest])
+        self._source: CommandSource = CommandSource(self._checker, self._rng, _HOUR_MS, lambda: self._now_ms)
+
+    @property
+    def _now_ms(self) -> int:
+        return self._true_ms + self._offset_ms
+
+    def run(self, scripts: int) -> Counter[str]:
+        """Return ``RetentionChecker.counts``, or raise ``Violation``."""
+        try:
+            for number in range(1, scripts + 1):
+                self._disturb()
+                for command in self._source.next_script():
+                    self._apply(command, self._source.token())
+                if number % _CHECK_PERIOD_SCRIPTS == 0:
+                    self._checker.check(self.reader)
+                if number % _LISTING_PERIOD_SCRIPTS == 0:
+                    self._checker.check_version_listing()
+            counts = self._checker.counts.copy()
+            self._check_that_locks_end()
+            return counts
+        finally:
+            self.reader.close()
+            self._machine.close()
+
+    def _open_machine(self) -> StateMachine:
+        machine = StateMachine(self._path, version=FORMAT_VERSION - 1, packs=PackSizeLimits(1, 4096))
+        self._plant(machine)
+        return machine
+
+    def _apply(self, command: c.Command, token: int = 0, step: c.ClockStep | None = None) -> c.Result:
+        self._true_ms += 100
+        envelope = c.Envelope(command, self._now_ms, token=token, clock_step=step)
+        if self._rng.random() < 0.05:
+            self._apply_and_roll_back(envelope)
+        (result,) = self._machine.apply(self._machine.applied_index + 1, 1, [c.encode(envelope)])
+        self._checker.observe(envelope, result, self._true_ms)
+        return result
+
+    def _apply_and_roll_back(self, envelope: c.Envelope) -> None:
+        """Apply an entry that fails at its end, as on a full disk. It must leave nothing in the caches."""
+        switches = [c.SwitchFormat(active, FORMAT_VERSION + 1) for active in (FORMAT_VERSION - 1, FORMAT_VERSION)]
+        entry = [envelope, *(c.Envelope(one, self._now_ms) for one in switches)]
+        with suppress(DataTooNew):
+            self._machine.apply(self._machine.applied_index + 1, 1, [*map(c.encode, entry)])
+
+    def _disturb(self) -> None:
+        roll, length_ms = self._rng.random(), self._rng.choice((_HOUR_MS, DAY_MS, 400 * DAY_MS))
+        if roll < 0.05:
+            self._wait(self._rng.randint(1, self._rng.choice((1, 1, 8)) * _HOUR_MS))
+        elif roll < 0.07:
+            self._step_clock(length_ms)
+        elif roll < 0.08:
+            self._offset_ms += self._rng.choice((-length_ms, length_ms))  # a step that no leader reports
+        elif roll < 0.085:
+            self._machine.close()
+            self._machine = self._open_machine()
+
+    def _step_clock(self, length_ms: int) -> None:
+        step, self._offset_ms = c.ClockStep(self._now_ms, length_ms), self._offset_ms + length_ms
+        self._apply(c.Prune(), step=step)
+
+    def _wait(self, duration_ms: int) -> None:
+        """Let time pass on an idle cluster, whose leader prunes whenever that is due."""
+        end_ms = self._true_ms + duration_ms
+        while self._true_ms < end_ms:
+            self._true_ms = min(end_ms, self._true_ms + _HOUR_MS // 2)
+            if self.reader.is_prune_due(self._now_ms):
+                self._apply(c.Prune())
+
+    def _check_that_locks_end(self) -> None:
+        """After the longest retention, an administrator must be able to delete everything and get the space back."""
+        self._step_clock(100_000 * DAY_MS)  # past the dates that were requested while the clocks were ahead
+        self._apply(replicate(self._source, is_last=True))
+        self._apply(c.SetSettings({"history_age_s": 0, "snapshot_every_s": 0}))
+        for one in self.reader.locked_versions("/", limit=limits.PAGE_ENTRIES_MAX)[0]:
+            if one.lock.legal_hold:
+                self._apply(c.SetLegalHold(one.stat.path, one.stat.revision, legal_hold=False))
+        self._wait(32 * _HOUR_MS)
+        self._require_empty("locked_version")
+        for snapshot in self.reader.snapshots():
+            self._apply(c.SnapshotDelete(snapshot.name))
+        for entry in self.reader.list("/", limit=limits.PAGE_ENTRIES_MAX).entries:
+            self._apply(c.Remove(entry.path, recursive=True))
+        self._apply(c.UploadExpire())
+        self._wait(10 * _HOUR_MS)
+        self._require_empty("snapshot", "content", "content_appended", "content_share", "chunk")
+
+    def _require_empty(self, *tables: str) -> None:
+        for table in tables:
+            if rows := self._source.rows(f"SELECT * FROM {table}"):
+                raise Violation("locks end", f"after all locks have ended, the table {table} still has {rows[0]}")

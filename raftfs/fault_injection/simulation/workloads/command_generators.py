@@ -1,0 +1,429 @@
+"""A generator for every command, which aims it at locked versions, their contents and their directories.
+
+Commands that clients can send get hostile arguments. Those that only a leader proposes preserve the bytes of files, as
+a leader does, but are chosen without regard to object lock. ``RetentionChecker`` judges the results.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Generator, Iterator
+from typing import Any, Final, TypeVar, get_args
+
+from msgspec.structs import replace
+
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.fault_injection.simulation.checks.retention import RetentionChecker, never_accepted
+from raftfs.server.chunks import hash_chunk
+from raftfs.server.state import Reader
+from raftfs.server.state import commands as c
+from raftfs.server.state.erasure.remnants import find_next_erasure_batch
+from raftfs.server.state.lease_claims import Claim
+from raftfs.server.state.lifecycle.table import lifecycle_version
+from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
+from raftfs.server.state.lock_records import DefaultRetention, ObjectLock, Retention, RetentionMode
+from raftfs.server.state.standby_markers import EntryTimestamps, Lag, StandbyMarker, StandbyMarkerChange
+from raftfs.server.state.storage.pieces import content_size
+
+T = TypeVar("T")
+Script = Iterator[c.Command]
+"""Commands that depend on each other. Apply each one before requesting the next."""
+
+_LOCKED: Final = ("/b", "/p/q")
+_DIRECTORIES: Final = (*_LOCKED, "/p", "/b/d", "/b/e", "/p/q/d", "/out", "/out/d")
+_FILES: Final = ("/b/f", "/b/f", "/b/g", "/b/d/f", "/b/e/f", "/b/d", "/p/q/f", "/p/q/d/f", "/out/f", "/out/d/f")
+_MODES: Final[tuple[RetentionMode, ...]] = ("governance", "compliance")
+_GRANTS: Final = (("admin", "/"), ("admin", "/b"), ("admin", "/b/d"), ("writer", "/"), ("reader", "/"))
+_MEMBERS: Final = ["n1", "n2", "n3"]
+
+
+class CommandSource:
+    """Draws arguments from the state that ``checker`` follows. Lifetimes are small multiples of ``unit_ms``."""
+
+    def __init__(self, checker: RetentionChecker, rng: random.Random, unit_ms: int, now_ms: Callable[[], int]) -> None:
+        self.checker, self.rng, self.unit_ms, self.now_ms = checker, rng, unit_ms, now_ms
+        self.chunks: dict[bytes, bytes] = {}  # the bytes of the chunks that the commands refer to
+        # As with faults, each seed neglects some commands and favors others.
+        self._weights = [_WEIGHTS.get(kind, 1) * rng.choice((0.1, 1, 1, 3)) for kind in GENERATORS]
+
+    @property
+    def reader(self) -> Reader:
+        return self.checker.reader
+
+    def next_script(self) -> Script:
+        if self.reader.applied_position().format < FORMAT_VERSION:
+            kind: type = self.pick(c.SwitchFormat, c.CommitFile, c.Forget, c.Remove)
+        elif not self.reader.lock_configurations() and self.often():
+            kind = c.SetLockConfiguration
+        elif not self.often():
+            kind = self.pick(*[one for one in GENERATORS if never_accepted(one, self.checker.counts)] or GENERATORS)
+        else:
+            (kind,) = self.rng.choices([*GENERATORS], self._weights)
+        generated = GENERATORS[kind](self)
+        return generated if isinstance(generated, Iterator) else iter([generated])
+
+    def token(self) -> int:
+        return self.pick(0, self.pick(*(one.id for one in self.reader.tokens()), 0))
+
+    def pick(self, *choices: T) -> T:
+        return self.rng.choice(choices)
+
+    def often(self) -> bool:
+        return self.rng.random() < 0.8
+
+    def rarely(self, value: T) -> T | None:
+        return None if self.often() else value
+
+    def name(self) -> str:
+        return self.pick("x", "y", "z")
+
+    def data(self) -> bytes:
+        return self.rng.randbytes(self.rng.randint(2, 6)).hex().encode()
+
+    def chunk(self, data: bytes) -> c.ChunkRef:
+        self.chunks[digest := hash_chunk(data)] = data
+        return c.ChunkRef(digest, len(data))
+
+    def duration_ms(self) -> int:
+        return self.unit_ms * self.pick(1, 3, 10, 30)
+
+    def file(self) -> str:
+        return self.pick(*_FILES)
+
+    def directory(self) -> str:
+        return self.pick(*_DIRECTORIES)
+
+    def two_paths(self) -> tuple[str, str]:
+        return self.pick(
+            (self.stat().path, self.file()), (self.stat().path, self.file()), (self.directory(), self.directory())
+        )
+
+    def stat(self) -> c.Stat:
+        return self.rng.choice([*self.checker.files.values()] or [c.Stat(self.file(), False, 0, 1, 1, 0, 0)])
+
+    def if_match(self, path: str) -> int | None:
+        return self.rarely(stat.revision if (stat := self.checker.files.get(path)) else None)
+
+    def history(self, path: str) -> list[int]:
+        """Return the revisions of a path's versions and deletions, newest first."""
+        page = self.reader.history(path, limit=30)
+        found = [*(one.stat.revision for one in page.entries), *(one.revision for one in page.removals)]
+        return sorted(found, reverse=True) or [1]
+
+    def version(self) -> tuple[str, int | None]:
+        return (path := self.file()), self.pick(None, self.pick(*self.history(path)))
+
+    def retention(self) -> Retention:
+        return Retention(self.pick(*_MODES), self.reader.clock_ms() + self.duration_ms())
+
+    def lock(self, path: str) -> ObjectLock | None:
+        lock = ObjectLock(self.retention() if self.often() else None, legal_hold=not self.often())
+        return self.pick(None, lock) if self.reader.lock_configuration(path) else None
+
+    def claim(self) -> Claim:
+        leases = self.reader.leases(self.reader.clock_ms())
+        return self.pick(*[Claim(one.name, one.token) for one in leases] or [Claim("/x", 1)])
+
+    def rows(self, query: str) -> list[Any]:
+        return self.reader.run_query(lambda db: db.execute(query).fetchall())
+
+    def new_file(self, size: int, data: bytes | None = None, upload: int | None = None) -> c.CommitFile:
+        path, metadata = self.file(), {self.pick("key", "mtime"): self.name()}
+        return c.CommitFile(
+            path, size, data, upload, f"text/{self.name()}", metadata, self.if_match(path),
+            if_absent=self.rng.random() < 0.1, parents=True, lock=self.lock(path),
+        )  # fmt: skip
+
+    def upload(self, *chunks: bytes) -> Generator[c.Command, None, int]:
+        """Upload some chunks, and return the id of the upload."""
+        name, path, offset = self.rng.randbytes(8).hex(), self.file(), 0
+        yield c.UploadBegin(path, self.duration_ms(), name, self.rarely(c.UploadPlan(1, "a/b", lock=self.lock(path))))
+        if (upload := self.reader.find_upload(name)) is None:
+            return 0
+        for data in chunks:
+            yield c.UploadChunk(upload.id, offset, self.chunk(data), _MEMBERS)
+            offset += len(data)
+        return upload.id
+
+
+def _inline_write(s: CommandSource) -> c.CommitFile:
+    source = s.stat()
+    file = s.new_file(len(data := s.data()), data)
+    return file if s.often() else replace(file, sources=[c.SourceFile(source.path, source.revision)])
+
+
+def _commit_file(s: CommandSource) -> Script:
+    if s.often():
+        yield _inline_write(s)
+    else:
+        chunks = s.data(), s.pick(s.data(), b"a chunk that files share")
+        yield s.new_file(sum(map(len, chunks)), upload=(yield from s.upload(*chunks)))
+
+
+def _inline_append(s: CommandSource) -> c.Append:
+    path, data = s.pick(s.file(), s.stat().path), s.data()
+    offset = s.rarely(stat.size if (stat := s.checker.files.get(path)) else 0)
+    return c.Append(path, len(data), data, None, offset, s.if_match(path), s.often(), "a/b", True, s.lock(path))
+
+
+def _append(s: CommandSource) -> Script:
+    command = _inline_append(s)
+    yield command if s.often() else replace(command, data=None, upload=(yield from s.upload(command.data or b"")))
+
+
+def _patch_file(s: CommandSource) -> c.PatchFile:
+    source, data = s.stat(), s.data()
+    offset = s.rng.randint(0, source.size)
+    file = s.new_file(max(offset + len(data), s.pick(0, source.size)))
+    return c.PatchFile(replace(file, sources=[c.SourceFile(source.path, source.revision)]), [c.Patch(offset, data)])
+
+
+def _remove(s: CommandSource) -> c.Remove:
+    path = s.two_paths()[0]
+    return c.Remove(path, s.rarely("file") or "any", s.often(), s.if_match(path))
+
+
+def _rename(s: CommandSource) -> c.Rename:
+    source, target = s.two_paths()
+    return c.Rename(source, target, s.often(), s.often(), s.if_match(source))
+
+
+def _copy(s: CommandSource) -> c.Copy:
+    source, target = s.two_paths()
+    return c.Copy(source, target, s.often(), s.often(), s.if_match(source), s.lock(target))
+
+
+def _set_metadata(s: CommandSource) -> c.SetMetadata:
+    path, key = s.two_paths()[0], s.pick("key", "mtime", "s3:tags", "s3:versioning", "added")
+    return c.SetMetadata(path, {key: s.pick(None, s.name(), s.name())}, s.rarely("a/c"), s.if_match(path))
+
+
+def _undelete(s: CommandSource) -> c.Undelete:
+    path, target = s.pick((s.file(), s.file()), s.two_paths())
+    revision = s.pick(None, s.pick(*s.history(path)), s.rng.randint(0, s.reader.revision()))
+    return c.Undelete(path, revision, s.pick(None, target), s.often(), s.often())
+
+
+def _make_directory(s: CommandSource) -> c.MakeDirectory:
+    return c.MakeDirectory(s.directory(), s.often(), s.often())
+
+
+def _configure_lock(s: CommandSource) -> c.SetLockConfiguration:
+    path = s.pick(*_LOCKED) if s.rng.random() < 0.95 else s.pick("/p", "/b/d")
+    return c.SetLockConfiguration(path, DefaultRetention(s.pick(*_MODES), days=1) if s.often() else None)
+
+
+def _enable_lock(s: CommandSource) -> Script:
+    command = _configure_lock(s)
+    yield from (c.MakeDirectory(command.path, parents=True, exist_ok=True), command)
+
+
+OPERATION_GENERATORS: Final[dict[type, Callable[[CommandSource], c.Operation]]] = {
+    c.CommitFile: _inline_write, c.Append: _inline_append, c.PatchFile: _patch_file, c.Remove: _remove,
+    c.Rename: _rename, c.Copy: _copy, c.SetMetadata: _set_metadata, c.Undelete: _undelete,
+    c.MakeDirectory: _make_directory, c.SetLockConfiguration: _configure_lock,
+}  # fmt: skip
+
+
+def _transaction(s: CommandSource) -> c.Transaction:
+    """Return a transaction whose operations often concern one file, and which may be rolled back at its end."""
+    operations = [s.pick(*OPERATION_GENERATORS.values())(s) for _ in range(s.rng.randint(1, 3))]
+    if isinstance(first := operations[0], c.CommitFile | c.Append | c.Remove):
+        there, back = c.Rename(first.path, other := s.file(), True, True), c.Rename(other, first.path, True, True)
+        operations[1:] = s.pick(operations[1:], [there], [there, back], [c.Undelete(first.path, replace=True)])
+    return c.Transaction([], operations if s.often() else [*operations, c.Remove("/missing")])
+
+
+def replicate(s: CommandSource, *, is_last: bool) -> c.Transaction:
+    """Return a replicator's transaction. The last one promotes the standby."""
+    stored, operations = s.reader.standby_marker(), [] if is_last else _transaction(s).operations
+    marker = StandbyMarker("source", [s.directory()], s.reader.revision() + s.pick(0, 3), is_promoted=is_last)
+    dates = [EntryTimestamps(number, 1, s.pick(2, s.now_ms())) for number in range(len(operations))]
+    is_hidden = not is_last and s.pick(False, True)
+    return c.Transaction(
+        [], operations, StandbyMarkerChange(stored.version if stored else 0, marker, is_hidden, None, dates)
+    )
+
+
+def _transactions(s: CommandSource) -> Script:
+    if s.often():
+        yield _transaction(s)
+        return
+    for _ in range(s.rng.randint(1, 3)):
+        yield replicate(s, is_last=False)
+        yield from s.next_script()
+    yield replicate(s, is_last=True)
+
+
+def _forget(s: CommandSource) -> c.Forget:
+    revisions = s.history(path := s.file())
+    chosen = s.pick(revisions, revisions[:1], revisions[:2], [s.pick(*revisions)])
+    return c.Forget(path, chosen, s.if_match(path), not s.often(), s.pick(False, True))
+
+
+def _upload_copy(s: CommandSource) -> Script:
+    for content, offset, length in _sample(s, "SELECT content, offset, length FROM content_chunk ORDER BY 1, 2"):
+        upload = yield from s.upload()
+        yield c.UploadCopy(upload, 0, [c.ContentRange(content, offset, length)])
+        yield s.new_file(length, upload=upload) if s.often() else c.UploadAbort(upload)
+
+
+def _upload_abort(s: CommandSource) -> Script:
+    yield c.UploadAbort((yield from s.upload(s.pick(s.data(), b"a chunk that files share"))))
+
+
+def _sample(s: CommandSource, query: str) -> list[Any]:
+    rows = s.rows(query)
+    return s.rng.sample(rows, min(1, len(rows)))
+
+
+def _compact_appends(s: CommandSource) -> Script:
+    for content, offset in _sample(s, "SELECT content, offset FROM content_appended ORDER BY 1, 2"):
+        for piece in s.reader.read_pieces(content, offset, offset + 1)[:1]:
+            if piece.data:
+                yield c.CompactAppends(content, piece.offset, s.chunk(piece.data), _MEMBERS)
+
+
+def _compact_patches(s: CommandSource) -> Script:
+    for content, size in _sample(s, "SELECT content, size FROM patched ORDER BY 1"):
+        yield c.CompactPatches(content, (yield from s.upload(s.checker.read_content(s.reader, content, size))))
+
+
+def _replace_chunk(s: CommandSource) -> Script:
+    query = "SELECT content, offset, digest, length FROM content_chunk WHERE content NOT IN (SELECT id FROM upload)"
+    for content, offset, digest, length in _sample(s, f"{query} ORDER BY 1, 2"):
+        data = s.checker.load_chunk(digest)[:length]
+        yield c.ReplaceChunk(content, offset, (yield from s.upload(*filter(None, (data[:1], data[1:])))))
+
+
+def _truncate_content(s: CommandSource) -> Script:
+    """Cut the contents of forgotten versions to what the history needs, as if there were no object lock."""
+    query = (
+        "SELECT content, (SELECT coalesce(max(size), 1) FROM (SELECT content, size FROM version UNION ALL"
+        " SELECT content, size FROM version_past) WHERE content = q.content) FROM erasure_queue q"
+        " WHERE content NOT IN (SELECT base FROM series) GROUP BY content"
+    )
+    for content, size in s.rows(query):
+        if size < s.reader.run_query(content_size, content):
+            yield c.TruncateContent(content, size)
+
+
+def _erase(s: CommandSource) -> c.Erase:
+    return c.Erase(s.pick([], [1]), [one.id for one in s.reader.run_query(find_next_erasure_batch)], not s.often())
+
+
+def _snapshot_name(s: CommandSource) -> str:
+    return s.pick(s.name(), *(one.name for one in s.reader.snapshots()))
+
+
+def _snapshot_create(s: CommandSource) -> c.SnapshotCreate:
+    name, revisions = s.pick(s.name(), _snapshot_name(s)), {one.name: one.revision for one in s.reader.snapshots()}
+    revision = revisions.get(name, s.rarely(max(0, s.reader.revision() - s.rng.randrange(9))))
+    return c.SnapshotCreate(name, revision, s.duration_ms() if s.often() else None, s.pick(False, True))
+
+
+def _set_settings(s: CommandSource) -> c.SetSettings:
+    every_s = max(1, 3 * s.unit_ms // 1000)
+    schedule = {"snapshot_every_s": s.pick(0, every_s), "snapshot_keep_s": 2 * every_s, "snapshot_locked": s.pick(0, 1)}
+    history = {"history_age_s": s.pick(0, 0, every_s, None), "history_versions": s.pick(0, 1, None)}
+    return c.SetSettings({**s.pick(history, history, schedule, {"retention_days_max": s.pick(0, None, None, None)})})
+
+
+def _expire(s: CommandSource) -> Script:
+    path = s.pick("/", *_LOCKED)
+    if not s.reader.run_query(lifecycle_version, path):
+        yield _set_lifecycle(s, path)
+    files = [c.SourceFile(one.path, one.revision) for one in s.checker.files.values() if not s.often()]
+    yield c.Expire(path, s.reader.run_query(lifecycle_version, path), files, sorted({*_FILES}), s.rarely(PassTotals()))
+
+
+def _set_lifecycle(s: CommandSource, path: str) -> c.SetLifecycle:
+    rule = LifecycleRule(
+        "r", expire_s=s.pick(None, 1), noncurrent_s=s.pick(None, 1, 1), expire_delete_markers=s.often()
+    )
+    return c.SetLifecycle(path, [rule] if s.often() else [], s.rarely(s.reader.run_query(lifecycle_version, path)))
+
+
+def _token_create(s: CommandSource) -> c.TokenCreate:
+    return c.TokenCreate(
+        s.name(), [c.Grant(*s.pick(*_GRANTS))], s.rng.randbytes(32), s.rarely(s.duration_ms()), s.pick(0, 9), "s" * 40,
+        s.often(), s.often(),
+    )  # fmt: skip
+
+
+def _share_create(s: CommandSource) -> c.ShareCreate:
+    stat, secret = s.stat(), s.pick(None, s.rng.randbytes(32))
+    revision = s.pick(None, stat.contents_revision)
+    return c.ShareCreate(s.name(), stat.path, secret, secret, s.duration_ms(), "x", revision, bool(secret) or s.often())
+
+
+def _set_placement(s: CommandSource) -> c.SetPlacement:
+    number = s.reader.placement().number
+    return s.pick(c.SetPlacement(number), c.SetPlacement(number, len(_MEMBERS), [_MEMBERS] * 256, ["removed"]))
+
+
+def _with_lease(build: Callable[[CommandSource, c.Stat, Claim], c.Command]) -> Callable[[CommandSource], Script]:
+    def generate(s: CommandSource) -> Script:
+        yield c.LeaseAcquire(f"/{s.name()}", "holder", min(s.duration_ms(), 3 * s.unit_ms))
+        yield build(s, s.stat(), s.claim())
+
+    return generate
+
+
+def _switch_format(s: CommandSource) -> c.SwitchFormat:
+    return c.SwitchFormat(s.reader.applied_position().format, FORMAT_VERSION, b"nonce")
+
+
+GENERATORS: Final[dict[type, Callable[[CommandSource], c.Command | Script]]] = {
+    **OPERATION_GENERATORS,
+    c.CommitFile: _commit_file,
+    c.CommitChunk: lambda s: c.CommitChunk(s.new_file(len(data := s.data())), s.chunk(data), _MEMBERS),
+    c.Append: _append,
+    c.Transaction: _transactions,
+    c.UploadBegin: lambda s: s.upload(),
+    c.UploadChunk: lambda s: s.upload(s.data()),
+    c.UploadCopy: _upload_copy,
+    c.UploadAbort: _upload_abort,
+    c.UploadExpire: lambda _: c.UploadExpire(),
+    c.CompactAppends: _compact_appends,
+    c.CompactPatches: _compact_patches,
+    c.Forget: _forget,
+    c.TruncateContent: _truncate_content,
+    c.ReplaceChunk: _replace_chunk,
+    c.Erase: _erase,
+    c.Prune: lambda _: c.Prune(),
+    c.SetLockConfiguration: _enable_lock,
+    c.SetRetention: lambda s: c.SetRetention(*s.version(), s.retention() if s.often() else None, s.pick(False, True)),
+    c.SetLegalHold: lambda s: c.SetLegalHold(*s.version(), s.rng.random() < 0.3),
+    c.SnapshotCreate: _snapshot_create,
+    c.SnapshotDelete: lambda s: c.SnapshotDelete(_snapshot_name(s)),
+    c.CreateScheduledSnapshot: lambda _: c.CreateScheduledSnapshot(),
+    c.SetLifecycle: lambda s: _set_lifecycle(s, s.pick("/", s.directory())),
+    c.Expire: _expire,
+    c.SetSettings: _set_settings,
+    c.SetClock: lambda s: c.SetClock(s.now_ms()),
+    c.SwitchFormat: _switch_format,
+    c.SetQuota: lambda s: c.SetQuota(s.directory(), s.rarely(2), s.rarely(50)),
+    c.SetPlacement: _set_placement,
+    c.TokenCreate: _token_create,
+    c.TokenRevoke: lambda s: c.TokenRevoke(s.name(), s.often()),
+    c.ShareCreate: _share_create,
+    c.ShareRevoke: lambda s: c.ShareRevoke(s.name()),
+    c.SetPolicy: lambda s: c.SetPolicy("policy", "/b", s.pick(None, c.Policy("{}", ["*"], [])), "x"),
+    c.SetCorsOrigins: lambda s: c.SetCorsOrigins(s.pick([], ["*"])),
+    c.ReportReplicationLag: lambda s: c.ReportReplicationLag("source", "target", s.pick(None, Lag(1, 1, 1))),
+    c.LeaseAcquire: lambda s: c.LeaseAcquire(s.file(), "holder", s.unit_ms),
+    c.LeaseRenew: _with_lease(lambda s, _, lease: c.LeaseRenew(lease.name, lease.token, s.unit_ms)),
+    c.LeaseRelease: _with_lease(lambda _s, _, lease: c.LeaseRelease(lease.name, lease.token)),
+    c.LockSet: _with_lease(lambda _, file, lease: c.LockSet(file.path, lease, 1, "write", 0, 1, file.inode)),
+    c.Delegate: _with_lease(lambda _, file, lease: c.Delegate(file.path, lease, 1, file.inode)),
+    c.ReturnDelegation: _with_lease(
+        lambda _, file, lease: c.ReturnDelegation(file.path, lease, 1, [c.DelegatedLock(1, True, 0, 1)], file.inode)
+    ),
+}
+_WEIGHTS: Final[dict[type, int]] = {
+    **dict.fromkeys(get_args(c.Operation), 5),
+    **dict.fromkeys((c.SetRetention, c.SetLegalHold, c.Expire, c.SetSettings, c.SnapshotCreate, c.TruncateContent), 4),
+    **dict.fromkeys((c.CommitFile, c.Append, c.Forget, c.Prune, c.Transaction), 12),
+    **dict.fromkeys((c.MakeDirectory, c.SetLockConfiguration, c.TokenCreate), 2),
+}

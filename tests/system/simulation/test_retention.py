@@ -1,0 +1,56 @@
+"""Whatever commands follow, a retained version and every file of a locked snapshot reads as it was written."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections import Counter
+from pathlib import Path
+from typing import get_args
+
+import pytest
+
+from raftfs.fault_injection.checkers.invariants import Violation
+from raftfs.fault_injection.simulation.checks.retention import never_accepted
+from raftfs.fault_injection.simulation.planted.retention_faults import RETENTION_BUGS
+from raftfs.fault_injection.simulation.simulation import RETENTION_SCENARIO
+from raftfs.fault_injection.simulation.state_search import StateSearch
+from raftfs.fault_injection.simulation.workloads.command_generators import GENERATORS, OPERATION_GENERATORS
+from raftfs.server.state import Command, Operation
+from raftfs.testing import Simulation
+from tests.support.stages import quick_first
+
+SCRIPTS = 600
+SEEDS_MAX = 20
+
+
+def test_every_command_has_a_generator() -> None:
+    assert set(GENERATORS) == set(get_args(Command))
+    assert set(OPERATION_GENERATORS) == set(get_args(Operation))
+
+
+def test_every_command_and_optional_field_is_accepted_while_versions_are_retained(tmp_path: Path) -> None:
+    counts = Counter[str]()
+    for seed in range(SEEDS_MAX):
+        counts += StateSearch(seed, tmp_path / f"{seed}.db").run(SCRIPTS)
+        missing = [name for kind in get_args(Command) for name in never_accepted(kind, counts)]
+        if not missing and counts["retained version read"] and counts["locked snapshot read"]:
+            return
+    pytest.fail(f"extend the generators: {missing} were never accepted, or nothing was retained")
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("seed", range(100, 160))
+def test_state_machine_retains_what_is_locked(tmp_path: Path, seed: int) -> None:
+    StateSearch(seed, tmp_path / "state.db").run(SCRIPTS)
+
+
+@pytest.mark.parametrize("seed", quick_first(1, range(20)))
+def test_cluster_retains_what_is_locked_under_faults(seed: int) -> None:
+    Simulation(seed, plant=RETENTION_SCENARIO).run()
+
+
+@pytest.mark.parametrize("name", quick_first(1, RETENTION_BUGS))
+def test_planted_bug_is_found(tmp_path: Path, name: str) -> None:
+    runs = (StateSearch(seed, tmp_path / f"{seed}.db", RETENTION_BUGS[name]).run(SCRIPTS) for seed in range(SEEDS_MAX))
+    with pytest.raises((Violation, sqlite3.IntegrityError)):  # the latter if a content is freed twice
+        list(runs)
