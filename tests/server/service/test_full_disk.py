@@ -316,3 +316,11 @@ def test_every_command_is_classified_as_needing_space_or_not() -> None:
     assert not needs_free_space(CommitFile("/f", 1, upload=1)), "its bytes have found their place"
     assert needs_free_space(Transaction([], [Remove("/f"), MakeDirectory("/d")]))
     assert not needs_free_space(Transaction([], [Remove("/f")]))
+
+
+async def test_full_single_node_gives_its_advice_once(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, count=1) as one:
+        make_disks_full(one, "n1")
+        with pytest.raises(errors.StorageFull) as caught:
+            await one.leader.proposer.propose(MakeDirectory("/d"))
+        assert caught.value.detail.count("Delete unneeded files") == 1

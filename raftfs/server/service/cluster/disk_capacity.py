@@ -164,6 +164,7 @@ class FullDiskPolicy:
         for_chunks = voters.difference(full, unreachable, table.draining)
         if len(for_log) < majority or (chunks and len(for_chunks) < (table.write_quorum or majority)):
             where = self._space.describe() if full == {me} else f"the disks of {', '.join(sorted(full))} are full"
+            where = where.removesuffix(f". {FULL_DISK_ADVICE}")
             note = f", and {', '.join(sorted(unreachable - full))} cannot be reached" if unreachable - full else ""
             return StorageFull(f"{where}{note}. {FULL_DISK_ADVICE}", outcome="not_applied")
         if me not in self._members_too_full_to_lead(table):
