@@ -9,7 +9,7 @@ from selenium.webdriver.common.keys import Keys
 from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
-from tests.dashboard.helpers import axe_violations, log_in, run_action, wait_for_events
+from tests.dashboard.helpers import ROW, axe_violations, log_in, run_action, show_details, wait_for_events
 from tests.support.clusters import wait_until
 
 DELETED = ".deleted li"
@@ -105,3 +105,20 @@ def test_directory_is_browsed_and_restored_as_of_an_earlier_time(
     assert client.read("/was/plan.txt") == b"first"
     browser.click(".notice button", "Undo")
     wait_until("the newer one", lambda: client.read("/was/plan.txt") == b"second")
+
+
+def test_object_lock_is_shown_and_its_rejections_are_explained(
+    browser: Browser, cluster: LocalCluster, client: Client
+) -> None:
+    client.mkdir("/records/vault", parents=True)
+    client.set_object_lock_config("/records/vault", "governance", days=30)
+    client.set_legal_hold(client.write("/records/vault/ledger", b"1").path, True)
+    log_in(browser, cluster, "/records/vault")
+    show_details(browser, "ledger")
+    assert ", legal hold" in browser.find("#panel .versions li", "Locked: governance mode until").text
+    log_in(browser, cluster, "/records")
+    browser.find(f"{ROW} .name a", "vault").send_keys(Keys.DELETE)
+    browser.find(".notice", "/records/vault cannot be deleted while it has locked versions")
+    browser.find(f"{ROW} .name a", "vault").send_keys(Keys.F2)
+    browser.press("other", Keys.ENTER)
+    browser.find("body", "/records/vault cannot be moved, because it is or contains a directory with object lock")

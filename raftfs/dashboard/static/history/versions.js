@@ -17,10 +17,16 @@ function describeEnd(version) {
   return `${version.removed ? "deleted" : "replaced"} ${formatTime(version.ended_ms)}`;
 }
 
+function describeLock({mode, retain_until_ms, legal_hold}) {
+  const parts = [mode && `${mode} mode until ${formatTime(retain_until_ms)}`, legal_hold && "legal hold"];
+  return `Locked: ${parts.filter(Boolean).join(", ")}`;
+}
+
 function versionRow(version, restoreVersion) {
   const when = formatTime(version.modified_ms), isFile = version.type === "file";
   return make("li", {},
-    make("div", {}, make("b", {}, when), make("span", {class: "soft"}, `${isFile ? formatBytes(version.size) : "folder"}, ${describeEnd(version)}`)),
+    make("div", {}, make("b", {}, when), make("span", {class: "soft"}, `${isFile ? formatBytes(version.size) : "folder"}, ${describeEnd(version)}`),
+      version.object_lock ? make("span", {class: "soft"}, describeLock(version.object_lock)) : null),
     isFile ? make("a", {...downloadLink(version.path, version.at), class: "button", "aria-label": `Download the version from ${when}`},
       icon("download")) : null,
     version.until === null || !hasRole("writer", version.path) ? null
