@@ -12,7 +12,7 @@ from raftfs.server.service.cluster.status import ClusterView
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.proposals import Proposer, StateTimeAnchor
 from raftfs.server.state.clock import SET_CLOCK_SINCE
-from raftfs.server.state.commands import SetClock
+from raftfs.server.state.commands import SetClock, Transaction
 
 log = logging.getLogger(__name__)
 
@@ -28,8 +28,15 @@ class ClockMonitor:
         self._next_transfer_s = 0.0  # monotonic time before which no leadership transfer is retried
 
     async def run_round(self) -> None:
+        await self._report_clock_step()
         await self._handle_wrong_local_clock()
         await self._correct_state_time_if_ahead()
+
+    async def _report_clock_step(self) -> None:
+        """Propose an empty command that carries a pending step. The next leader would not know of the step, and would
+        count part of it as steady time. A step often makes the leader's own clock wrong, and so changes the leader."""
+        if self._consensus.is_leader and self._consensus.clocks.pending_step and self._reader.is_anything_locked():
+            await self._proposer.propose(Transaction([], []), timeout_s=limits.CLOCK_HAND_OVER_S_MAX)
 
     async def _handle_wrong_local_clock(self) -> None:
         """Log a wrong local clock. On the leader, also transfer the leadership to a member with a correct clock."""

@@ -3,14 +3,15 @@
 Object locks and locked snapshots end by steady time, so setting the clocks does not shorten them. It never decreases,
 not even with ``SetClock``. A step cannot be told from a period in which all members were down, so neither counts.
 
-A leader can fail before it has reported a step. Therefore no single command advances steady time by more than
-``steady_advance_ms_max``, and while anything is locked, an idle leader proposes a ``Prune`` more often than that.
+While anything is locked, the leader reports a step within seconds, but it can fail first. Therefore no single command
+advances steady time by more than ``steady_advance_ms_max``, and an idle leader proposes a ``Prune`` more often.
 """
 
 from __future__ import annotations
 
 import sqlite3
 
+from raftfs.server.state.formats import STEADY_TIME_SINCE
 from raftfs.server.state.rules import Rules
 
 
@@ -24,6 +25,12 @@ def load_steady_ms(db: sqlite3.Connection, now_ms: int, rules: Rules) -> int:
     commands use ``StateMeta.steady_ms``."""
     steady_ms, clock_ms = db.execute("SELECT steady_ms, clock_ms FROM meta").fetchone()
     return int(steady_ms) + steady_advance_ms(now_ms - clock_ms, rules)
+
+
+def is_anything_locked(db: sqlite3.Connection) -> bool:
+    """Return True if a version or snapshot depends on steady time."""
+    query = "SELECT 1 FROM locked_version UNION ALL SELECT 1 FROM snapshot WHERE steady_end_ms LIMIT 1"
+    return db.execute("PRAGMA user_version").fetchone()[0] >= STEADY_TIME_SINCE and bool(db.execute(query).fetchone())
 
 
 def is_tick_due(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:

@@ -9,8 +9,23 @@ import pytest
 import pytest_asyncio
 
 from raftfs import limits
+from raftfs.errors import ObjectLocked
 from raftfs.server.service import Service
-from raftfs.server.state import LeaseAcquire, Remove, SetSettings, Undelete, UploadBegin
+from raftfs.server.state import (
+    Command,
+    Forget,
+    LeaseAcquire,
+    MakeDirectory,
+    Remove,
+    Retention,
+    SetLockConfiguration,
+    SetRetention,
+    SetSettings,
+    SnapshotCreate,
+    SnapshotDelete,
+    Undelete,
+    UploadBegin,
+)
 from tests.support.three_services import FakeCluster, fake_cluster
 
 DAY_MS = 86_400_000
@@ -123,3 +138,24 @@ async def test_lease_survives_a_forward_clock_step(alone: FakeCluster) -> None:
     (lease,) = alone.leader.access.visible_leases()
     assert taken is not None
     assert lease.expires_at_ms == taken.expires_at_ms + 60 * DAY_MS
+
+
+@pytest.mark.parametrize("kind", ["version", "snapshot"])
+async def test_steps_on_an_idle_cluster_do_not_shorten_a_lock_if_the_leader_changes(
+    alone: FakeCluster, kind: str
+) -> None:
+    """A restarted fake member knows nothing of an earlier step, like a new leader."""
+    proposer, lock_ms = alone.leader.proposer, HOUR_S * 1000
+    deletion: Command = SnapshotDelete("locked")
+    if kind == "snapshot":
+        await proposer.propose(SnapshotCreate("locked", None, lock_ms, locked=True))
+    else:
+        await proposer.propose(MakeDirectory("/b"))
+        await proposer.propose(SetLockConfiguration("/b"))
+        stat, _ = await alone.put("/b/f", b"")
+        await proposer.propose(SetRetention("/b/f", None, Retention("compliance", alone.clock.wall_ms() + lock_ms)))
+        deletion = Forget("/b/f", [stat.revision])
+    alone.clock.step_wall_clock(60 * DAY_MS)
+    await run_clock_rounds(alone, 2)
+    with pytest.raises(ObjectLocked, match="another 60 minutes"):
+        await (await alone.restart("n1")).proposer.propose(deletion)
