@@ -11,6 +11,8 @@ from raftfs.client.http.request import Request
 from raftfs.client.http.responses import Model, read_response, read_response_as_model
 from raftfs.client.http.transport import Transport
 from raftfs.client.options import Configured
+from raftfs.errors import UpgradeUnfinished
+from raftfs.models import ClusterStatus
 
 
 class BaseClientMixin(Configured):
@@ -36,6 +38,13 @@ class BaseClientMixin(Configured):
 
     async def _fetch_json(self, request: Request, model: type[Model]) -> Model:
         return await self._transport.send(request, partial(read_response_as_model, model))
+
+    async def _require_format_below(self, format: int, feature: str, timeout: float | None) -> None:
+        """After NoSuchRoute, make sure that the cluster lacks a feature. An older frontend does not know its routes
+        either, but the cluster behind it may use the feature."""
+        status = await self._fetch_json(Request("GET", "/v1/cluster", timeout_s=timeout), ClusterStatus)
+        if (status.format or 0) >= format:
+            raise UpgradeUnfinished(f"the frontend is too old to report {feature}: upgrade it") from None
 
     async def _send_delete(
         self,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TypeVar
+from typing import Final, TypeVar
 
 from pydantic import BaseModel
 
@@ -25,6 +25,7 @@ from raftfs.models.validation import build_model
 from raftfs.paths import StorePath, normalize
 
 _Model = TypeVar("_Model", bound=BaseModel)
+_SINCE_FORMAT: Final = 5
 
 
 class LifecycleMixin(BaseClientMixin):
@@ -33,7 +34,8 @@ class LifecycleMixin(BaseClientMixin):
         apply, too. Raises NotFound, NotADirectory."""
         try:
             return await self._fetch_json(Request("GET", _url(path), timeout_s=timeout), Lifecycle)
-        except NoSuchRoute:  # a node of an older release, whose cluster cannot have rules
+        except NoSuchRoute:
+            await self._require_format_below(_SINCE_FORMAT, "lifecycle rules", timeout)
             return Lifecycle(path=normalize(path), version=0, rules=[])
 
     async def lifecycle_list(self, *, timeout: float | None = None) -> list[Lifecycle]:
@@ -44,6 +46,7 @@ class LifecycleMixin(BaseClientMixin):
             try:
                 page = await self._fetch_json(request, LifecycleList)
             except NoSuchRoute:
+                await self._require_format_below(_SINCE_FORMAT, "lifecycle rules", timeout)
                 return []
             found += page.directories
             if page.next is None:

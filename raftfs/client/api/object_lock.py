@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from typing import Final
 
 from raftfs import limits, paths
 from raftfs.client.api.base import BaseClientMixin
@@ -23,6 +24,8 @@ from raftfs.models.object_lock import (
 )
 from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
+
+_SINCE_FORMAT: Final = 5
 
 
 @contextmanager
@@ -70,7 +73,8 @@ class ObjectLockMixin(BaseClientMixin):
         request = Request("GET", "/v1/object-lock", query=query, timeout_s=timeout)
         try:
             return (await self._fetch_json(request, ObjectLockConfigList)).directories
-        except NoSuchRoute:  # object lock cannot be enabled while a member runs an older release
+        except NoSuchRoute:
+            await self._require_format_below(_SINCE_FORMAT, "object lock", timeout)
             return []
 
     async def set_retention(

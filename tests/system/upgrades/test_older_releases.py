@@ -78,12 +78,18 @@ def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int,
 
             assert {status_of(url)["format"] for url in cluster.node_urls.values()} == {format}
             check()
+            assert (fs.object_lock_configs(), fs.lifecycle_list()) == ([], [])
             bookmark = fs.bookmark()
             assert bookmark.timeline is None
             for name in (*cluster.nodes, "frontend"):
                 if name in cluster.nodes:  # a secret that looks generated would pass the checks of an older format
                     with pytest.raises(UpgradeUnfinished):
                         fs.token_create("chosen", s3=True, token="a1" * 20)
+                else:  # the nodes may use features that the old frontend cannot report
+                    wait_until("the switch", lambda: fs.cluster_status().format == FORMAT_VERSION)
+                    for report in (fs.object_lock_configs, fs.lifecycle_list):
+                        with pytest.raises(UpgradeUnfinished, match="the frontend is too old"):
+                            report()
                 cluster.stop(name)
                 cluster.start(name)
                 check()
