@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
+import time
+from pathlib import Path
+
 from selenium.webdriver.common.keys import Keys
 
 from raftfs.client import Client
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models.lifecycle import LifecycleRule
+from raftfs.server.state import Envelope, encode, lifecycle_records
+from raftfs.server.state.commands import SetLifecycle
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
 from tests.dashboard.helpers import axe_violations, log_in
@@ -83,3 +90,14 @@ def test_editing_a_rule_keeps_all_else(browser: Browser, cluster: LocalCluster, 
     assert browser.find_all(".table button") == []
     browser.click("#logout")
     client.set_lifecycle("/site", [])
+
+
+async def test_overdue_pass_is_shown(browser: Browser, tmp_path: Path) -> None:
+    async with InProcessCluster(tmp_path, nodes=1) as idle:  # its leader runs no passes
+        command = SetLifecycle("/", [lifecycle_records.LifecycleRule("r", expire_s=1000)])
+        await idle.nodes["n1"].consensus.propose(
+            encode(Envelope(command, int(time.time() - 1800) * 1000)), timeout_s=60
+        )
+        await asyncio.to_thread(browser.open, f"{idle.urls[0]}/#lifecycle")
+        await asyncio.to_thread(browser.find, ".table .warn", "Files may be overdue by ")
+        await asyncio.to_thread(browser.open, "about:blank")
