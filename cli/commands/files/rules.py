@@ -73,8 +73,6 @@ def set_rule(
         noncurrent_keep=keep or 0, larger_than=_parse_size(larger_than, "--larger-than"),
         smaller_than=_parse_size(smaller_than, "--smaller-than"),
     )  # fmt: skip
-    if rule.smaller_than is not None and rule.smaller_than <= (rule.larger_than or 0):
-        raise typer.BadParameter("must be greater than --larger-than and 0", param_hint="--smaller-than")
     if dry_run:
         found = connection.run_with_client(lambda client: client.lifecycle_preview(path, [rule]))
         output.result(found, f"This rule would now delete {_amounts(found)}", *(f"  {one}" for one in found.examples))

@@ -104,6 +104,7 @@ def test_invalid_rules_are_rejected_by_name_and_change_nothing(s3: Any, bucket: 
         (rule(Expiration={"Days": 1, "Date": FUTURE}), "MalformedXML", "Date"),
         (rule(Expiration={"Date": FUTURE + timedelta(hours=1)}), "InvalidArgument", "midnight"),
         (rule(Prefix="a", Filter={"Prefix": "b"}, **ONE_DAY), "InvalidArgument", "prefixes"),
+        (rule(Filter={"ObjectSizeLessThan": 0}, **ONE_DAY), "InvalidRequest", "size bound"),
         (rule(Filter={"And": {"Tags": [TAG, TAG]}}, **ONE_DAY), "InvalidRequest", "tags"),
         (rule(Filter={"Tag": TAG}, AbortIncompleteMultipartUpload=abort), "InvalidRequest", "tags"),
         (rule(Transitions=[{"Days": 1, "StorageClass": "GLACIER"}], **ONE_DAY), "InvalidStorageClass", "Transition"),

@@ -161,6 +161,9 @@ def check_rules(rules: Sequence[LifecycleRule], bounds: Rules) -> None:
         if rule.id in ids:
             raise Rejected(Code.INVALID, f"two lifecycle rules have the id {rule.id!r}")
         ids.add(rule.id)
+        # Some S3 clients omit a bound of 0 when they write a rule back, which would then select all files.
+        if rule.smaller_than is not None and rule.smaller_than <= (rule.larger_than or 0):
+            raise Rejected(Code.INVALID, f"rule {rule.id!r}: its upper size bound must be greater than the lower one")
         for name, age_s in (("expire_s", rule.expire_s), ("noncurrent_s", rule.noncurrent_s)):
             if age_s is not None:
                 check_range(name, age_s, 1, bounds.lifecycle_age_s_max)
