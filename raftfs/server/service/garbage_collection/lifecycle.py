@@ -71,7 +71,7 @@ class LifecycleWorker:
         page = await self._paced(
             self._housekeeping.call(lambda reader: reader.run_query(scan_stored_rules, *arguments))
         )
-        await self._delete_versions(one, page.histories)
+        await self._delete_versions(one, page.histories, page.history_rows)
         await self._expire_files(one, page.files)
         one.totals["locked"] += page.locked
         one.after = page.next or ""
@@ -85,11 +85,13 @@ class LifecycleWorker:
         self._passes.remove(one)
         await self._paced(self._proposer.propose(Expire(one.path, one.version, totals=PassTotals(**one.totals))))
 
-    async def _delete_versions(self, one: _Pass, histories: list[str]) -> None:
-        if histories:
-            await self._retention.holds.update_hold_snapshots(will_prune=True)
+    async def _delete_versions(self, one: _Pass, histories: list[str], rows: int) -> None:
+        if not histories:
+            return
+        await self._retention.holds.update_hold_snapshots(will_prune=True)
+        batch = max(1, limits.LIFECYCLE_BATCH_HISTORY_ROWS * len(histories) // rows)
         while histories:
-            command = Expire(one.path, one.version, histories=histories[: limits.LIFECYCLE_BATCH_HISTORIES_MAX])
+            command = Expire(one.path, one.version, histories=histories[:batch])
             result = await self._paced(self._proposer.propose(command))
             one.totals.update(
                 versions=len(result.operations), version_bytes=sum(each.size for each in result.operations)

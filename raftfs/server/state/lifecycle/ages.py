@@ -8,7 +8,7 @@ and the events that could date them are pruned long before most rules apply.
 from __future__ import annotations
 
 import sqlite3
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftfs import paths
 from raftfs.server.state.commands import ClockStep, SetLifecycle
@@ -39,16 +39,25 @@ class Ages:
         return min((one for one in found if one is not None), default=self._now_ms)
 
 
-def arrival_revision(db: sqlite3.Connection, path: str) -> int | None:
-    """Return the revision at which the entry at a path was created, moved or restored there, by itself or with a
-    directory. Return None if there is no entry."""
-    inode, arrived = ROOT_INODE, 0
+class Arrival(NamedTuple):
+    """An entry, and the revision at which it was created, moved or restored at its path, alone or with a directory."""
+
+    inode: int
+    revision: int
+
+
+_ROOT: Final = Arrival(ROOT_INODE, 0)
+
+
+def find_arrival(db: sqlite3.Connection, path: str, top: Arrival = _ROOT) -> Arrival | None:
+    """Return the entry at a path below the directory ``top``, or None if there is none."""
+    inode, arrived = top
     for name in paths.components(path):
         row = db.execute("SELECT inode, rev_from FROM dirent WHERE parent = ? AND name = ?", (inode, name)).fetchone()
         if row is None:
             return None
         inode, arrived = row[0], max(arrived, row[1])
-    return arrived
+    return Arrival(inode, arrived)
 
 
 def last_undated_revision(db: sqlite3.Connection, meta: StateMeta) -> int:

@@ -16,7 +16,7 @@ from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.lifecycle.selection import Selection
 from raftfs.server.state.lifecycle.table import LifecycleTable, lifecycle_version, load_lifecycle
 from raftfs.server.state.queries.path_history import VersionSpan
-from raftfs.server.state.queries.removed_names import find_removed_name
+from raftfs.server.state.queries.removed_names import RemovedName
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.batch_insert import InsertBuffer
@@ -100,13 +100,13 @@ class Expirer:
             for span in due.versions:
                 if len(done) >= bounds.prune_rows_max:
                     return done, finished
-                self._delete_version(path, span, before)
+                self._delete_version(path, span, before, selection)
                 done.append(AppliedOperation(Code.OK, False, span.version.inode, span.version.size, span.revision))
             for revision in due.markers:
                 add_forgotten_version(self._db, path, revision, revision)
         return done, len(histories)
 
-    def _delete_version(self, path: str, span: VersionSpan, before: int) -> None:
+    def _delete_version(self, path: str, span: VersionSpan, before: int, selection: Selection) -> None:
         assert span.until is not None, "it is noncurrent"
         # Earlier versions from the same command were never readable, so no history lists them.
         rows = self._db.execute(
@@ -117,13 +117,13 @@ class Expirer:
             self._db.execute("DELETE FROM version_past WHERE inode = ? AND rev_from = ?", (inode, revision))
             self._tree.contents.release(content)
         if span.revision not in (row[1] for row in rows):
-            self._delete_removed_file(path, span.version, span.until, before)
+            found = selection.find_removed_name(path, span.until)
+            assert found is not None, "the selection has checked it"
+            self._delete_removed_file(found, span.version, span.until, before)
         self._db.execute("UPDATE pruning SET whole = max(whole, ?)", (span.until,))
 
-    def _delete_removed_file(self, path: str, version: VersionRow, removed_at: int, before: int) -> None:
+    def _delete_removed_file(self, found: RemovedName, version: VersionRow, removed_at: int, before: int) -> None:
         """Delete the last version of a deleted file, which is still among the live rows."""
-        found = find_removed_name(self._db, path, removed_at)
-        assert found is not None, "the selection has checked it"
         if found.directories:
             # The name must not reappear if its directory is restored. It ends at a new revision rather than with the
             # directory, because pruning handles all rows of one revision in a single step.

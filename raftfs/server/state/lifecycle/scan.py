@@ -21,12 +21,14 @@ from raftfs.server.state.storage.steady_time import load_steady_ms
 
 @dataclass
 class DuePage:
-    """The ``files`` that have expired, and the paths whose ``histories`` have something to delete. ``next``: the
-    position (see ``candidates``) after which the next page starts; None at the end."""
+    """The ``files`` that have expired, and the paths whose ``histories`` have something to delete; those
+    consist of ``history_rows``. ``next``: the position (see ``candidates``) after which the next page starts; None at
+    the end."""
 
     files: list[SourceFile] = field(default_factory=list)
     file_bytes: int = 0
     histories: list[str] = field(default_factory=list)
+    history_rows: int = 0
     versions: int = 0
     version_bytes: int = 0
     locked: int = 0
@@ -75,6 +77,7 @@ def _scan(db: sqlite3.Connection, lifecycle: Lifecycle, after: str, now_ms: int)
             page.locked += due.locked
             if due.versions or due.markers:
                 page.histories.append(path)
+                page.history_rows += due.scanned
                 page.versions += len(due.versions)
                 page.version_bytes += sum(span.version.size for span in due.versions)
     return page

@@ -11,10 +11,10 @@ from typing import Final, NamedTuple
 from raftfs import paths
 from raftfs.lifecycle_rules import end_of_age_ms, matches
 from raftfs.server.state.files.standby import are_standby_paths_read_only, load_standby_marker, read_only_reason
-from raftfs.server.state.lifecycle.ages import Ages, arrival_revision
+from raftfs.server.state.lifecycle.ages import Ages, Arrival, find_arrival
 from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule
 from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan
-from raftfs.server.state.queries.removed_names import find_removed_name
+from raftfs.server.state.queries.removed_names import RemovedName, find_removed_name
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.locked_versions import has_locked_versions, is_version_locked, origin_of
 from raftfs.server.state.storage.namespace import VersionRow
@@ -34,7 +34,7 @@ class DueHistory(NamedTuple):
 
 
 class Selection:
-    """Valid for one read transaction or one command."""
+    """Valid for one read transaction, or for one command until it deletes a directory."""
 
     def __init__(self, db: sqlite3.Connection, lifecycle: Lifecycle, meta: StateMeta) -> None:
         self._db, self._lifecycle, self._meta, self._bounds = db, lifecycle, meta, meta.rules
@@ -44,6 +44,7 @@ class Selection:
         stored = load_standby_marker(db)
         self._standby = stored.marker if stored and are_standby_paths_read_only(db, stored.marker) else None
         self._versioned: dict[str, bool] = {}
+        self._directories: dict[str, Arrival | None] = {}
 
     def latest_due_times(self, rules: Sequence[LifecycleRule]) -> tuple[int, int]:
         """Return two bounds: ``rules`` expire no file written after the first time, and delete no version that ended
@@ -64,16 +65,33 @@ class Selection:
         return any(rule.expire_delete_markers for rule in rules) or self._is_versioned(directory)
 
     def is_file_due(self, path: str, version: VersionRow, arrived: int | None = None) -> bool:
-        """Return True if the current file at a path has expired. ``arrived``: its ``arrival_revision``, if known."""
+        """Return True if the current file at a path has expired. ``arrived``: see ``Arrival``, if it is known."""
         rules = [rule for rule in self._matching_rules(path, version) if self._has_expired(rule, version.modified_ms)]
         if not rules or self.is_replicated(path):
             return False
         if arrived is None:
-            arrived = arrival_revision(self._db, path) or 0
+            directory, name = paths.split(path)
+            parent = self._find_directory(directory)
+            arrival = parent and find_arrival(self._db, f"/{name}", parent)
+            arrived = arrival.revision if arrival else 0
         if arrived <= max(origin_of(version), self._lifecycle.dated_after):
             return True
         arrived_ms = self._ages.time_of_revision(arrived)
         return any(self._has_expired(rule, arrived_ms) for rule in rules)
+
+    def find_removed_name(self, path: str, revision: int) -> RemovedName | None:
+        """Like the function of that name, with a single query for a file that was deleted by itself."""
+        directory, name = paths.split(path)
+        if (parent := self._find_directory(directory)) is not None and parent.revision < revision:
+            query = "SELECT gone FROM dirent_past WHERE parent = ? AND name = ? AND rev_to = ? AND rev_from < rev_to"
+            if self._db.execute(query, (parent.inode, name, revision)).fetchone() == (1,):
+                return RemovedName(parent.inode, name, [])
+        return find_removed_name(self._db, path, revision)
+
+    def _find_directory(self, path: str) -> Arrival | None:
+        if path not in self._directories:
+            self._directories[path] = find_arrival(self._db, path)
+        return self._directories[path]
 
     def is_replicated(self, path: str) -> bool:
         return self._standby is not None and read_only_reason(self._standby, path) is not None
@@ -148,7 +166,7 @@ class Selection:
         ).fetchone()
         if row is None:  # only an ended object lock still has it, and pruning deletes that
             return False
-        return find_removed_name(self._db, path, span.until) is not None if row[0] is None else row[0] == span.until
+        return self.find_removed_name(path, span.until) is not None if row[0] is None else row[0] == span.until
 
     def _is_locked(self, path: str, origin: int) -> bool:
         return self.has_locks and is_version_locked(self._db, path, origin, self._meta.clock_ms, self._meta.steady_ms)

@@ -17,8 +17,8 @@ from raftfs.server.state.commands import Code, Result, SetLifecycle
 from raftfs.server.state.files.tree import require_existing
 from raftfs.server.state.lifecycle.ages import (
     LIFECYCLE_SINCE,
-    arrival_revision,
     date_current_revision,
+    find_arrival,
     last_undated_revision,
 )
 from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule, PassTotals
@@ -39,7 +39,7 @@ def _rows_in_effect(db: sqlite3.Connection, columns: str, clauses: str, *values:
         return
     with closing(db.execute(f"SELECT since, path, {columns} FROM lifecycle WHERE {clauses}", values)) as rows:
         for since, path, *others in rows:
-            if (arrived := arrival_revision(db, path)) is not None and arrived <= since:
+            if (arrival := find_arrival(db, path)) is not None and arrival.revision <= since:
                 yield path, *others
 
 
