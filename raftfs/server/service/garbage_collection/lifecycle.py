@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Awaitable
 from dataclasses import dataclass, field
 from typing import TypeVar
@@ -15,7 +15,7 @@ from raftfs.errors import Overloaded, PreconditionFailed, StorageFull
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.garbage_collection.collector import RetentionEnforcer
 from raftfs.server.service.proposals import Proposer
-from raftfs.server.state.commands import Expire, SourceFile
+from raftfs.server.state.commands import Expire, Result, SourceFile
 from raftfs.server.state.lifecycle.scan import scan_stored_rules
 from raftfs.server.state.lifecycle.table import list_due_passes
 from raftfs.server.state.lifecycle_records import PassTotals
@@ -42,6 +42,7 @@ class LifecycleWorker:
         self._reader, self._housekeeping, self._proposer = context.reader, context.housekeeping, proposer
         self._clock, self._clocks, self._retention = context.clock, context.consensus.clocks, retention
         self._passes: list[_Pass] = []
+        self._latencies_s = deque([0.0], maxlen=3)  # of the last commands
 
     async def run_round(self) -> None:
         """Advance the due passes in turn, so that a large directory does not hold up the others. After an error, a
@@ -83,30 +84,45 @@ class LifecycleWorker:
             del one.totals["locked"]
             return
         self._passes.remove(one)
-        await self._paced(self._proposer.propose(Expire(one.path, one.version, totals=PassTotals(**one.totals))))
+        await self._propose(Expire(one.path, one.version, totals=PassTotals(**one.totals)))
 
     async def _delete_versions(self, one: _Pass, histories: list[str], rows: int) -> None:
         if not histories:
             return
         await self._retention.holds.update_hold_snapshots(will_prune=True)
-        batch = max(1, limits.LIFECYCLE_BATCH_HISTORY_ROWS * len(histories) // rows)
+        paths_per_row = len(histories) / rows
         while histories:
-            command = Expire(one.path, one.version, histories=histories[:batch])
-            result = await self._paced(self._proposer.propose(command))
+            count = max(1, int(self._scaled(limits.LIFECYCLE_BATCH_HISTORY_ROWS) * paths_per_row))
+            result = await self._propose(Expire(one.path, one.version, histories=histories[:count]))
             one.totals.update(
                 versions=len(result.operations), version_bytes=sum(each.size for each in result.operations)
             )
             histories = histories[result.pruned :]
 
     async def _expire_files(self, one: _Pass, files: list[SourceFile]) -> None:
-        for first in range(0, len(files), limits.LIFECYCLE_BATCH_FILES_MAX):
-            command = Expire(one.path, one.version, files[first : first + limits.LIFECYCLE_BATCH_FILES_MAX])
+        while files:
+            count = self._scaled(limits.LIFECYCLE_BATCH_FILES)
+            command, files = Expire(one.path, one.version, files[:count]), files[count:]
             try:
-                result = await self._paced(self._proposer.propose(command))
+                result = await self._propose(command)
             except (StorageFull, Overloaded) as error:  # continue with the versions, whose deletion frees space
                 one.blocked = error.detail
                 return
             one.totals.update(files=len(result.operations), file_bytes=sum(each.size for each in result.operations))
+
+    def _scaled(self, batch: int) -> int:
+        """Enlarge a batch if commits are slow. It then still adds little to other writes, and passes keep up."""
+        scale = min(self._latencies_s) / limits.LIFECYCLE_BATCH_LATENCY_S
+        return int(batch * min(max(1, scale), limits.LIFECYCLE_BATCH_SCALE_MAX))
+
+    async def _propose(self, command: Expire) -> Result:
+        async def commit() -> Result:
+            started_s = self._clock.monotonic()
+            result = await self._proposer.propose(command)
+            self._latencies_s.append(self._clock.monotonic() - started_s)
+            return result
+
+        return await self._paced(commit())
 
     async def _paced(self, work: Awaitable[T]) -> T:
         """Await ``work``, then pause so that requests get most of the time."""
