@@ -141,6 +141,7 @@ READ_ONLY = {
     "queries/listing",
     "storage/page_checksums",
     "files/quota_list",
+    "lifecycle/candidates",
     "lifecycle/scan",
     "reader",
 }

@@ -84,7 +84,8 @@ class LifecycleWorker:
             del one.totals["locked"]
             return
         self._passes.remove(one)
-        await self._propose(Expire(one.path, one.version, totals=PassTotals(**one.totals)))
+        # This costs no more than one put, and a pause after it would delay the passes of many small directories.
+        await self._proposer.propose(Expire(one.path, one.version, totals=PassTotals(**one.totals)))
 
     async def _delete_versions(self, one: _Pass, histories: list[str], rows: int) -> None:
         if not histories:
