@@ -26,6 +26,7 @@ DOCUMENTS: dict[str, Any] = {
     "OwnershipControls": {"Rules": [{"ObjectOwnership": "ObjectWriter"}]}, "Tagging": {"TagSet": []},
     "RequestPaymentConfiguration": {"Payer": "BucketOwner"}, "VersioningConfiguration": {"Status": "Enabled"},
     "Policy": '{"Statement": []}', "PublicAccessBlockConfiguration": {},
+    "ObjectLockConfiguration": {"ObjectLockEnabled": "Enabled"}, "Retention": {}, "LegalHold": {"Status": "OFF"},
 }  # fmt: skip
 
 

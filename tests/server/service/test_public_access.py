@@ -5,13 +5,14 @@ from __future__ import annotations
 import pytest
 
 from raftfs.errors import Forbidden, Unavailable
+from raftfs.server.service.public_shares import PublicRead
 from tests.support.three_services import FakeCluster
 
 
 async def test_isolated_node_does_not_report_a_path_as_private(three: FakeCluster) -> None:
-    access = three.services["n3"].access
+    access, read = three.services["n3"].access, PublicRead("/f", listing_prefix=None, acl_only=True)
     with pytest.raises(Forbidden):
-        await access.acting_as_anonymous("/f", 1.0)
+        await access.acting_as_anonymous(read, 1.0)
     async with three.member_down("n3"):
         with pytest.raises(Unavailable):
-            await access.acting_as_anonymous("/f", 1.0)
+            await access.acting_as_anonymous(read, 1.0)
