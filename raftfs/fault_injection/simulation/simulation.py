@@ -231,7 +231,8 @@ class Simulation:
                 self._oracle.retention = stack.enter_context(closing(replica))
             try:
                 self._loop.run_until_complete(self._run_phases())
-                self._oracle.check_client_results()
+                if not self._plant.retains:  # those clients move and delete any file without recording it
+                    self._oracle.check_client_results()
             except BaseException as error:
                 raise self._to_simulation_failure(self._loop.failure or error) from error
             finally:

@@ -21,6 +21,7 @@ from tests.support.stages import quick_first
 
 SCRIPTS = 600
 SEEDS_MAX = 20
+QUICK_SEED = 4
 
 
 def test_every_command_has_a_generator() -> None:
@@ -44,8 +45,14 @@ def test_state_machine_retains_what_is_locked(tmp_path: Path, seed: int) -> None
     StateSearch(seed, tmp_path / "state.db").run(SCRIPTS)
 
 
-@pytest.mark.parametrize("seed", quick_first(1, range(20)))
-def test_cluster_retains_what_is_locked_under_faults(seed: int) -> None:
+def test_cluster_retains_what_is_locked_under_faults() -> None:
+    reports = (Simulation(seed, plant=RETENTION_SCENARIO).run() for seed in range(QUICK_SEED, SEEDS_MAX))
+    assert any(report.seen.get("retained version read") for report in reports)  # stops at the first that locks a file
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("seed", range(SEEDS_MAX))
+def test_cluster_retains_what_is_locked_with_more_seeds(seed: int) -> None:
     Simulation(seed, plant=RETENTION_SCENARIO).run()
 
 
