@@ -114,7 +114,7 @@ class LifecycleWorker:
     def _scaled(self, batch: int) -> int:
         """Enlarge a batch if commits are slow. It then still adds little to other writes, and passes keep up."""
         scale = min(self._latencies_s) / limits.LIFECYCLE_BATCH_LATENCY_S
-        return int(batch * min(max(1, scale), limits.LIFECYCLE_BATCH_SCALE_MAX))
+        return int(batch * min(max(1, scale), limits.LIFECYCLE_BATCH_TIMES_MAX))
 
     async def _propose(self, command: Expire) -> Result:
         async def commit() -> Result:
