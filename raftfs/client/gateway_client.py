@@ -22,7 +22,7 @@ from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import parse_entry, read_response, read_response_as_model
 from raftfs.client.http.upload_relay import relay_upload
 from raftfs.client.options import Options
-from raftfs.errors import BadAnswer
+from raftfs.errors import BadAnswer, NoSuchRoute, UpgradeUnfinished
 from raftfs.http import header_names
 from raftfs.models import Entry, EntryList, EntryType, S3Secret, UploadList, VersionList
 from raftfs.models.bucket_policy import PolicyEntry, PolicyRequest
@@ -31,6 +31,7 @@ from raftfs.outgoing.sessions import NodeResponse, response_url
 from raftfs.paths import StorePath
 
 T = TypeVar("T")
+_POLICIES_SINCE_FORMAT: Final = 5
 
 _CREATED: Final = frozenset({201})
 _NO_CONTENT: Final = frozenset({204})
@@ -98,17 +99,22 @@ class GatewayClient(AsyncClient):
 
     async def bucket_policy(self, bucket: str) -> str | None:
         """Return the JSON text of a bucket's policy, if it has one."""
-        return (await self._fetch_json(Request("GET", f"/v1/policies/{quote(bucket, safe='')}"), PolicyEntry)).document
+        try:
+            return (await self._fetch_json(Request("GET", _policy_route(bucket)), PolicyEntry)).document
+        except NoSuchRoute:
+            await self._require_format_below(_POLICIES_SINCE_FORMAT, "bucket policies", None)
+            return None
 
     async def set_bucket_policy(self, bucket: str, document: str | None) -> None:
         """Replace a bucket's policy atomically; None deletes it. Raises NotFound, InvalidRequest."""
-        target = f"/v1/policies/{quote(bucket, safe='')}"
-        if document is None:
-            await self._send_delete(target, None)
-        else:
-            await self._transport.send(
-                json_request("PUT", target, PolicyRequest(document=document), None), read_response
-            )
+        if document is not None:
+            request = json_request("PUT", _policy_route(bucket), PolicyRequest(document=document), None)
+            await self._transport.send(request, read_response)
+            return
+        try:
+            await self._send_delete(_policy_route(bucket), None)
+        except (NoSuchRoute, UpgradeUnfinished):
+            await self._require_format_below(_POLICIES_SINCE_FORMAT, "bucket policies", None)
 
     async def stat_directory(self, path: str) -> tuple[Entry, int]:
         """Return a directory's entry, and the version of its lifecycle rules or 0. Raises NotFound, NotADirectory."""
@@ -265,3 +271,7 @@ class S3KeyClient(GatewayClient):
     @cached_property
     def _transport(self) -> MultiplexedTransport:
         return _S3KeyTransport(self.options, self._key_digest)
+
+
+def _policy_route(bucket: str) -> str:
+    return f"/v1/policies/{quote(bucket, safe='')}"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import Final
 
 from raftfs import errors, limits
 from raftfs.client.gateway_client import GatewayClient
@@ -13,12 +12,10 @@ from raftfs.s3.call import S3Call, xml_response
 from raftfs.s3.operations import public_access
 from raftfs.s3.protocol.errors import S3Error
 
-_NOT_UPGRADED: Final = (errors.NoSuchRoute, errors.UpgradeUnfinished)  # such a cluster has no policies
-
 
 async def get_policy(call: S3Call) -> Response:
     await call.require_bucket()
-    if (document := await _read_document(call.store, call)) is None:
+    if (document := await call.store.bucket_policy(call.bucket)) is None:
         raise S3Error("NoSuchBucketPolicy", BucketName=call.bucket)
     return Response(document.encode(), content_type="application/json")
 
@@ -26,7 +23,7 @@ async def get_policy(call: S3Call) -> Response:
 async def get_policy_status(call: S3Call) -> Response:
     """Report whether the policy or the bucket's ACL allows anonymous clients to read any object."""
     await call.require_bucket()
-    document = await _read_document(call.store, call)
+    document = await call.store.bucket_policy(call.bucket)
     try:
         is_public = document is not None and bool(parse_policy(document, call.bucket).readable)
     except ValueError:  # the document describes a share that no policy could create, such as one that expires
@@ -58,14 +55,13 @@ async def put_policy(call: S3Call) -> Response:
 
 async def delete_policy(call: S3Call) -> Response:
     await call.require_bucket()
-    with suppress(*_NOT_UPGRADED):
-        await call.store.set_bucket_policy(call.bucket, None)
+    await call.store.set_bucket_policy(call.bucket, None)
     return Response(status=204)
 
 
 async def remove_public_access(call: S3Call) -> None:
     """Remove the ACL and the policy of a bucket's name, so that a new bucket does not inherit them."""
-    with suppress(errors.Forbidden, *_NOT_UPGRADED):
+    with suppress(errors.Forbidden, errors.UpgradeUnfinished):
         await call.store.set_bucket_policy(call.bucket, None)
     await public_access.remove_public_share(call, call.bucket_path)
 
@@ -73,14 +69,7 @@ async def remove_public_access(call: S3Call) -> None:
 async def reveals_location(gateway_store: GatewayClient, call: S3Call) -> bool:
     """Return True if the bucket's policy allows anonymous GetBucketLocation requests."""
     try:
-        document = await _read_document(gateway_store, call)
+        document = await gateway_store.bucket_policy(call.bucket)
         return document is not None and parse_policy(document, call.bucket).reveals_location
-    except (errors.Forbidden, ValueError):
+    except (errors.Forbidden, errors.UpgradeUnfinished, ValueError):
         return False
-
-
-async def _read_document(store: GatewayClient, call: S3Call) -> str | None:
-    try:
-        return await store.bucket_policy(call.bucket_path[1:])
-    except errors.NoSuchRoute:
-        return None

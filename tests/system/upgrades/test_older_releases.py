@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import io
 import secrets
 import subprocess
@@ -14,6 +15,7 @@ import pytest
 
 import raftfs
 from raftfs import Slice
+from raftfs.client.gateway_client import GatewayClient
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import NoSuchRoute, StorageFull, UpgradeUnfinished
 from raftfs.server.state.storage.forgotten import FORGOTTEN_SINCE
@@ -48,6 +50,11 @@ def extract_release(format: int, folder: Path) -> Release:
     return Release(folder)
 
 
+async def delete_bucket_policy(fs) -> None:
+    async with GatewayClient.from_options(fs.options) as store:
+        await store.set_bucket_policy("bucket", None)
+
+
 @pytest.mark.parametrize("format", RELEASES)
 def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int, tmp_path: Path) -> None:
     old = extract_release(format, tmp_path / "old")
@@ -79,6 +86,7 @@ def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int,
             assert {status_of(url)["format"] for url in cluster.node_urls.values()} == {format}
             check()
             assert (fs.object_lock_configs(), fs.lifecycle_list()) == ([], [])
+            asyncio.run(delete_bucket_policy(fs))
             bookmark = fs.bookmark()
             assert bookmark.timeline is None
             for name in (*cluster.nodes, "frontend"):
@@ -90,6 +98,8 @@ def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int,
                     for report in (fs.object_lock_configs, fs.lifecycle_list):
                         with pytest.raises(UpgradeUnfinished, match="the frontend is too old"):
                             report()
+                    with pytest.raises(UpgradeUnfinished, match="the frontend is too old"):
+                        asyncio.run(delete_bucket_policy(fs))
                 cluster.stop(name)
                 cluster.start(name)
                 check()
