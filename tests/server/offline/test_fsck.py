@@ -403,7 +403,10 @@ def test_missing_chunks_are_reported_as_a_note(node: Path) -> None:
     state.close()
     report = examine(node, chunks=True)
     assert (report.findings, report.chunks) == ([], 1)
-    assert report.notes == ["1 missing chunk (4 bytes), which the node will fetch from other members"]
+    assert report.notes == [
+        "1 missing chunk (4 bytes), which the node will fetch from other members",
+        "/f (upload of revision 0) lacks chunks",
+    ]
 
 
 def test_state_snapshot_with_a_corrupt_ready_file_is_moved_aside(node: Path) -> None:
