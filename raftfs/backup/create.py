@@ -19,6 +19,7 @@ import raftfs
 from raftfs import limits
 from raftfs.backup import manifest
 from raftfs.backup.bundle_catalog import BundledChunkCatalog
+from raftfs.backup.configuration import ConfigurationRecorder
 from raftfs.backup.lineage import find_base_backup, newest_header_per_history
 from raftfs.backup.manifest import BackupChunk, DirectoryLine, FileLine, HeaderLine, Info, ManifestWriter
 from raftfs.backup.pin import pinned_revision
@@ -46,6 +47,8 @@ class Created:
     """The size of the added objects in bytes."""
     diverged: bool = False
     """True if the store was rolled back or replaced since the earlier backups."""
+    notes: tuple[str, ...] = ()
+    """Sentences that tell the user which protected data the backup does not include."""
 
 
 async def create(
@@ -167,19 +170,25 @@ class _BackupRun:
             )  # fmt: skip
             writer = ManifestWriter(file, head)
             try:
-                await self._back_up_tree(writer, 0 if base is None else min(base.revision, self._catalog.revision))
+                notes = await self._back_up_tree(
+                    writer, 0 if base is None else min(base.revision, self._catalog.revision)
+                )
             except (CorruptData, InvalidRequest, NotFound, Pruned):  # a rollback can look like any of these
                 await self._check_not_diverged(mark)
                 raise
             await self._check_not_diverged(mark)
             await asyncio.to_thread(writer.finish)
         info = manifest.build_backup_info(name, head, writer.files, writer.directories, writer.size)
-        return Created(info, self._new_objects, self._new_bytes, diverged)
+        return Created(info, self._new_objects, self._new_bytes, diverged, tuple(notes))
 
-    async def _back_up_tree(self, writer: ManifestWriter, data_since: int) -> None:
-        async with aclosing(self._client.export_pages(revision=self._revision, data_since=data_since)) as pages:
-            async for page in pages:
-                await self._back_up_export_page(page, writer)
+    async def _back_up_tree(self, writer: ManifestWriter, data_since: int) -> list[str]:
+        """Back up all entries, and return notes on what is not included."""
+        with closing(ConfigurationRecorder()) as recorder:
+            await recorder.load(self._client, self._revision)
+            async with aclosing(self._client.export_pages(revision=self._revision, data_since=data_since)) as pages:
+                async for page in pages:
+                    await self._back_up_export_page(page, writer, recorder)
+            return recorder.notes()
 
     async def _check_not_diverged(self, mark: Bookmark) -> None:
         """Raise Diverged if the store was rolled back or replaced since ``mark``: the backup would mix two trees."""
@@ -190,7 +199,9 @@ class _BackupRun:
                 "the store was rolled back or replaced during the backup, so no backup was added: run it again"
             ) from None
 
-    async def _back_up_export_page(self, page: TreePage, writer: ManifestWriter) -> None:
+    async def _back_up_export_page(
+        self, page: TreePage, writer: ManifestWriter, recorder: ConfigurationRecorder
+    ) -> None:
         """Add one export page to the backup: first its data, then its manifest lines."""
         if page.revision != self._revision:
             raise BadAnswer(f"the pages of one export have different revisions: {self._revision} and {page.revision}")
@@ -198,7 +209,7 @@ class _BackupRun:
         await for_each(large, self._download_and_store_chunk, self._concurrency)
         while small:
             await self._download_next_bundle(small)
-        await asyncio.to_thread(self._write_manifest_lines, page, writer)
+        await asyncio.to_thread(self._write_manifest_lines, page, writer, recorder)
         if page.entries:
             size = sum(length for entry in page.entries for _, length in entry.chunks)
             files = sum(entry.type == "file" and not entry.more for entry in page.entries)
@@ -271,20 +282,19 @@ class _BackupRun:
             )
         return data
 
-    def _write_manifest_lines(self, page: TreePage, writer: ManifestWriter) -> None:
+    def _write_manifest_lines(self, page: TreePage, writer: ManifestWriter, recorder: ConfigurationRecorder) -> None:
         for entry in page.entries:
             if entry.type == "directory":
                 line = DirectoryLine(entry.path, entry.revision, entry.created_ms, entry.modified_ms, entry.metadata)
-                writer.add_directory(line)
+                writer.add_directory(recorder.complete_directory(line))
             elif entry.offset:
                 writer.continue_chunk_list(self._locate_chunks_in_backup(entry), more=entry.more)
             else:
-                writer.add_file(
-                    FileLine(
-                        entry.path, entry.revision, entry.created_ms, entry.modified_ms, entry.size,
-                        entry.content_type, entry.metadata, self._locate_chunks_in_backup(entry), entry.more,
-                    )
+                file = FileLine(
+                    entry.path, entry.revision, entry.created_ms, entry.modified_ms, entry.size, entry.content_type,
+                    entry.metadata, self._locate_chunks_in_backup(entry), entry.more,
                 )  # fmt: skip
+                writer.add_file(recorder.complete_file(file))
         writer.flush()
 
     def _locate_chunks_in_backup(self, entry: TreeEntry) -> list[BackupChunk]:

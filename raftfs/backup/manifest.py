@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import BinaryIO, Final, NamedTuple, TypeAlias
+from typing import Any, BinaryIO, Final, NamedTuple, TypeAlias
 
 import msgspec
 from blake3 import blake3
@@ -52,13 +52,16 @@ class HeaderLine(_Line, frozen=True, tag="raftfs-backup"):
 
 
 class DirectoryLine(_Line, frozen=True, tag="directory"):
-    """The manifest line of a directory. The root directory comes first."""
+    """The manifest line of a directory. The root directory comes first. ``lifecycle`` (its rules) and ``object_lock``
+    (its default retention, which may be empty) have the fields of the HTTP API. Older releases ignore both."""
 
     path: str
     revision: int
     created_ms: int
     modified_ms: int
     metadata: dict[str, str] = {}
+    lifecycle: list[dict[str, Any]] = []
+    object_lock: dict[str, Any] | None = None
 
 
 class FileLine(_Line, frozen=True, tag="file"):
@@ -73,6 +76,7 @@ class FileLine(_Line, frozen=True, tag="file"):
     metadata: dict[str, str] = {}
     chunks: list[BackupChunk] = []
     more: bool = False
+    object_lock: dict[str, Any] | None = None
 
 
 class ChunksLine(_Line, frozen=True, tag="chunks"):

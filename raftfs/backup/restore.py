@@ -1,7 +1,8 @@
 """Restores a whole backup into an empty cluster, or selected paths into a running one.
 
 All conflicts with existing files are detected before the first write. Files that already match the backup count as
-restored, so an interrupted restore can be resumed by running it again.
+restored, so an interrupted restore can be resumed by running it again. Lifecycle rules and object lock
+come last, so that they neither delete nor lock a part of an unfinished restore.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from blake3 import blake3
 
 from raftfs import limits, paths
 from raftfs.backup import manifest
+from raftfs.backup.configuration import ConfigurationRestorer, has_configuration
 from raftfs.backup.manifest import BackupChunk, DirectoryLine, EntryLine, FileLine, Info, path_sort_key
 from raftfs.backup.pin import pinned_revision
 from raftfs.backup.store import Source
@@ -39,6 +41,7 @@ from raftfs.errors import (
     PreconditionFailed,
     RaftfsError,
 )
+from raftfs.models import RetentionMode
 
 _BATCH_ENTRIES_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 4  # an entry takes up to two operations
 
@@ -62,6 +65,8 @@ class Restored:
     """The number that differ from the backup and were left unchanged."""
     size: int
     """The size of the files in bytes."""
+    notes: tuple[str, ...] = ()
+    """Sentences that tell the user which lifecycle rules and locks were left out or need attention."""
 
 
 def validate_manifest(source: Source, name: str | None) -> Info:
@@ -82,12 +87,15 @@ async def restore(
     source: Source,
     *,
     name: str | None = None,
+    object_lock: bool = True,
     report: ProgressCallback | None = None,
     concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
 ) -> Restored:
     """Restore a whole backup into an empty cluster, then verify every file against the backup.
 
     - ``name``: the backup to restore. The default is the newest.
+    - ``object_lock``: restore the object lock of directories, and each file's retention and legal hold. A retention in
+      compliance mode cannot be undone. Lifecycle rules are always restored as disabled.
     - ``report``: a progress callback, called with ``raftfs.client.Progress``.
     - ``concurrency``: the number of large files, or batches of small ones, written in parallel.
 
@@ -96,7 +104,8 @@ async def restore(
     the backup is corrupt (the affected file is not written), and any error from writing to the cluster.
     """
     info = await asyncio.to_thread(validate_manifest, source, name)
-    return await _RestoreRun(client, source, info, "refuse", is_full=True).run([("/", "/")], report, concurrency)
+    run = _RestoreRun(client, source, info, "refuse", is_full=True, object_lock=object_lock)
+    return await run.run([("/", "/")], report, concurrency)
 
 
 async def restore_paths(
@@ -107,6 +116,7 @@ async def restore_paths(
     to: str | None = None,
     existing: Existing = "refuse",
     name: str | None = None,
+    object_lock: bool | None = None,
     report: ProgressCallback | None = None,
     concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
 ) -> Restored:
@@ -114,6 +124,8 @@ async def restore_paths(
 
     - ``existing``: how to handle an existing file that differs from the backup. "refuse" raises AlreadyExists before
       anything is written, "skip" keeps the file, and "replace" overwrites it.
+    - ``object_lock``: as for ``restore``, but off by default. A directory keeps the lifecycle rules and the default
+      retention that it already has, and they apply to the restored files.
 
     The other arguments are the same as for ``restore``. Files that are not in the backup are never deleted. A file
     where the backup has a directory, or vice versa, always raises AlreadyExists. A file that changes during the restore
@@ -128,22 +140,30 @@ async def restore_paths(
             raise InvalidRequest(f"{top} is specified twice, either directly or through a parent directory")
     info = await asyncio.to_thread(validate_manifest, source, name)
     roots = [(top, top if to is None else paths.normalize(to)) for top in tops]
-    return await _RestoreRun(client, source, info, existing, is_full=False).run(roots, report, concurrency)
+    run = _RestoreRun(client, source, info, existing, is_full=False, object_lock=object_lock)
+    return await run.run(roots, report, concurrency)
 
 
 class _RestoreRun:
     """One restore operation. With ``is_full``, it restores the entire backup into an otherwise empty cluster."""
 
-    def __init__(self, client: AsyncClient, source: Source, info: Info, existing: Existing, *, is_full: bool) -> None:
+    def __init__(
+        self, client: AsyncClient, source: Source, info: Info, existing: Existing, *, is_full: bool,
+        object_lock: bool | None,
+    ) -> None:  # fmt: skip
         self._client, self._source, self._info = client, source, info
         self._existing, self._is_full = existing, is_full
         self._chunk_reader = BackupChunkReader(source)
         self._batch_limit = BatchLimit()
+        self._configuration, self._has_configuration = ConfigurationRestorer(client, object_lock=object_lock), False
+        # The cluster's directories with object lock, whose metadata is kept, and the modes of their default retentions.
+        self._locked_directories: dict[str, RetentionMode | None] = {}
         self._files = self._size = 0  # count and total bytes of the files to restore
         self._written = self._same = self._skipped = 0
 
     async def run(self, roots: list[tuple[str, str]], report: ProgressCallback | None, concurrency: int) -> Restored:
         """Restore ``roots``, which are pairs of a source path in the backup and a target path in the cluster."""
+        self._locked_directories = {one.path: one.mode for one in await self._client.object_lock_configs()}
         async with AsyncExitStack() as stack:
             pinned = None
             with suppress(Forbidden):  # without permission to read everything, continue without a pinned revision
@@ -155,7 +175,10 @@ class _RestoreRun:
         reached = 0
         for top, target in roots:
             reached = await self._verify_restored_subtree(top, target)
-        return Restored(self._info, reached, self._written, self._same, self._skipped, self._size)
+        for top, target in roots if self._has_configuration else ():
+            await self._restore_configuration(top, target, concurrency)
+        notes = await self._configuration.notes([target for _, target in roots])
+        return Restored(self._info, reached, self._written, self._same, self._skipped, self._size, tuple(notes))
 
     # Checking for conflicts
 
@@ -168,7 +191,9 @@ class _RestoreRun:
         any_item = False
         async with aclosing(self._iter_pairs(top, target, cluster)) as pairs:
             async for pair in pairs:
-                any_item = any_item or pair.in_backup is not None
+                if pair.in_backup is not None:
+                    any_item = True
+                    self._has_configuration |= has_configuration(pair.in_backup)
                 if isinstance(pair.in_backup, FileLine):
                     self._files += 1
                     self._size += pair.in_backup.size
@@ -190,6 +215,8 @@ class _RestoreRun:
     async def _describe_restore_conflict(self, pair: BackupClusterPair, cluster: ClusterTree) -> str | None:
         item, existing = pair.in_backup, pair.in_cluster
         if existing is None:
+            if self._is_full and self._locked_directories:
+                self._reject_default_retention(pair.path)
             return None
         if item is None:
             return "is not in the backup" if self._is_full else None
@@ -198,10 +225,20 @@ class _RestoreRun:
             return f"is a {existing.type}, but a {kind} in the backup"
         if isinstance(item, DirectoryLine):
             differs = bool(existing.metadata) and item.metadata != existing.metadata
+            differs &= pair.path not in self._locked_directories
             return "has different metadata than in the backup" if self._is_full and differs else None
         if self._existing != "refuse" or await matches_backup(self._client, pair, cluster.revision):
             return None
         return "already exists with different content or metadata than in the backup"
+
+    def _reject_default_retention(self, path: str) -> None:
+        for directory in paths.ancestors(path):
+            if self._locked_directories.get(directory):
+                raise Conflict(
+                    f"the default retention of {directory} would lock the files of an unfinished restore: remove it "
+                    f"with `raftfs retention default {directory} none`. Nothing was written",
+                    outcome="not_applied",
+                )
 
     # Writing
 
@@ -243,11 +280,14 @@ class _RestoreRun:
         self._written += len(missing)
 
     def _should_keep_existing(self, pair: BackupClusterPair) -> bool:
-        if pair.in_cluster is None or self._existing == "replace":
+        if pair.in_cluster is None or self._is_replaceable(pair):
             return False
         if isinstance(pair.in_backup, DirectoryLine):
             return bool(pair.in_cluster.metadata)  # an existing directory keeps its metadata
         return self._existing == "skip"
+
+    def _is_replaceable(self, pair: BackupClusterPair) -> bool:
+        return self._existing == "replace" and pair.path not in self._locked_directories
 
     async def _try_write_together(self, batch: _Batch) -> bool:
         """Write small files and directories in one transaction. Return False if the cluster rejects it; the caller
@@ -306,6 +346,27 @@ class _RestoreRun:
                 f"{pair.path} was changed by another client during the restore: {error.detail}", outcome="not_applied"
             ) from None
 
+    async def _restore_configuration(self, top: str, target: str, concurrency: int) -> None:
+        """Restore the rules and locks of the directories, and the locks of the files that match the backup."""
+        cluster, files = ClusterTree(self._client, target), list[tuple[str, EntryLine, int]]()
+
+        async def lock_files() -> None:
+            workers = min(concurrency, limits.CLIENT_TRANSFERS_AT_ONCE_MAX)
+            await for_each(files, lambda file: self._configuration.restore(*file), workers)
+            files.clear()
+
+        async with aclosing(self._iter_pairs(top, target, cluster)) as pairs:
+            async for pair in pairs:
+                if (item := pair.in_backup) is None or pair.in_cluster is None or not has_configuration(item):
+                    continue
+                if isinstance(item, DirectoryLine):
+                    await self._configuration.restore(pair.path, item, pair.in_cluster.revision)
+                elif await matches_backup(self._client, pair, cluster.revision):
+                    files.append((pair.path, item, pair.in_cluster.revision))
+                if len(files) >= _BATCH_ENTRIES_MAX:
+                    await lock_files()
+        await lock_files()
+
     # Verification
 
     async def _verify_restored_subtree(self, top: str, target: str) -> int:
@@ -329,7 +390,7 @@ class _RestoreRun:
 
     def _is_difference_expected(self, pair: BackupClusterPair) -> bool:
         """Return True if this restore deliberately leaves the entry different from the backup."""
-        if pair.in_cluster is None or self._existing == "replace":
+        if pair.in_cluster is None or self._is_replaceable(pair):
             return False
         return self._existing == "skip" or (
             isinstance(pair.in_backup, DirectoryLine) and bool(pair.in_cluster.metadata)

@@ -24,6 +24,10 @@ if TYPE_CHECKING:
 
 STDIO: Final = "-"
 TAR_SUFFIX: Final = ".tar"
+_NOT_IN_BACKUPS: Final = (
+    "a backup has no history, snapshots, tokens, quotas, shares, bucket policies, default CORS origins or cluster "
+    "settings, such as the snapshot schedule: set them up again"
+)
 
 app = typer.Typer(help="Back up and restore the whole file tree.")
 
@@ -79,8 +83,10 @@ def _print_backup_summary(done: Created, *, to_stdout: bool) -> None:
             "warning: the store was rolled back or replaced since the last backup. The new backup is complete and "
             "starts a new history; `raftfs backup prune` keeps the earlier backups separately"
         )
+    for note in done.notes:
+        output.say(f"note: {note}")
     output.result(
-        {**dataclasses.asdict(info), **added, "diverged": done.diverged},
+        {**dataclasses.asdict(info), **added, "diverged": done.diverged, "notes": done.notes},
         f"{info.name}: revision {info.revision} of cluster {info.cluster_id}, {plural(info.files, 'file')} and "
         f"{plural(info.directories, 'directory', 'directories')}, {output.human_bytes(info.size)}; new: "
         f"{output.human_bytes(done.new_bytes)} in {plural(done.new_objects, 'object')}",
@@ -147,6 +153,14 @@ def restore(
         bool, typer.Option("--replace", help="Overwrite existing files that differ from the backup.")
     ] = False,
     skip: Annotated[bool, typer.Option("--skip", help="Keep existing files that differ from the backup.")] = False,
+    object_lock: Annotated[
+        bool | None,
+        typer.Option(
+            "--object-lock/--no-object-lock",
+            help="Restore object lock, retentions and legal holds. Default: yes, except with --path.",
+            show_default=False,
+        ),
+    ] = None,
     backup: Name = None,
     jobs: Jobs = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
     quiet: Quiet = False,
@@ -154,7 +168,8 @@ def restore(
     """Restore a backup to an empty cluster, or use --path to restore selected files to a cluster in use.
 
     Existing files are overwritten only with --replace, and nothing is ever deleted. Every restored file is then
-    verified against the backup. To resume an interrupted restore, run the command again.
+    verified against the backup. To resume an interrupted restore, run the command again. Lifecycle rules are restored
+    as disabled.
     """
     from raftfs import backup as backups
 
@@ -170,13 +185,17 @@ def restore(
 
         async def work(client: AsyncClient) -> Restored:
             if not path:
-                return await backups.restore(client, opened, name=backup, report=report, concurrency=jobs)
+                return await backups.restore(
+                    client, opened, name=backup, object_lock=object_lock is not False, report=report, concurrency=jobs
+                )
             return await backups.restore_paths(
                 client, opened, path, to=to, existing="replace" if replace else "skip" if skip else "refuse",
-                name=backup, report=report, concurrency=jobs,
+                name=backup, object_lock=object_lock, report=report, concurrency=jobs,
             )  # fmt: skip
 
         done = connection.run_with_client(work)
+    for note in (*done.notes, *([] if path else [_NOT_IN_BACKUPS])):
+        output.say(f"note: {note}")
     output.result(
         done,
         f"restored {done.backup.name}: {done.written} written, {done.same} already present, {done.skipped} "

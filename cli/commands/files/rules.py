@@ -108,6 +108,32 @@ def list_rules(
     output.result({"directories": found}, *([*_rule_table(found), "", *statuses] if found else []))
 
 
+@app.command("enable")
+@connection.with_client_options
+def enable_rules(
+    path: _Directory,
+    ids: Annotated[
+        list[str] | None, typer.Argument(metavar="[ID]...", help="The rules to enable. Default: all of them.")
+    ] = None,
+) -> None:
+    """Enable a directory's disabled lifecycle rules, such as those that `raftfs backup restore` has restored."""
+
+    async def work(client: AsyncClient) -> Lifecycle:
+        while True:
+            present = await client.lifecycle(path)
+            known = {one.id for one in present.rules}
+            if (unknown := sorted(set(ids or ()) - known)) or not known:
+                what = f"lifecycle rule {unknown[0]!r}" if unknown else "lifecycle rules"
+                raise NotFound(f"{present.path} has no {what}; `raftfs rule list` shows all rules")
+            for rule in present.rules:
+                rule.enabled |= rule.id in (ids or known)
+            with suppress(PreconditionFailed):
+                return await client.set_lifecycle(path, present.rules, if_version=present.version)
+
+    changed = connection.run_with_client(work)
+    output.result(changed, *_rule_table([changed]))
+
+
 @app.command("remove")
 @connection.with_client_options
 def remove_rule(

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.models import lifecycle
 from raftfs.server.state import CommitFile, Envelope, encode
 from raftfs.server.state.commands import SetLifecycle
 from raftfs.server.state.lifecycle_records import LifecycleRule
@@ -58,6 +59,19 @@ async def test_list_counts_what_is_overdue(tmp_path: Path, capfd: pytest.Capture
             await cluster.nodes["n1"].consensus.propose(entry, timeout_s=60)
         assert await asyncio.to_thread(run, ["--endpoint", cluster.urls[0], "rule", "list"]) == 0
     assert re.search(r"OVERDUE by 0:\d\d:\d\d, with 1 file \(2 B\) and 0 old", capfd.readouterr().out)
+
+
+def test_enable_enables_the_named_rules_or_all(cluster: LocalCluster, raftfs: Raftfs) -> None:
+    with cluster.client() as client:
+        client.mkdir("/restored")
+        assert raftfs("rule", "enable", "/restored").code == 3
+        client.set_lifecycle(
+            "/restored", [lifecycle.LifecycleRule(id=name, enabled=False, expire_s=3600) for name in "ab"]
+        )
+        for ids, code, expected in ((["a", "typo"], 3, [False, False]), (["b"], 0, [False, True]), ([], 0, [True] * 2)):
+            assert raftfs("rule", "enable", "/restored", *ids).code == code
+            assert [rule.enabled for rule in client.lifecycle("/restored").rules] == expected
+        client.set_lifecycle("/restored", [])
 
 
 def test_invalid_arguments_set_no_rule(raftfs: Raftfs) -> None:
