@@ -5,12 +5,14 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Sequence
-from typing import NamedTuple, Self
+from typing import Final, NamedTuple, Self
 
 from raftfs import paths
 from raftfs.client import AsyncClient
 from raftfs.errors import Conflict, Diverged, StorageFull, Unavailable
 from raftfs.models.replication import FailedPath, FollowStatus, Marker
+
+UPGRADE_THE_TARGET: Final = "finish the upgrade of the target to release 0.2.0"
 
 
 def _endpoints_argument(cluster: AsyncClient | str) -> str:

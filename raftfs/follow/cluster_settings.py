@@ -1,4 +1,5 @@
-"""Optional replication of tokens, quotas and settings. They have no revisions, so their current state is copied."""
+"""Optional replication of tokens, quotas, settings and bucket policies. They have no revisions, so their current state
+is copied."""
 
 from __future__ import annotations
 
@@ -6,33 +7,78 @@ import logging
 import time
 from contextlib import suppress
 from typing import Final
+from urllib.parse import quote
 
+from raftfs import paths
 from raftfs.client import AsyncClient
 from raftfs.client.api.shares import revoke_token_and_its_shares
-from raftfs.client.http.request import Request
-from raftfs.errors import AlreadyExists, InvalidRequest, NoSuchRoute, NotADirectory, NotFound, UpgradeUnfinished
+from raftfs.client.http.request import Request, json_request
+from raftfs.errors import (
+    AlreadyExists,
+    Forbidden,
+    InvalidRequest,
+    NoSuchRoute,
+    NotADirectory,
+    NotFound,
+    UpgradeUnfinished,
+)
+from raftfs.follow.advice import UPGRADE_THE_TARGET
 from raftfs.follow.batch import is_replicated
 from raftfs.follow.target import Standby
 from raftfs.models import TokenEntry, TokenList
+from raftfs.models.bucket_policy import PolicyEntry, PolicyRequest
 
 log = logging.getLogger(__name__)
 
-EXTRAS: Final = ("quotas", "settings", "tokens")
+EXTRAS: Final = ("policies", "quotas", "settings", "tokens")
 _EXPIRY_SKEW_MS_MAX: Final = 3_600_000  # clock skew can make a replicated token expire later than the original
 
 
 class ClusterConfigReplicator:
-    """Copies the source's tokens, quotas and settings (the *extras*) to the standby."""
+    """Copies the source's tokens, quotas, settings and bucket policies (the *extras*) to the standby."""
 
     def __init__(self, source: AsyncClient, target: Standby) -> None:
         self._source, self._target = source, target
-        self._warned_tokens: set[str] = set()
+        self._warned: set[str] = set()
 
     async def replicate(self) -> None:
-        steps = (self._replicate_quotas, self._replicate_settings, self._replicate_tokens)
+        steps = (self._replicate_policies, self._replicate_quotas, self._replicate_settings, self._replicate_tokens)
         for kind, work in zip(EXTRAS, steps, strict=True):
             if kind in self._target.status.copied.extras:
                 await work()
+
+    async def _replicate_policies(self) -> None:
+        """Copy the policies of the buckets that are replicated as a whole. A policy that cannot be copied is deleted on
+        the standby, which must not publish more than the source does."""
+        target, grants = self._target, (await self._source.whoami()).grants
+        if not any(grant.prefix == paths.ROOT and grant.role != "reader" for grant in grants):  # shares would be hidden
+            raise Forbidden("replicating policies requires the permission admin:/ or writer:/ at the source")
+        theirs, own = await self._source.shares(), await target.client.shares()
+        expiring = {one.path for one in theirs if one.policy and one.expires_ms is not None}
+        public = [one.path for one in (*theirs, *own) if one.type == "public"]
+        for name in sorted({name for path in public for name in paths.components(path)[:1]}):
+            what, route = f"the policy of /{name}", f"/v1/policies/{quote(name, safe='')}"
+            if not is_replicated(f"/{name}", target.marker.paths):
+                continue
+            document = await _read_policy(self._source, route)
+            if f"/{name}" in expiring:
+                self._warn_once(what, "it expires with the access key that set it, and a copy would not")
+                document = None
+            if document == await _read_policy(target.client, route):
+                continue
+            if document is not None:
+                try:
+                    with suppress(NotFound):  # the bucket is not replicated yet
+                        await target.client._fetch_json(
+                            json_request("PUT", route, PolicyRequest(document=document), None), PolicyEntry
+                        )
+                        continue
+                except (NoSuchRoute, UpgradeUnfinished):
+                    self._warn_once(what, UPGRADE_THE_TARGET)
+                except (AlreadyExists, InvalidRequest) as error:
+                    self._warn_once(what, error.detail)
+            if await _read_policy(target.client, route) is not None:
+                await target.client._send_delete(route, None)
 
     async def _replicate_quotas(self) -> None:
         target, roots = self._target.client, self._target.marker.paths
@@ -55,9 +101,16 @@ class ClusterConfigReplicator:
         present = (await self._target.client.cluster_settings()).model_dump(exclude_none=True)
         if changes := {name: value for name, value in expected.items() if present.get(name, value) != value}:
             await self._target.client.cluster_configure(changes)
-        with suppress(NoSuchRoute, UpgradeUnfinished):  # one of the clusters has not been upgraded yet
-            if (origins := await self._source.cluster_cors()) != await self._target.client.cluster_cors():
+        if "snapshot_every_s" not in expected:  # the source has not been upgraded yet
+            return
+        origins = await self._source.cluster_cors()
+        if "snapshot_every_s" in present:
+            if origins != await self._target.client.cluster_cors():
                 await self._target.client.set_cluster_cors(origins)
+            return
+        for what, value in (("the snapshot schedule", expected["snapshot_every_s"]), ("the default for CORS", origins)):
+            if value:
+                self._warn_once(what, UPGRADE_THE_TARGET)
 
     async def _replicate_tokens(self) -> None:
         """Create and revoke tokens to match the source, keeping those created on the standby. Revoking a token also
@@ -71,7 +124,7 @@ class ClusterConfigReplicator:
                     await revoke_token_and_its_shares(target.client, name)
                 del present[name]
         for name in expected.keys() & present.keys() - copies:
-            self._warn_once(name, "the target already has its own token with that name")
+            self._warn_once(f"the access token {name}", "the target already has its own token with that name")
         missing = expected.keys() - present.keys()
         if (names := sorted(copies & present.keys() | missing)) != sorted(copies):
             await target.commit(target.marker, copied=target.status.copied.model_copy(update={"tokens": names}))
@@ -79,7 +132,7 @@ class ClusterConfigReplicator:
             try:
                 await self._create_token(expected[name])
             except (AlreadyExists, InvalidRequest, NotFound, UpgradeUnfinished) as error:
-                self._warn_once(name, error.detail)
+                self._warn_once(f"the access token {name}", error.detail)
 
     async def _create_token(self, token: TokenEntry) -> None:
         await self._target.client._register_credential(
@@ -89,10 +142,17 @@ class ClusterConfigReplicator:
             s3_secret=await self._source.token_s3_secret(token.name) if token.s3 else None,
         )  # fmt: skip
 
-    def _warn_once(self, name: str, reason: str) -> None:
-        if name not in self._warned_tokens:
-            self._warned_tokens.add(name)
-            log.warning("the access token %s is not replicated: %s", name, reason)
+    def _warn_once(self, what: str, reason: str) -> None:
+        if what not in self._warned:
+            self._warned.add(what)
+            log.warning("%s is not replicated: %s", what, reason)
+
+
+async def _read_policy(client: AsyncClient, route: str) -> str | None:
+    try:
+        return (await client._fetch_json(Request("GET", route), PolicyEntry)).document
+    except NoSuchRoute:  # an older release
+        return None
 
 
 async def _list_unexpired_tokens(client: AsyncClient) -> dict[str, TokenEntry]:

@@ -11,6 +11,7 @@ from typing import Final
 from blake3 import blake3
 
 from raftfs import paths
+from raftfs.backup.locks import add_protection
 from raftfs.client import AsyncClient, Transaction
 from raftfs.client.api.chunk_lists import chunks_with_offsets
 from raftfs.client.api.transfer import for_each
@@ -21,10 +22,13 @@ from raftfs.errors import (
     AlreadyExists,
     DirectoryNotEmpty,
     InvalidPath,
+    InvalidRequest,
     IsADirectory,
     NotADirectory,
     NotFound,
+    ObjectLocked,
     PreconditionFailed,
+    UpgradeUnfinished,
 )
 from raftfs.follow.contents import UNREADABLE_ERRORS, SourceReader, upload_missing_chunks
 from raftfs.follow.failures import path_too_long_message
@@ -92,7 +96,7 @@ class FailbackMerge:
                     await self._promoted.remove(entry.path, if_match=entry.revision)
                     removed += 1
         for directory in reversed(directories):
-            with suppress(NotFound, NotADirectory, DirectoryNotEmpty):
+            with suppress(NotFound, NotADirectory, DirectoryNotEmpty, ObjectLocked):
                 await self._promoted.rmdir(directory)
         note = ", keeping those that have changed since" if await (await self._current_tree()).entry(path) else ""
         log.info("%s deleted %s: deleted %d files on the other cluster%s", self._name, path, removed, note)
@@ -109,7 +113,8 @@ class FailbackMerge:
                 {key: new.metadata[key] for key in keys if key in new.metadata},
             ):
                 if changes:
-                    await self._promoted.set_metadata(new.path, changes)
+                    with suppress(ObjectLocked):  # the versioning of a bucket with object lock cannot change
+                        await self._promoted.set_metadata(new.path, changes)
 
     async def _merge_file(self, difference: EntryDiff) -> None:
         new, old, _ = difference
@@ -147,11 +152,22 @@ class FailbackMerge:
         )  # fmt: skip
         if changes := undo_inherited(new.metadata, {} if theirs is None else theirs.metadata):
             txn.set_metadata(path, changes)
-        await self._promoted.commit(txn)
+        written = (await self._promoted.commit(txn)).results[-1]
+        await self._copy_lock(new.path, path, written.revision)
         if path == new.path:
             log.info("%s wrote %s: copied it to the other cluster", self._name, path)
         else:
             log.warning("both clusters changed %s: the version from %s is saved as %s", new.path, self._name, path)
+
+    async def _copy_lock(self, old_path: str, path: str, revision: int) -> None:
+        lock = (await self._reader.source.stat(old_path, revision=self._old_tree.revision)).object_lock
+        if lock is None:
+            return
+        try:
+            present = (await self._promoted.stat(path, revision=revision)).object_lock
+            await add_protection(self._promoted, path, revision, present, lock)
+        except (InvalidRequest, NotFound, ObjectLocked, UpgradeUnfinished) as error:
+            log.warning("%s is merged without its object lock: %s", path, error.detail)
 
     async def _choose_destination_path(self, now: RemoteTree, path: str, attempt: int) -> str:
         """Return the file's own path for attempt 0, and conflict names for later attempts. If the promoted cluster has

@@ -11,6 +11,7 @@ from raftfs.client.api.staging import try_delete_upload
 from raftfs.client.http.request import Request
 from raftfs.client.synchronization.tree_comparison import RemoteTree, diff_trees
 from raftfs.follow.failures import path_too_long_message
+from raftfs.follow.locked_directories import LockedDirectories
 from raftfs.follow.source_check import file_versions_at
 from raftfs.follow.target import Standby
 from raftfs.models import UploadList
@@ -24,14 +25,18 @@ async def remove_extraneous(expected: RemoteTree, target: Standby, marker: Marke
     txn = Transaction()
     async with pinned_revision(target.client, target.status.newest):
         before = target.newest_tree
+        locked = LockedDirectories(before)
         for root in marker.paths:
             async with aclosing(diff_trees(expected, before, root)) as found:
                 async for new, old, _ in found:
-                    if new is None and old is not None and not path_too_long_message(old.path):
-                        txn.remove(old.path, recursive=True)
-                    if len(txn.operations) >= _REMOVALS_MAX:
-                        await target.commit(marker, txn)
-                        txn = Transaction()
+                    if new is not None or old is None or path_too_long_message(old.path):
+                        continue
+                    async with aclosing(locked.plan_removal(old)) as removals:
+                        async for path in removals:
+                            txn.remove(path, recursive=True)
+                            if len(txn.operations) >= _REMOVALS_MAX:
+                                await target.commit(marker, txn)
+                                txn = Transaction()
     if txn.operations:
         await target.commit(marker, txn)
 

@@ -16,7 +16,7 @@ from raftfs.client.export_pages import TreeEntry, decode_page
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
 from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree, is_same_entry
-from raftfs.errors import AlreadyExists, InvalidRequest, IsADirectory, NotADirectory, NotFound, Pruned
+from raftfs.errors import AlreadyExists, InvalidRequest, IsADirectory, NotADirectory, NotFound, ObjectLocked, Pruned
 from raftfs.follow import feed
 from raftfs.follow.batch import (
     DirtyPath,
@@ -45,10 +45,16 @@ async def apply_batch(reader: SourceReader, target: Standby, batch: EventBatch) 
     if batch.is_entangled or any(map(target.failures().is_needed_by_change, batch.changes)):
         return await fast_forward_standby(reader, target, batch.last_event.revision)
     step = ReplicationStep(reader, target, batch.last_event.revision)
-    await _add_changes_to_step(reader, target, step, batch.items)
-    await step.finish(
-        target.marker_for_revision(batch.last_event.revision, batch.last_event.time_ms, batch.last_event.timeline)
-    )
+    try:
+        await _add_changes_to_step(reader, target, step, batch.items)
+        await step.finish(
+            target.marker_for_revision(batch.last_event.revision, batch.last_event.time_ms, batch.last_event.timeline)
+        )
+    except (ObjectLocked, InvalidRequest):
+        # Object lock on the standby can forbid a move or removal, or limit its size. A comparison works around that.
+        if not await target.client.object_lock_configs():
+            raise
+        await fast_forward_standby(reader, target, batch.last_event.revision)
     return None
 
 
@@ -92,7 +98,7 @@ async def _try_replay_rename_or_copy(target: Standby, change: Change, goal: int)
     assert change.source is not None
     txn = Transaction()
     (txn.rename if change.change == "renamed" else txn.copy)(change.source, change.path, replace=True, parents=True)
-    with suppress(*TREE_MISMATCH_ERRORS, InvalidRequest):  # the move depends on a change that was omitted
+    with suppress(*TREE_MISMATCH_ERRORS, InvalidRequest, ObjectLocked):  # the comparison makes up for it
         await target.commit(target.copy_marker_with(goal=goal), txn, is_hidden=True)
 
 

@@ -21,6 +21,7 @@ from raftfs.follow.enrollment import StandbyReplicationSetup
 from raftfs.follow.failback_merge import FailbackMerge
 from raftfs.follow.failures import SkippedFileRetrySchedule
 from raftfs.follow.lag import periodic_lag_reports, report_lag
+from raftfs.follow.protection import ProtectionReplicator, read_protection
 from raftfs.follow.source_check import is_marker_source
 from raftfs.follow.step import undo_unpublished_changes
 from raftfs.follow.target import Standby, read_status
@@ -50,6 +51,7 @@ class Replicator:
             snapshots.SnapshotReplicator(reader, target),
             ClusterConfigReplicator(reader.source, target),
         )
+        self._protection = ProtectionReplicator(reader, target)
         self.enrollment = StandbyReplicationSetup(reader.source, target, roots)
         self._retries = SkippedFileRetrySchedule(reader.source)
         self._is_full = False  # the last attempt failed for lack of space
@@ -85,7 +87,10 @@ class Replicator:
                 await free_space.apply_deletions_first(RemoteTree(reader.source, goal), target)
 
     async def may_lack_snapshots_or_config(self) -> bool:
-        """Return True unless the standby is known to have the source's snapshots, tokens, quotas and settings."""
+        """Return True unless the standby is known to have the source's snapshots, extras, rules and locks."""
+        for site in (self._reader.source, self._target.client):
+            if any(await read_protection(site, self._roots)):
+                return True
         copied, listed = self._target.status.copied, await snapshots.list_user_snapshots(self._reader.source)
         if copied.extras or self._requested_extras or copied.snapshots != {one.name: one.revision for one in listed}:
             return True
@@ -228,7 +233,7 @@ class Replicator:
         reader, target = self._reader, self._target
         reached, saved_s, checked_s = target.marker.revision or 0, time.monotonic(), -math.inf
         ahead = feed.events_after(reader.source, reached, target.marker.time_ms, target.marker.timeline)
-        async with aclosing(feed.read_ahead(ahead)) as stream:
+        async with aclosing(feed.read_ahead(ahead)) as stream, self._protection.replicating_locks():
             async for events in stream:
                 if is_due := time.monotonic() > checked_s + limits.LAG_REPORT_S / 2:
                     await target.reload_and_verify_marker()
@@ -254,5 +259,7 @@ class Replicator:
                         await replay.retry_skipped_files(reader, target)
                 if is_due or is_done:
                     await self._extras.replicate()
+                    await self._protection.replicate_configuration(None if is_done else reached)
                 if is_done:
+                    await self._protection.replicate_locks()
                     return

@@ -12,7 +12,8 @@ from typing import Final
 from raftfs.backup.pin import pinned_revision
 from raftfs.client import AsyncClient
 from raftfs.client.synchronization.tree_comparison import RemoteTree
-from raftfs.errors import AlreadyExists, InvalidRequest, ObjectLocked, Pruned, SnapshotNotFound
+from raftfs.errors import AlreadyExists, InvalidRequest, ObjectLocked, Pruned, SnapshotNotFound, UpgradeUnfinished
+from raftfs.follow.advice import UPGRADE_THE_TARGET
 from raftfs.follow.contents import SourceReader
 from raftfs.follow.step import ReplicationStep, undo_unpublished_changes
 from raftfs.follow.target import Standby
@@ -41,7 +42,7 @@ async def snapshot_for_role_change(client: AsyncClient, occasion: str, revision:
 
 
 async def list_user_snapshots(source: AsyncClient) -> list[SnapshotEntry]:
-    """Return the snapshots to replicate, ordered by revision. A standby has its own schedule and its own locks."""
+    """Return the snapshots to replicate, ordered by revision. A standby has its own schedule."""
     found = [one for one in await source.snapshot_list() if not one.scheduled]
     found = [
         one for one in found if not one.name.startswith(HOLD_PREFIX) and not _ROLE_SNAPSHOT_NAME.fullmatch(one.name)
@@ -59,7 +60,7 @@ class SnapshotReplicator:
         target, revisions = self._target, {one.name: one.revision for one in listed}
         for name, revision in target.status.copied.snapshots.items():
             if revisions.get(name) != revision:
-                with suppress(SnapshotNotFound, ObjectLocked):  # the standby may have locked its copy
+                with suppress(SnapshotNotFound, ObjectLocked):  # a locked copy stays until it expires
                     await target.client.snapshot_delete(name)
                 await self._record_snapshot_state(name, None)
         self._handled = {name: one for name, one in self._handled.items() if name in revisions}
@@ -91,11 +92,22 @@ class SnapshotReplicator:
             if present is None and entry.revision < (marker.revision or 0):
                 await self._rewind_standby_invisibly(entry.revision)
             revision = target.status.newest if present is None else present
-            await target.client.snapshot_create(entry.name, revision=revision, expires_s=left_s)
-        except (AlreadyExists, InvalidRequest, ObjectLocked, Pruned) as error:
+            with suppress(ObjectLocked):  # the copy is locked for longer
+                if not (entry.locked and await self._try_create_locked(entry.name, revision, left_s)):
+                    await target.client.snapshot_create(entry.name, revision=revision, expires_s=left_s)
+        except (AlreadyExists, InvalidRequest, Pruned) as error:
             log.warning("the snapshot %s is not replicated: %s", entry.name, error)
         if target.status.is_hidden:
             await undo_unpublished_changes(target, marker)
+
+    async def _try_create_locked(self, name: str, revision: int, expires_s: float | None) -> bool:
+        try:
+            await self._target.client.snapshot_create(name, revision=revision, expires_s=expires_s, locked=True)
+        except (InvalidRequest, UpgradeUnfinished) as error:
+            reason = error.detail if self._target.status.identity is not None else UPGRADE_THE_TARGET
+            log.warning("cannot replicate the lock of the snapshot %s: %s", name, reason)
+            return False
+        return True
 
     async def _rewind_standby_invisibly(self, revision: int) -> None:
         """Revert the standby to an earlier source revision, unseen by readers, so that it can be snapshotted."""

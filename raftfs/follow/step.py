@@ -12,10 +12,11 @@ from raftfs import limits
 from raftfs.client import Held, Slice, Transaction
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree, diff_trees
-from raftfs.errors import ChunkUnavailable, InvalidPath, RaftfsError
+from raftfs.errors import ChunkUnavailable, InvalidPath, ObjectLocked, RaftfsError
 from raftfs.follow.bandwidth_limit import BandwidthLimiter
 from raftfs.follow.contents import SourceReader, StagedContent, upload_missing_chunks
 from raftfs.follow.failures import path_too_long_message
+from raftfs.follow.locked_directories import LockedDirectories
 from raftfs.follow.target import Standby
 from raftfs.models import Change
 from raftfs.models.replication import Marker
@@ -26,6 +27,7 @@ _FETCH_GROUP_BYTES: Final = 1024**3  # also the commit interval of a step that i
 _COMPOSED_FILES_MAX: Final = 100  # per transaction, because the leader composes them sequentially
 _OPERATION_JSON_BYTES: Final = 300  # excluding paths and metadata; also the size of three parts of a file
 _JSON_BYTES_MAX: Final = limits.TRANSACTION_BODY_BYTES_MAX * 3 // 4
+_UNDELETABLE_DIRECTORY: Final = "the target has a directory with locked versions at this path"
 
 
 class ReplicationStep:
@@ -36,6 +38,8 @@ class ReplicationStep:
     def __init__(self, reader: SourceReader, target: Standby, goal: int | None) -> None:
         self._reader, self._target, self._goal = reader, target, goal
         self.initial_tree = target.newest_tree
+        self._locked = LockedDirectories(self.initial_tree)
+        self._rewritten: set[str] = set()  # queued files that get a new version, although only their attributes differ
         self.newest_ms = self.skipped = 0
         self.failures = target.failures()
         self._is_undo = reader.source is target.client and target.status.identity is not None  # needs format 5
@@ -52,6 +56,16 @@ class ReplicationStep:
         entry = item.new or item.old if isinstance(item, EntryDiff) else None
         if entry is not None and (reason := path_too_long_message(entry.path)):
             return self._skip_file(entry.path, reason, InvalidPath)
+        if isinstance(item, EntryDiff) and entry is not None:
+            if item.new is None:
+                async with aclosing(self._locked.plan_removal(entry)) as removals:
+                    async for path in removals:
+                        await self.add(Change(change="removed", path=path))
+                return None
+            if entry.type == "file" and entry.path in self._locked.undeletable:
+                return self._skip_file(entry.path, _UNDELETABLE_DIRECTORY, ObjectLocked)
+            if entry.type == "file" and item.old and await self._locked.may_forbid_attributes(entry, item.old):
+                self._rewritten.add(entry.path)
         self._queued.append(item)
         self._queued_bytes += item.new.size if isinstance(item, EntryDiff) and item.new is not None else 0
         if len(self._queued) >= _FETCH_GROUP_ITEMS or self._queued_bytes >= _FETCH_GROUP_BYTES:
@@ -97,27 +111,30 @@ class ReplicationStep:
 
     async def _stage_queued_items(self) -> None:
         waiting, self._queued, self._queued_bytes = self._queued, [], 0
-        files = [one for one in waiting if isinstance(one, EntryDiff) and _changes_file_content(one)]
+        files = [one for one in waiting if isinstance(one, EntryDiff) and self._needs_write(one)]
         failed: dict[tuple[str, int], str] = {}
         contents = iter(await upload_missing_chunks(self._reader, self.initial_tree, files, failed))
         for item in waiting:
             if isinstance(item, Change):
                 await self._add_rename_copy_or_removal(item)
-            elif item.new is None:
-                assert item.old is not None
-                await self._add_rename_copy_or_removal(Change(change="removed", path=item.old.path))
-            elif _changes_file_content(item) and (reason := failed.get((item.new.path, item.revision))):
+                continue
+            assert item.new is not None, "``add`` queues removals as changes"
+            if self._needs_write(item) and (reason := failed.get((item.new.path, item.revision))):
                 next(contents)
                 self._skip_file(item.new.path, reason, ChunkUnavailable)
             else:
-                if _changes_file_content(item):
+                if self._needs_write(item):
                     await self._add_file(item.new, next(contents))
                 else:
                     await self._add_directory_or_attributes(item.new, item.old)
                 self._dates.append((len(self._txn.operations) - 1, item.new.created_ms, item.new.modified_ms))
                 self.newest_ms = max(self.newest_ms, item.new.modified_ms)
+        self._rewritten.clear()
         if self._is_split and self._file_bytes >= _FETCH_GROUP_BYTES:
             await self._commit_partial_transaction()
+
+    def _needs_write(self, item: EntryDiff) -> bool:
+        return _changes_file_content(item) or (item.new is not None and item.new.path in self._rewritten)
 
     async def _add_rename_copy_or_removal(self, change: Change) -> None:
         await self._commit_if_transaction_full(1, len(msgspec.json.encode((change.path, change.source))))
@@ -176,8 +193,8 @@ class ReplicationStep:
         self._json_bytes += json_bytes
 
 
-def _changes_file_content(item: Change | EntryDiff) -> bool:
-    if isinstance(item, Change) or item.new is None or item.new.type != "file":
+def _changes_file_content(item: EntryDiff) -> bool:
+    if item.new is None or item.new.type != "file":
         return False
     old = item.old
     has_same_bytes = old is not None and old.chunks == item.new.chunks and old.modified_ms == item.new.modified_ms

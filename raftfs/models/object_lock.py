@@ -75,6 +75,7 @@ class LockedVersion(_Response):
     revision: int
     at: int
     size: int
+    modified_ms: int
     object_lock: ObjectLock
 
 

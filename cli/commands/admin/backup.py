@@ -34,6 +34,14 @@ app = typer.Typer(help="Back up and restore the whole file tree.")
 Name = Annotated[str | None, typer.Option("--backup", metavar="NAME", help="Name of the backup. Default: the newest.")]
 BackupSource = Annotated[Path, typer.Argument(metavar="SRC", help="A backup directory or a .tar file.")]
 BackupDir = Annotated[Path, typer.Argument(metavar="DIR", help="A backup directory.")]
+WithObjectLock = Annotated[
+    bool | None,
+    typer.Option(
+        "--object-lock/--no-object-lock",
+        help="Restore object lock, retentions and legal holds. Default: yes, except with --path.",
+        show_default=False,
+    ),
+]
 Jobs = Annotated[
     int,
     typer.Option("--jobs", "-j", min=1, max=limits.CLIENT_TRANSFERS_AT_ONCE_MAX, help="Number of parallel requests."),
@@ -153,14 +161,7 @@ def restore(
         bool, typer.Option("--replace", help="Overwrite existing files that differ from the backup.")
     ] = False,
     skip: Annotated[bool, typer.Option("--skip", help="Keep existing files that differ from the backup.")] = False,
-    object_lock: Annotated[
-        bool | None,
-        typer.Option(
-            "--object-lock/--no-object-lock",
-            help="Restore object lock, retentions and legal holds. Default: yes, except with --path.",
-            show_default=False,
-        ),
-    ] = None,
+    object_lock: WithObjectLock = None,
     backup: Name = None,
     jobs: Jobs = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
     quiet: Quiet = False,

@@ -34,6 +34,7 @@ from raftfs.follow.bucket.requests import Bucket
 from raftfs.follow.contents import SourceReader
 from raftfs.follow.failures import SkippedFileRetrySchedule
 from raftfs.follow.lag import has_caught_up, periodic_lag_reports, report_divergence, report_lag
+from raftfs.follow.protection import read_protection
 from raftfs.follow.retry_loop import (
     REPLICATOR_LEASE,
     break_lease,
@@ -62,11 +63,12 @@ async def follow_to_bucket(
     replaces. The client needs ``reader:/`` and ``writer:/.raftfs-follow``."""
     if compare + change_paths + reseed > 1:
         raise InvalidRequest("choose only one of compare, change_paths and reseed")
-    replicator = _BucketReplicator(
-        SourceReader(source, BandwidthLimiter(rates), jobs), bucket, normalize_roots(roots), accepts_loss=compare
-    )
+    chosen, reader = normalize_roots(roots), SourceReader(source, BandwidthLimiter(rates), jobs)
+    replicator = _BucketReplicator(reader, bucket, chosen, accepts_loss=compare)
     name, enrollment = f"{REPLICATOR_LEASE}/{blake3(bucket.url.encode()).hexdigest(16)}", replicator.enrollment
     until = await retry_until_result(source.revision) if once else None
+    if any(await retry_until_result(lambda: read_protection(source, chosen))):
+        log.warning("lifecycle rules and object lock are not replicated to a bucket: configure them at its provider")
 
     async def attempt() -> MarkerRecord | None:
         if replicator.accepts_loss:

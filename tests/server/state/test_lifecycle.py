@@ -397,14 +397,14 @@ def test_delete_marker_outlives_its_versions(driver: Driver, expire_delete_marke
         assert (len(page.entries), len(page.removals), files(driver)) == (*expected, [])
 
 
-def test_standby_deletes_only_noncurrent_versions_at_replicated_paths(driver: Driver) -> None:
+def test_standby_deletes_nothing_at_replicated_paths(driver: Driver) -> None:
     write(driver, "/logs/replicated/a", "/logs/replicated/a", "/logs/own")
     change = StandbyMarkerChange(0, StandbyMarker("source", ["/logs/replicated"]))
     assert driver.do(Transaction([], [], marker=change)).code is Code.OK
     version = set_rule(driver, expire_s=1, noncurrent_s=1)
     wait(driver, 2)
     driver.do(Expire("/logs", version, nominate(driver, *files(driver)), files(driver)))
-    assert (files(driver), versions(driver, "/logs/replicated/a")) == (["/logs/replicated/a"], [2])
+    assert (files(driver), versions(driver, "/logs/replicated/a")) == (["/logs/replicated/a"], [2, 1])
 
 
 def test_locked_version_outlasts_the_rule(driver: Driver) -> None:

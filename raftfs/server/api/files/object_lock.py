@@ -118,4 +118,7 @@ def _configuration_json(one: LockConfiguration) -> dict[str, Any]:
 
 def _locked_version_json(one: LockedVersion) -> dict[str, Any]:
     stat, lock = one.stat, object_lock_json(one.lock)
-    return {"path": stat.path, "revision": stat.revision, "at": one.at, "size": stat.size, "object_lock": lock}
+    return {
+        "path": stat.path, "revision": stat.revision, "at": one.at, "size": stat.size, "modified_ms": stat.modified_ms,
+        "object_lock": lock,
+    }  # fmt: skip

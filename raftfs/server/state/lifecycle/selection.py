@@ -97,6 +97,8 @@ class Selection:
         return self._standby is not None and read_only_reason(self._standby, path) is not None
 
     def examine_history(self, path: str) -> DueHistory:
+        if self.is_replicated(path):  # the rules come from the source, and must not destroy the standby's history
+            return DueHistory([], [], 0, 1)
         rows = list(islice(self._history.iter_versions_and_deletions(path), self._bounds.undelete_rows_max))
         items = [one for one in rows if isinstance(one, Removal) or (isinstance(one, VersionSpan) and one.is_file)]
         versions, markers, locked = list[VersionSpan](), list[int](), 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import chain, islice
 from typing import Final, NoReturn
 
-from raftfs.disk import file_attributes as attributes
+from raftfs.disk.file_attributes import CHANGEABLE_WHILE_LOCKED
 from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import Code, Result, SetLegalHold, SetMetadata, SetRetention
 from raftfs.server.state.files.tree import FileTree, require_existing
@@ -28,8 +28,6 @@ from raftfs.server.state.storage.settings import load_settings
 from raftfs.wording import describe_duration
 
 _DAY_MS: Final = 86_400_000
-_CHANGEABLE_KEYS: Final = frozenset({"s3:tags", "mc-attrs", "s3cmd-attrs", *attributes.TIMES, *attributes.OWNERSHIP})
-"""The metadata of a locked version that may change: S3 allows tagging it, and rsync or cp set attributes last."""
 
 
 class LockedVersions:
@@ -80,7 +78,11 @@ class LockedVersions:
             _reject(rows[-1], "is locked, so its content type cannot be changed: write a new version")
         first, current = (namespace.decode_metadata(each.metadata)[0] for each in (rows[0].version, present))
         for key, value in sorted(command.metadata.items()):
-            if value != current.get(key) and key not in _CHANGEABLE_KEYS and (key in first or key.startswith("s3:")):
+            if (
+                value != current.get(key)
+                and key not in CHANGEABLE_WHILE_LOCKED
+                and (key in first or key.startswith("s3:"))
+            ):
                 _reject(rows[-1], f"is locked, so its metadata {key!r} cannot be changed: write a new version")
 
     def _remaining_ms(self, protection: Protection) -> int:
