@@ -33,7 +33,7 @@ from raftfs.server.state.commands import ClockStep, Expire, SetClock, SetLegalHo
 from raftfs.server.state.lifecycle.scan import scan_proposed_rules, scan_stored_rules
 from raftfs.server.state.lifecycle.table import lifecycle_version, list_due_passes, load_lifecycle, longest_overdue_ms
 from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
-from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
+from raftfs.server.state.standby_markers import EntryTimestamps, StandbyMarker, StandbyMarkerChange
 from tests.server.state.driver import Driver, open_test_machine
 from tests.server.state.reference_model.retention import check_references
 
@@ -405,6 +405,22 @@ def test_standby_deletes_nothing_at_replicated_paths(driver: Driver) -> None:
     wait(driver, 2)
     driver.do(Expire("/logs", version, nominate(driver, *files(driver)), files(driver)))
     assert (files(driver), versions(driver, "/logs/replicated/a")) == (["/logs/replicated/a"], [2, 1])
+
+
+def test_replicated_file_counts_from_its_arrival_on_the_standby(driver: Driver) -> None:
+    """It has the modification time that it has at the source, where it may just have been restored."""
+    set_rule(driver, expire_s=DAY_S)
+    written_ms = driver.now_ms
+    wait(driver, 2 * DAY_S)
+    dates = [EntryTimestamps(0, written_ms, written_ms)]
+    copied = StandbyMarkerChange(0, StandbyMarker("source", ["/logs"]), timestamps=dates)
+    promoted = StandbyMarkerChange(1, StandbyMarker("source", ["/logs"], is_promoted=True))
+    assert driver.do(Transaction([], [CommitFile("/logs/restored", 0, b"")], marker=copied)).code is Code.OK
+    assert driver.do(Transaction([], [], marker=promoted)).code is Code.OK
+    for expected in (["/logs/restored"], []):
+        run_pass(driver)
+        assert files(driver) == expected
+        wait(driver, 2 * DAY_S)
 
 
 def test_locked_version_outlasts_the_rule(driver: Driver) -> None:

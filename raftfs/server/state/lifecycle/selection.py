@@ -43,6 +43,7 @@ class Selection:
         self._snapshots = [row[0] for row in db.execute("SELECT revision FROM snapshot ORDER BY revision")]
         stored = load_standby_marker(db)
         self._standby = stored.marker if stored and are_standby_paths_read_only(db, stored.marker) else None
+        self._replicated_until = stored.local_revision if stored else 0
         self._versioned: dict[str, bool] = {}
         self._directories: dict[str, Arrival | None] = {}
 
@@ -74,7 +75,12 @@ class Selection:
             parent = self._find_directory(directory)
             arrival = parent and find_arrival(self._db, f"/{name}", parent)
             arrived = arrival.revision if arrival else 0
-        if arrived <= max(origin_of(version), self._lifecycle.dated_after):
+        written = origin_of(version)
+        if written <= self._replicated_until:  # its time is the source's, which may have moved or restored it since
+            arrived = max(arrived, written)
+        elif arrived <= written:
+            return True
+        if arrived <= self._lifecycle.dated_after:
             return True
         arrived_ms = self._ages.time_of_revision(arrived)
         return any(self._has_expired(rule, arrived_ms) for rule in rules)
