@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import shlex
 from collections.abc import Sequence
 from contextlib import suppress
@@ -14,11 +15,13 @@ from raftfs import paths
 from raftfs.backup.locks import LockIndex, add_protection, missing_protection
 from raftfs.backup.manifest import DirectoryLine, EntryLine, FileLine
 from raftfs.client import AsyncClient
-from raftfs.errors import CorruptData, Forbidden, InvalidRequest, ObjectLocked, UpgradeUnfinished
+from raftfs.errors import CorruptData, Forbidden, InvalidRequest, ObjectLocked, TooLarge, UpgradeUnfinished
 from raftfs.models import ObjectLock
 from raftfs.models.lifecycle import LifecycleRule
 from raftfs.models.object_lock import ObjectLockConfigRequest
 from raftfs.wording import plural
+
+log = logging.getLogger(__name__)
 
 _Model = TypeVar("_Model", bound=BaseModel)
 
@@ -30,11 +33,17 @@ class ConfigurationRecorder:
         self._rules: dict[str, list[dict[str, Any]]] = {}
         self._lock_configs: dict[str, dict[str, Any]] = {}
         self._locks, self._recorded_locks = LockIndex(), 0
+        self._notes: list[str] = []
 
     async def load(self, client: AsyncClient, revision: int) -> None:
-        for lifecycle in await client.lifecycle_list():
+        try:
+            lifecycles, configs = await client.lifecycle_list(), await client.object_lock_configs()
+        except UpgradeUnfinished as error:  # an old frontend, which is no reason to leave the files without a backup
+            self._notes.append(f"not included: lifecycle rules and object lock, because {error.detail}")
+            return
+        for lifecycle in lifecycles:
             self._rules[lifecycle.path] = [rule.model_dump(exclude_defaults=True) for rule in lifecycle.rules]
-        for config in await client.object_lock_configs():
+        for config in configs:
             self._lock_configs[config.path] = config.model_dump(exclude={"path"}, exclude_none=True)
             await self._locks.load(client, config.path, revision)
 
@@ -50,7 +59,7 @@ class ConfigurationRecorder:
 
     def notes(self) -> list[str]:
         if not (omitted := self._locks.count - self._recorded_locks):
-            return []
+            return self._notes
         return [f"not included: {plural(omitted, 'locked version')} of overwritten or deleted files"]
 
     def close(self) -> None:
@@ -67,7 +76,21 @@ class ConfigurationRestorer:
     def __init__(self, client: AsyncClient, *, object_lock: bool | None) -> None:
         self._client, self._object_lock = client, object_lock
         self._notes: list[str] = []
-        self._unlocked_files = self._unlocked_directories = 0
+        self._unlocked_files = self._unlocked_directories = self._compliance_files = 0
+
+    def preview(self, line: EntryLine) -> None:
+        """Validate and count the lock of a file that is about to be restored."""
+        if self._object_lock and isinstance(line, FileLine) and line.object_lock is not None:
+            missing = missing_protection(None, _parse(ObjectLock, line.object_lock, line))
+            self._compliance_files += missing is not None and missing.mode == "compliance"
+
+    def warn_of_compliance_mode(self) -> None:
+        if self._compliance_files:
+            log.warning(
+                "warning: the restore will lock %s in compliance mode, which nobody can undo. This is its last step: "
+                "to avoid it, interrupt the restore and repeat it with --no-object-lock",
+                plural(self._compliance_files, "file"),
+            )
 
     async def restore(self, path: str, line: EntryLine, revision: int) -> None:
         """Restore the configuration of the entry that was restored to ``path`` and has this revision."""
@@ -109,11 +132,11 @@ class ConfigurationRestorer:
         if path != line.path:
             self._notes.append(f"the lifecycle rules of {line.path} are not restored to {path}")
             return
-        if (await self._client.lifecycle(path)).rules not in ([], disabled):
-            return
         try:
+            if (await self._client.lifecycle(path)).rules not in ([], disabled):
+                return
             await self._client.set_lifecycle(path, disabled)
-        except (Forbidden, InvalidRequest, UpgradeUnfinished) as error:
+        except (Forbidden, InvalidRequest, TooLarge, UpgradeUnfinished) as error:
             self._notes.append(f"the lifecycle rules of {path} are not restored: {error.detail}")
             return
         if ids := [rule.id for rule in rules if rule.enabled]:
@@ -131,7 +154,7 @@ class ConfigurationRestorer:
                 f"not restored: the object lock of {directories} and {plural(self._unlocked_files, 'file')}"
                 + (" (see --object-lock)" if self._object_lock is None else "")
             )
-        with suppress(Forbidden):
+        with suppress(Forbidden, UpgradeUnfinished):
             for lifecycle in await self._client.lifecycle_list():
                 path = lifecycle.path
                 overlaps = any(paths.is_inside(path, one) or paths.is_inside(one, path) for one in targets)

@@ -1,8 +1,8 @@
 """Restores a whole backup into an empty cluster, or selected paths into a running one.
 
 All conflicts with existing files are detected before the first write. Files that already match the backup count as
-restored, so an interrupted restore can be resumed by running it again. Lifecycle rules and object lock
-come last, so that they neither delete nor lock a part of an unfinished restore.
+restored, so an interrupted restore can be resumed by running it again. Lifecycle rules and object lock come last,
+so that they neither delete nor lock a part of an unfinished restore.
 """
 
 from __future__ import annotations
@@ -40,6 +40,7 @@ from raftfs.errors import (
     NotFound,
     PreconditionFailed,
     RaftfsError,
+    UpgradeUnfinished,
 )
 from raftfs.models import RetentionMode
 
@@ -163,12 +164,14 @@ class _RestoreRun:
 
     async def run(self, roots: list[tuple[str, str]], report: ProgressCallback | None, concurrency: int) -> Restored:
         """Restore ``roots``, which are pairs of a source path in the backup and a target path in the cluster."""
-        self._locked_directories = {one.path: one.mode for one in await self._client.object_lock_configs()}
+        with suppress(UpgradeUnfinished):  # an old frontend
+            self._locked_directories = {one.path: one.mode for one in await self._client.object_lock_configs()}
         async with AsyncExitStack() as stack:
             pinned = None
             with suppress(Forbidden):  # without permission to read everything, continue without a pinned revision
                 pinned = await stack.enter_async_context(pinned_revision(self._client))
             revisions = [await self._check_conflicts(top, target, pinned) for top, target in roots]
+            self._configuration.warn_of_compliance_mode()
             tally = Tally(report, self._size, self._files)
             for (top, target), revision in zip(roots, revisions, strict=True):
                 await self._restore_subtree(top, target, revision, tally, concurrency)
@@ -194,6 +197,7 @@ class _RestoreRun:
                 if pair.in_backup is not None:
                     any_item = True
                     self._has_configuration |= has_configuration(pair.in_backup)
+                    self._configuration.preview(pair.in_backup)
                 if isinstance(pair.in_backup, FileLine):
                     self._files += 1
                     self._size += pair.in_backup.size

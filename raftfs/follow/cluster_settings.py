@@ -103,14 +103,17 @@ class ClusterConfigReplicator:
             await self._target.client.cluster_configure(changes)
         if "snapshot_every_s" not in expected:  # the source has not been upgraded yet
             return
-        origins = await self._source.cluster_cors()
-        if "snapshot_every_s" in present:
-            if origins != await self._target.client.cluster_cors():
+        is_upgraded = "snapshot_every_s" in present
+        if expected["snapshot_every_s"] and not is_upgraded:
+            self._warn_once("the snapshot schedule", UPGRADE_THE_TARGET)
+        try:
+            origins = await self._source.cluster_cors()
+            if is_upgraded and origins != await self._target.client.cluster_cors():
                 await self._target.client.set_cluster_cors(origins)
-            return
-        for what, value in (("the snapshot schedule", expected["snapshot_every_s"]), ("the default for CORS", origins)):
-            if value:
-                self._warn_once(what, UPGRADE_THE_TARGET)
+            elif origins and not is_upgraded:
+                self._warn_once("the default for CORS", UPGRADE_THE_TARGET)
+        except NoSuchRoute:
+            self._warn_once("the default for CORS", "a frontend is too old: upgrade it")
 
     async def _replicate_tokens(self) -> None:
         """Create and revoke tokens to match the source, keeping those created on the standby. Revoking a token also

@@ -5,12 +5,13 @@ from __future__ import annotations
 
 import logging
 from collections.abc import AsyncGenerator
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 
 from raftfs import paths
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.disk.file_attributes import CHANGEABLE_WHILE_LOCKED
+from raftfs.errors import UpgradeUnfinished
 from raftfs.follow.failures import path_too_long_message
 
 log = logging.getLogger(__name__)
@@ -26,7 +27,9 @@ class LockedDirectories:
 
     async def _load(self) -> list[str]:
         if self._paths is None:
-            self._paths = [one.path for one in await self._tree.client.object_lock_configs()]
+            self._paths = []
+            with suppress(UpgradeUnfinished):  # an old frontend
+                self._paths = [one.path for one in await self._tree.client.object_lock_configs()]
         return self._paths
 
     async def plan_removal(self, entry: TreeEntry) -> AsyncGenerator[str, None]:

@@ -9,15 +9,25 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Sequence
-from contextlib import aclosing, asynccontextmanager, suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
+from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
 from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.backup.locks import add_protection, iter_locked_versions, missing_protection
 from raftfs.client import AsyncClient, Transaction
 from raftfs.client.api.transfer import for_each
-from raftfs.errors import InvalidRequest, NotADirectory, NotFound, ObjectLocked, Pruned, RaftfsError, StorageFull
+from raftfs.errors import (
+    InvalidRequest,
+    NotADirectory,
+    NotFound,
+    ObjectLocked,
+    Pruned,
+    RaftfsError,
+    StorageFull,
+    TooLarge,
+    UpgradeUnfinished,
+)
 from raftfs.follow.advice import UPGRADE_THE_TARGET
 from raftfs.follow.batch import is_replicated
 from raftfs.follow.contents import SourceReader
@@ -29,7 +39,7 @@ from raftfs.paths import is_inside
 
 log = logging.getLogger(__name__)
 
-_REJECTIONS: Final = (InvalidRequest, ObjectLocked, StorageFull)  # never a reason to stop replicating files
+_REJECTIONS: Final = (InvalidRequest, ObjectLocked, StorageFull, TooLarge)  # never a reason to stop replicating files
 _PAUSE_PER_PASS: Final = 3  # in durations of the previous pass, so that many locks do not keep both clusters busy
 
 
@@ -58,11 +68,30 @@ class ProtectionReplicator:
     def __init__(self, reader: SourceReader, target: Standby) -> None:
         self._source, self._jobs, self._target = reader.source, reader.jobs, target
         self._pending: tuple[int, Protection] | None = None  # with the source's revision at which it was read
+        self._defaults: list[ObjectLockConfig] | None = None  # the standby's default retentions, if they are known
         self._warned: set[str] = set()
+
+    async def remove_outdated_defaults(self) -> None:
+        """Remove the standby's default retentions that the source has reduced. Call this before copying files, which
+        would otherwise get a lock that they do not have at the source, and that perhaps nobody can remove."""
+        with self._tolerating_old_frontend():
+            if self._defaults is None:
+                self._defaults = [one for one in await self._target.client.object_lock_configs() if one.mode]
+            if not (defaults := [one for one in self._defaults if is_replicated(one.path, self._target.marker.paths)]):
+                return
+            expected = {one.path: one for one in await self._source.object_lock_configs()}
+            for own in defaults:
+                if _is_reduced(own, expected.get(own.path, own)):
+                    self._pending = None
+                    await self._set_lock_config(ObjectLockConfig(path=own.path))
 
     async def replicate_configuration(self, reached: int | None) -> None:
         """Copy the source's rules and lock configurations once the standby has the source revision at which they were
         read, so that they do not apply to older files. ``reached``: its present one, or None to copy them now."""
+        with self._tolerating_old_frontend():
+            await self._replicate_configuration(reached)
+
+    async def _replicate_configuration(self, reached: int | None) -> None:
         if self._pending is None or reached is None:
             found = await read_protection(self._source, self._target.marker.paths)
             self._pending = await self._source.revision(), found
@@ -71,15 +100,14 @@ class ProtectionReplicator:
             return
         self._pending = None
         present = await read_protection(self._target.client, self._target.marker.paths)
+        self._defaults = [one for one in present.locks if one.mode]
         if not (any(expected) or present.lifecycles) or not await _supports_protection(self._source):
             return
         if not await _supports_protection(self._target.client):
             self._warn_once("lifecycle rules and object lock", UPGRADE_THE_TARGET)
             return
         await self._replicate_rules(expected.lifecycles, present.lifecycles)
-        for config in expected.locks:
-            if config not in present.locks:
-                await self._replicate_lock_config(config, present.locks)
+        await self._replicate_lock_configs(expected.locks, present.locks)
 
     async def _replicate_rules(self, expected: list[Lifecycle], present: list[Lifecycle]) -> None:
         theirs, own = ({one.path: one.rules for one in found} for found in (expected, present))
@@ -98,19 +126,27 @@ class ProtectionReplicator:
             elif rules:
                 self._warn_once(f"the lifecycle rules of {path}", "only a part of that directory is replicated")
 
-    async def _replicate_lock_config(self, config: ObjectLockConfig, present: list[ObjectLockConfig]) -> None:
-        target, what = self._target, f"the object lock configuration of {config.path}"
-        if not is_replicated(config.path, target.marker.paths):
-            if config.path not in (one.path for one in present):
-                self._warn_once(what, "only a part of that directory is replicated: enable object lock on the target")
-            return
-        txn = Transaction()
+    async def _replicate_lock_configs(self, expected: list[ObjectLockConfig], present: list[ObjectLockConfig]) -> None:
+        own = {one.path: one for one in present}
+        for config in expected:
+            if config == own.get(config.path):
+                continue
+            if is_replicated(config.path, self._target.marker.paths):
+                await self._set_lock_config(config)
+            elif config.path not in own:
+                self._warn_once(
+                    f"the object lock configuration of {config.path}",
+                    "only a part of that directory is replicated: enable object lock on the target",
+                )
+
+    async def _set_lock_config(self, config: ObjectLockConfig) -> None:
+        target, txn, self._defaults = self._target, Transaction(), None
         txn.set_object_lock_config(config.path, config.mode, days=config.days, years=config.years)
         try:
             with suppress(NotFound, NotADirectory):
                 await target.commit(target.marker, txn)
         except _REJECTIONS as error:
-            self._warn_once(what, error.detail)
+            self._warn_once(f"the object lock configuration of {config.path}", error.detail)
 
     @asynccontextmanager
     async def replicating_locks(self) -> AsyncIterator[None]:
@@ -137,10 +173,13 @@ class ProtectionReplicator:
     async def replicate_locks(self) -> None:
         """Give each version on the standby at least the retention and legal hold that it has at the source."""
         roots = self._target.marker.paths
-        for config in await self._target.client.object_lock_configs():
-            below = [root for root in roots if is_inside(root, config.path)]
-            for top in [config.path] if is_replicated(config.path, roots) else below:
-                if await _supports_protection(self._source):
+        with self._tolerating_old_frontend():
+            configs = await self._target.client.object_lock_configs()
+            if not configs or not await _supports_protection(self._source):
+                return
+            for config in configs:
+                below = [root for root in roots if is_inside(root, config.path)]
+                for top in [config.path] if is_replicated(config.path, roots) else below:
                     await self._replicate_locks_below(top)
 
     async def _replicate_locks_below(self, top: str) -> None:
@@ -190,10 +229,23 @@ class ProtectionReplicator:
             return []
         return [await target.client.stat(path, revision=shown)]
 
+    @contextmanager
+    def _tolerating_old_frontend(self) -> Iterator[None]:
+        try:
+            yield
+        except UpgradeUnfinished as error:
+            self._warn_once("lifecycle rules and object lock", error.detail)
+
     def _warn_once(self, what: str, reason: str) -> None:
         if what not in self._warned:
             self._warned.add(what)
             log.warning("cannot replicate %s: %s", what, reason)
+
+
+def _is_reduced(old: ObjectLockConfig, new: ObjectLockConfig) -> bool:
+    """Return True if the new default retention is shorter than the old one, or has a weaker mode."""
+    old_days, new_days = ((one.days or 0) + 365 * (one.years or 0) for one in (old, new))
+    return new_days < old_days or (old.mode, new.mode) == ("compliance", "governance")
 
 
 async def _group_by_path(client: AsyncClient, top: str) -> AsyncGenerator[list[LockedVersion], None]:

@@ -12,7 +12,16 @@ from typing import Final
 from raftfs import limits
 from raftfs.backup.pin import pinned_revision
 from raftfs.client.synchronization.tree_comparison import RemoteTree
-from raftfs.errors import Diverged, Forbidden, Pruned, SnapshotNotFound, StorageFull, Unavailable, UploadNotFound
+from raftfs.errors import (
+    Diverged,
+    Forbidden,
+    Pruned,
+    SnapshotNotFound,
+    StorageFull,
+    Unavailable,
+    UpgradeUnfinished,
+    UploadNotFound,
+)
 from raftfs.follow import advice, feed, free_space, replay, snapshots
 from raftfs.follow.batch import split_into_batches
 from raftfs.follow.cluster_settings import ClusterConfigReplicator
@@ -89,8 +98,9 @@ class Replicator:
     async def may_lack_snapshots_or_config(self) -> bool:
         """Return True unless the standby is known to have the source's snapshots, extras, rules and locks."""
         for site in (self._reader.source, self._target.client):
-            if any(await read_protection(site, self._roots)):
-                return True
+            with suppress(UpgradeUnfinished):  # an old frontend
+                if any(await read_protection(site, self._roots)):
+                    return True
         copied, listed = self._target.status.copied, await snapshots.list_user_snapshots(self._reader.source)
         if copied.extras or self._requested_extras or copied.snapshots != {one.name: one.revision for one in listed}:
             return True
@@ -118,6 +128,7 @@ class Replicator:
             reader.source, target.client, name, lambda: target.marker, lambda: target.status.failures
         ):
             await self._extras.replicate()
+            await self._protection.remove_outdated_defaults()
             if self._is_full and not self.accepts_loss:
                 await self._free_standby_space()
                 await self._skip_intermediate_revisions("the target was full")
@@ -205,6 +216,7 @@ class Replicator:
         while True:
             listed = await snapshots.list_user_snapshots(reader.source)
             goal = self._first_pending_snapshot_revision(listed)
+            await self._protection.remove_outdated_defaults()
             await replay.update_standby_by_full_diff(reader, target, goal, accepts_loss=self.accepts_loss)
             self.accepts_loss = self._must_compare = False
             self._retries.restart_backoff_timer()
@@ -242,6 +254,7 @@ class Replicator:
                     retained, checked_s = (await target.client.cluster_settings()).history_versions, time.monotonic()
                 # Listed after the events were read, so that snapshots taken between two of them are included.
                 listed = await snapshots.list_user_snapshots(reader.source)
+                await self._protection.remove_outdated_defaults()
                 await self._snapshots.replicate(listed, reached)
                 stops = {one.revision for one in listed}
                 for batch in split_into_batches(events, self._roots, retained, stops):

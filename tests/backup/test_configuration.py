@@ -58,13 +58,14 @@ async def test_restore_without_object_lock_is_the_way_out_of_compliance_mode(tmp
     await other.remove("/worm", recursive=True)
 
 
-async def test_unfinished_restore_locks_nothing(tmp_path, client, other):
+async def test_unfinished_restore_locks_nothing(tmp_path, client, other, caplog):
     with closing(await back_up_protected_tree(client, tmp_path / "backup")) as source:
         await other.mkdir("/worm")
         await other.set_quota("/worm", files_max=1)
         with pytest.raises(errors.QuotaExceeded):
             await backup.restore(other, source)
         assert (await other.object_lock_configs(), await other.lifecycle_list()) == ([], [])
+        assert "the restore will lock 1 file in compliance mode" in caplog.text
         await other.set_quota("/worm")
         await other.set_object_lock_config("/worm", "compliance", days=1)
         with pytest.raises(errors.Conflict, match="raftfs retention default /worm none"):

@@ -13,8 +13,9 @@ import pytest
 from raftfs import ObjectLockRequest, errors
 from raftfs.client import AsyncClient, Transaction
 from raftfs.client.gateway_client import GatewayClient
+from raftfs.client.http.request import json_request
 from raftfs.follow import fail_back, follow, promote, read_status
-from raftfs.models.lifecycle import LifecycleRule
+from raftfs.models.lifecycle import Lifecycle, LifecycleRule
 from tests.follow.clusters import interrupt_large_change, read_files
 from tests.follow.standby_checker import EXPECTED_ERRORS, add_random_operation, catch_up, read_tree
 
@@ -81,6 +82,34 @@ async def test_running_replicator_copies_locks_although_they_cause_no_events(sit
             await asyncio.sleep(0.02)
         await promote(target)
         await running
+
+
+async def test_default_retention_that_the_source_has_reduced_does_not_lock_later_files(sites):
+    source, target = sites
+    for path in ("/removed", "/shortened"):
+        await enable(source, path, "compliance", years=10)
+    await catch_up(sites)
+    await source.write("/removed/before", b"")
+    await source.set_object_lock_config("/removed")
+    await source.set_object_lock_config("/shortened", "compliance", days=1)
+    for path in ("/removed/after", "/shortened/after"):
+        await source.write(path, b"")
+    await catch_up(sites)
+    assert await locks(target) == await locks(source)
+    assert await target.object_lock_configs() == await source.object_lock_configs()
+
+
+async def test_rules_that_are_too_large_to_copy_do_not_stop_replication(sites, caplog):
+    source, target = sites
+    await source.write("/logs/f", b"", parents=True)
+    rules = [{"id": str(number), "prefix": "x" * 200, "expire_s": 60} for number in range(1000)]
+    request = json_request(
+        "PUT", "/v1/lifecycle/logs", {"rules": rules}, None, headers={"Content-Type": "application/json"}
+    )
+    await source._fetch_json(request, Lifecycle)  # the library would add the default values
+    await catch_up(sites)
+    assert await read_files(target) == await read_files(source)
+    assert "cannot replicate the lifecycle rules of /logs" in caplog.text
 
 
 async def test_administrator_of_the_source_cannot_weaken_the_standby(sites):

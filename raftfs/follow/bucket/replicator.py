@@ -16,7 +16,7 @@ from raftfs.backup.pin import pinned_revision
 from raftfs.client import AsyncClient
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.synchronization.tree_comparison import RemoteTree
-from raftfs.errors import Diverged, InvalidRequest, Pruned, Unavailable
+from raftfs.errors import Diverged, InvalidRequest, Pruned, Unavailable, UpgradeUnfinished
 from raftfs.follow import advice, feed
 from raftfs.follow.bandwidth_limit import BandwidthLimiter, ScheduledRateLimit
 from raftfs.follow.batch import (
@@ -67,8 +67,9 @@ async def follow_to_bucket(
     replicator = _BucketReplicator(reader, bucket, chosen, accepts_loss=compare)
     name, enrollment = f"{REPLICATOR_LEASE}/{blake3(bucket.url.encode()).hexdigest(16)}", replicator.enrollment
     until = await retry_until_result(source.revision) if once else None
-    if any(await retry_until_result(lambda: read_protection(source, chosen))):
-        log.warning("lifecycle rules and object lock are not replicated to a bucket: configure them at its provider")
+    with suppress(UpgradeUnfinished):  # an old frontend
+        if any(await retry_until_result(lambda: read_protection(source, chosen))):
+            log.warning("lifecycle rules and object lock are not replicated to a bucket: set them at its provider")
 
     async def attempt() -> MarkerRecord | None:
         if replicator.accepts_loss:

@@ -8,16 +8,19 @@ import secrets
 import subprocess
 import tarfile
 import time
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 import pytest
 
 import raftfs
-from raftfs import Slice
+from raftfs import Slice, backup
+from raftfs.client import AsyncClient
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import NoSuchRoute, StorageFull, UpgradeUnfinished
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.follow import follow
 from raftfs.server.state.storage.forgotten import FORGOTTEN_SINCE
 from raftfs.testing import LocalCluster
 from tests.support.clusters import NO_ELECTIONS, wait_caught_up, wait_until
@@ -53,6 +56,30 @@ def extract_release(format: int, folder: Path) -> Release:
 async def delete_bucket_policy(fs) -> None:
     async with GatewayClient.from_options(fs.options) as store:
         await store.set_bucket_policy("bucket", None)
+
+
+async def copy_through_old_frontend(url: str, folder: Path) -> None:
+    """Backups, restores and replication continue without the features that the frontend cannot report."""
+    async with (
+        InProcessCluster(folder / "standby", nodes=1, cluster_id="standby") as other,
+        AsyncClient(url) as source,
+        AsyncClient(other.urls[0]) as target,
+    ):
+        await follow(source, target, ["/small"], extras=["settings"], once=True)
+        assert await target.read("/small") == b"new"
+        assert "the frontend is too old" in (await backup.create(source, folder / "backup")).notes[0]
+        with closing(backup.open_source(folder / "backup")) as saved:
+            assert (await backup.restore_paths(source, saved, ["/small"])).same == 1
+
+
+def check_old_frontend(fs, format: int, folder: Path) -> None:
+    for report in (fs.object_lock_configs, fs.lifecycle_list):
+        with pytest.raises(UpgradeUnfinished, match="the frontend is too old"):
+            report()
+    with pytest.raises(UpgradeUnfinished, match="the frontend is too old"):
+        asyncio.run(delete_bucket_policy(fs))
+    if format == 4:
+        asyncio.run(copy_through_old_frontend(fs.options.endpoints[0], folder))
 
 
 @pytest.mark.parametrize("format", RELEASES)
@@ -95,11 +122,7 @@ def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int,
                         fs.token_create("chosen", s3=True, token="a1" * 20)
                 else:  # the nodes may use features that the old frontend cannot report
                     wait_until("the switch", lambda: fs.cluster_status().format == FORMAT_VERSION)
-                    for report in (fs.object_lock_configs, fs.lifecycle_list):
-                        with pytest.raises(UpgradeUnfinished, match="the frontend is too old"):
-                            report()
-                    with pytest.raises(UpgradeUnfinished, match="the frontend is too old"):
-                        asyncio.run(delete_bucket_policy(fs))
+                    check_old_frontend(fs, format, tmp_path)
                 cluster.stop(name)
                 cluster.start(name)
                 check()
