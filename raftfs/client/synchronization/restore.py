@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import AsyncGenerator, Iterator
-from contextlib import aclosing, suppress
+from contextlib import aclosing, contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -75,7 +75,9 @@ class _Plan:
 
 
 async def restore(client: StoreCalls, path: str, revision: int, *, dry_run: bool) -> RestoreSummary:
-    if await RemoteTree(client, revision).entry(path) is None:
+    with _advice_if_pruned():
+        top = await RemoteTree(client, revision).entry(path)
+    if top is None:
         raise errors.NotFound(f"{path} did not exist at revision {revision}", outcome="not_applied")
     if not dry_run and ((await client.cluster_status()).format or 0) < _REVERT_SINCE:
         raise errors.UpgradeUnfinished(
@@ -86,7 +88,8 @@ async def restore(client: StoreCalls, path: str, revision: int, *, dry_run: bool
     before = await client.revision() if undo is None else undo.revision
     plan = _Plan(revision)
     try:
-        plan = await _compare(client, path, revision, before)
+        with _advice_if_pruned():
+            plan = await _compare(client, path, revision, before)
     finally:
         if undo is not None and not (plan.restored or plan.removals):
             with suppress(errors.RaftfsError):  # it expires anyway
@@ -107,6 +110,18 @@ async def restore(client: StoreCalls, path: str, revision: int, *, dry_run: bool
         [one for one in found if one not in failed] for found in (plan.restored, (step.path for step in plan.removals))
     )
     return RestoreSummary(revision, restored, removed, failed, before, None if undo is None else undo.name)
+
+
+@contextmanager
+def _advice_if_pruned() -> Iterator[None]:
+    try:
+        yield
+    except errors.Pruned as error:
+        error.detail += (
+            ". Nothing was changed: restore from a snapshot, restore a subdirectory whose history is complete, or "
+            "undelete single files"
+        )
+        raise
 
 
 async def _snapshot_for_undo(client: StoreCalls) -> SnapshotEntry | None:

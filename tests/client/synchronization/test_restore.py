@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
-from raftfs import AsyncClient, limits
-from raftfs.errors import InvalidRequest, NotFound, QuotaExceeded
+from raftfs import AsyncClient, LifecycleRule, limits
+from raftfs.errors import InvalidRequest, NotFound, Pruned, QuotaExceeded
 
 
 async def tree_of(fs: AsyncClient, path: str) -> dict[str, object]:
@@ -50,6 +52,19 @@ async def test_restore_reverts_every_kind_of_change_and_can_be_undone(fs: AsyncC
     assert (done.undo_snapshot, before) in [(one.name, one.revision) for one in await fs.snapshot_list()]
     await fs.restore(folder, revision=done.undo_revision)
     assert await tree_of(fs, folder) == bad
+
+
+async def test_restore_of_an_incomplete_revision_changes_nothing(fs: AsyncClient, folder: str) -> None:
+    revision = await write_all(fs, folder, {"kept/a": b"good", "lost": b"good"})
+    await write_all(fs, folder, {"kept/a": b"bad", "lost": b"bad"})
+    await fs.set_lifecycle(folder, [LifecycleRule(id="short", prefix="lost", noncurrent_s=1)])
+    while len((await fs.history(f"{folder}/lost")).versions) > 1:  # noqa: ASYNC110
+        await asyncio.sleep(0.1)
+    bad = await tree_of(fs, folder)
+    with pytest.raises(Pruned, match="Nothing was changed: restore from a snapshot, restore a subdirectory"):
+        await fs.restore(folder, revision=revision)
+    assert await tree_of(fs, folder) == bad
+    assert (await fs.restore(f"{folder}/kept", revision=revision)).restored == [f"{folder}/kept/a"]
 
 
 async def test_restore_works_at_the_quota_and_resumes_after_a_failure(fs: AsyncClient, folder: str) -> None:
