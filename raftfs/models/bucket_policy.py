@@ -43,7 +43,7 @@ class UnsupportedPolicy(ValueError):
 
 
 class AnonymousAccess(NamedTuple):
-    """What a policy allows: the patterns of readable keys and of listable prefixes, and GetBucketLocation."""
+    """The permissions of a policy: the patterns of readable keys and of listable prefixes, and GetBucketLocation."""
 
     readable: list[str]
     listable: list[str]

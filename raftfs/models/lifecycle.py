@@ -92,7 +92,7 @@ class LifecyclePreviewRequest(_Request):
 
 
 class LifecyclePreview(_Response):
-    """What rules would delete now: the number and size of files and of noncurrent versions, and the first few of their
+    """The files and noncurrent versions that rules would delete now: their number, size and the first few of their
     paths. ``next``: null if the whole directory has been examined."""
 
     files: int = 0

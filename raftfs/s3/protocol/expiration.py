@@ -1,4 +1,4 @@
-"""What a bucket's lifecycle rules mean for one object or multipart upload."""
+"""The effect of a bucket's lifecycle rules on one object or multipart upload."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a share allows its visitors to do with a normalized path that it covers: read a file, or list a directory."""
+"""Decides whether a share lets visitors read a file or list a directory, given a normalized path that it covers."""
 
 from __future__ import annotations
 

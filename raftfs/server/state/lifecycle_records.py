@@ -24,7 +24,7 @@ class LifecycleRule(_ReplicationRecord, frozen=True):
 
 
 class PassTotals(_ReplicationRecord, frozen=True):
-    """What a pass has deleted, and the number of files and versions that object lock kept from it."""
+    """The totals of a pass: the files and versions that it deleted, and those that object lock retained."""
 
     files: int = 0
     file_bytes: int = 0
