@@ -205,7 +205,7 @@ class S3:
         found = self._call(lambda: self._client.list_objects_v2(Bucket=bucket, Prefix=prefix, Delimiter="/"))
         keys = [each["Key"] for each in found.get("Contents", ())]
         keys += [each["Prefix"] for each in found.get("CommonPrefixes", ())]
-        return {key.removeprefix(prefix).rstrip("/") for key in keys}
+        return {key.removeprefix(prefix).rstrip("/") for key in keys if key != prefix}
 
 
 class Cli:
