@@ -159,9 +159,14 @@ def test_snapshot_is_created_and_deleted(browser: Browser, cluster: LocalCluster
     browser.click("dialog button", "Delete")
     browser.wait_gone(".table tr", "before")
     assert not client.snapshot_list()
-    client.snapshot_create("kept", expires_s=600, locked=True)
-    log_in(browser, cluster, "snapshots")
-    browser.find(".table tr:not(:has(button))", "Manual, locked")
+
+
+def test_locked_snapshot_has_no_delete_button(browser: Browser) -> None:
+    with LocalCluster(1) as own, own.client() as client:  # the snapshot would stay in a shared cluster
+        client.snapshot_create("kept", expires_s=600, locked=True)
+        browser.open(f"{own.url}/#snapshots")
+        browser.find(".table tr:not(:has(button))", "Manual, locked")
+        browser.open("about:blank")
 
 
 def test_directory_shows_its_size_and_quota(browser: Browser, cluster: LocalCluster, client: Client) -> None:
