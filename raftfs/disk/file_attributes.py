@@ -27,9 +27,9 @@ SYMLINK_TYPE: Final = "inode/symlink"
 
 TIMES: Final = frozenset({MTIME, ATIME, CTIME})
 OWNERSHIP: Final = (MODE, UID, GID)
+"""The attributes that a file retains when it is overwritten."""
 CHANGEABLE_WHILE_LOCKED: Final = frozenset({"s3:tags", "mc-attrs", "s3cmd-attrs", *TIMES, *OWNERSHIP})
 """The metadata of a locked version that may change: S3 allows tagging it, and rsync or cp set attributes last."""
-"""The attributes that a file retains when it is overwritten."""
 
 EXECUTABLE_MODE: Final = stat.S_IFREG | 0o755
 EXECUTABLE: Final = "00100755"
