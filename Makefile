@@ -56,7 +56,7 @@ test-cluster:  ## all else that needs real processes, playbook lint and the docu
 	@$(ENVIRONMENT) test conformance docs playbooks
 	@$(TOGETHER) pytest-cluster check-more
 
-test-clients:  ## real S3 clients of each SDK family do their everyday job: 1 minute
+test-clients:  ## real S3 clients of each SDK family do their everyday job: 2 minutes
 	@$(ENVIRONMENT) test clients
 	@scripts/clients.sh
 	@$(BIN)/python -m pytest tests/system/s3_clients --numprocesses 2 --dist worksteal $(PYTEST)
