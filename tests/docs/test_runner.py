@@ -74,6 +74,6 @@ def test_wrong_example_is_detected(text: str, examples: Callable[..., object]) -
 def test_ports_are_translated_both_ways(examples: Callable[..., object]) -> None:
     runner = examples()
     runner.run(
-        console("$ echo http://127.0.0.1:7400/x 7413 7420 17400", "http://127.0.0.1:7400/x 7413 7420 17400"), "p.md"
+        console("$ echo http://127.0.0.1:7400/x 7413 7420 97400", "http://127.0.0.1:7400/x 7413 7420 97400"), "p.md"
     )
     runner.run(console("$ test 7400 != 74''00 && test 7420 = 74''20"), "p.md")
