@@ -25,7 +25,15 @@ def log_in(browser: Browser, cluster: LocalCluster, address: str = "/", token: s
     if browser.find_all("dialog[open]"):
         browser.find("#token").send_keys(token or cluster.token.read_text().strip(), Keys.ENTER)
     browser.find("#state", "Online")
-    browser.find("#views a[aria-current]")
+    browser.wait("the view", lambda: browser.find_all(":is(#views, #admin-views) a[aria-current]"))
+
+
+def open_admin_view(browser: Browser, label: str) -> None:
+    """Open a page of the Administration section through the navigation of a wide screen."""
+    browser.click("#views a", "Administration")
+    browser.find("#admin-views a[aria-current]", "Cluster")
+    browser.click("#admin-views a", label)
+    browser.find("#admin-views a[aria-current]", label)
 
 
 def wait_for_events(browser: Browser) -> None:

@@ -70,8 +70,8 @@ def test_token_is_created_used_and_revoked(browser: Browser, cluster: LocalClust
         assert browser.find("#crumbs [aria-current]").text == "shared"
         offered = browser.find_all("button:not([hidden]), #views a")
         seen = {element.get_attribute("aria-label") or element.text for element in offered}
-        assert not {"Tokens", "Upload", "New folder", "Rename plan.txt", "Delete plan.txt"} & seen
-        assert {"Snapshots", "Download plan.txt"} <= seen
+        assert not {"Administration", "Upload", "New folder", "Rename plan.txt", "Delete plan.txt"} & seen
+        assert {"History", "Download plan.txt"} <= seen
 
         browser.click("#logout")
         log_in(browser, cluster, "tokens")

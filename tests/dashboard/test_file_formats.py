@@ -154,7 +154,8 @@ def test_empty_table_is_hidden_while_an_error_is_shown(
     browser.find(".view:not([hidden]) .inviting:not([hidden])")
     with blocked_requests(browser, f"v1/{target}"):
         browser.click("#views a", "Files")
-        browser.click(f'#views a[href="#{view}"]')
+        browser.find("#views a[aria-current]", "Files")
+        browser.open(f"{cluster.url}/#{view}")
         browser.find(".notice.bad", "blocked")
         assert not browser.find_all(shown)
 

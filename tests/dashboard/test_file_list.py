@@ -16,6 +16,7 @@ from tests.dashboard.helpers import (
     axe_violations,
     count_requests,
     log_in,
+    open_admin_view,
     run_action,
     show_details,
     wait_for_events,
@@ -233,12 +234,12 @@ def test_back_button_closes_only_the_dialog(browser: Browser, cluster: LocalClus
     client.write("/open/f.txt", b"x", parents=True)
     log_in(browser, cluster, "/open")
     for view in ("Quotas", "Snapshots", "Tokens"):
-        browser.click("#views a", view)
+        open_admin_view(browser, view)
         browser.click("main button.main", "New")
         browser.find("dialog[open]")
         browser.chrome.back()
         browser.wait_gone("dialog[open]")
-        assert browser.find("#views a[aria-current]").text == view
+        assert browser.find("#admin-views a[aria-current]").text == view
     browser.open(f"{cluster.url}/#/open")
     for action in ("Rename", "Move", "History"):
         run_action(browser, "f.txt", action)
@@ -247,7 +248,7 @@ def test_back_button_closes_only_the_dialog(browser: Browser, cluster: LocalClus
         browser.wait_gone("dialog[open]")
         browser.find("#selected", "1 selected")
     browser.chrome.back()
-    browser.find("#views a[aria-current]", "Tokens")
+    browser.find("#admin-views a[aria-current]", "Tokens")
 
 
 def test_url_matches_the_displayed_file_after_a_dialog(browser: Browser, cluster: LocalCluster, client: Client) -> None:
@@ -332,7 +333,7 @@ def test_file_list_has_no_accessibility_violations(browser: Browser, cluster: Lo
             assert axe_violations(browser) == []
             browser.press(Keys.ESCAPE)
             browser.wait_gone("dialog[open]")
-        browser.click("#views a", "Cluster")
+        browser.click("#views a", "Administration")
         browser.find("#events li")
         assert axe_violations(browser) == []
     finally:

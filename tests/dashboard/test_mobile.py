@@ -18,7 +18,7 @@ return [...document.querySelectorAll('main, .view, .panel, dialog[open], .top')]
   .filter(each => each.checkVisibility() && each.scrollWidth > each.clientWidth + 1)
   .map(each => each.className || each.id);
 """
-HAS_CONTENT = "return document.querySelector('main').innerText.length > 50"
+HAS_CONTENT = "return document.querySelector('.view:not([hidden])').innerText.length > 50"
 TOO_SMALL_TARGETS = """
 return [...document.querySelectorAll('button, .button, nav a, select, input:not([type=checkbox])')].filter(each => {
   const {width, height} = each.getBoundingClientRect();
@@ -42,14 +42,15 @@ def test_each_view_is_reachable_and_fits_the_screen(phone: Browser, cluster: Loc
     client.token_create("somebody.with.a.long.name@example.org", [f"writer:/{LONG_NAME}"])
     client.share(f"/{LONG_NAME}", password="open sesame")
     log_in(phone, cluster)
-    views = phone.texts("#views a")
-    assert {"Files", "Trash", "History", "Cluster", "Shared", "Snapshots", "Quotas", "Tokens"} <= set(views)
+    views = [("", label) for label in phone.texts("#views a")]
+    views += [("admin-", label) for label in phone.texts("#admin-views a")]
+    assert {("", "Files"), ("", "Shared"), ("admin-", "Cluster"), ("admin-", "Tokens")} <= set(views)
     phone.emulate(phone=True)
-    for view in views:
-        phone.click("#views-button")
-        phone.click("#views a", view)
-        phone.wait_gone("#views:popover-open")
-        phone.find("#view-name", view)
+    for section, view in views:
+        phone.click(f"#{section}views-button")
+        phone.click(f"#{section}views a", view)
+        phone.wait_gone(":popover-open")
+        phone.find(f"#{section}view-name", view)
         phone.wait(f"{view} to be there", lambda: phone.run(HAS_CONTENT))
         assert phone.run(OVERFLOWING) == [], view
         assert phone.run(TOO_SMALL_TARGETS) == [], view

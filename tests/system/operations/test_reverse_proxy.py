@@ -192,7 +192,7 @@ def test_dashboard_works_under_a_path_prefix(proxy: str, cluster: LocalCluster, 
         browser.click("dialog button", "Done")
         browser.wait_gone("dialog[open]")
         assert link.startswith(f"{url}/s/")
-        browser.click("#views a", "Cluster")
+        browser.click("#views a", "Administration")
         browser.find("#events li", source.name)
         assert not browser.console_errors()
         browser.open(link)

@@ -7,19 +7,34 @@ import {byId, make} from "./dom.js";
 
 const FILES_VIEW = "files";
 const views = new Map();
+const sectionLink = make("a", {href: "#cluster"}, "Administration");
 
 /** Return the URL fragment that shows a file or directory. */
 export const pathUrl = path => `#${encodePath(path)}`;
 
-/** Add a view, with a link in the page header. `open(rest)` is called on each navigation to the view, with the text
- *  after its name, or with the path for the file browser. */
-export function addView(name, label, element, open = () => {}) {
+function register(name, label, element, open, links) {
   const link = make("a", {href: name === FILES_VIEW ? "#/" : `#${name}`}, label);
   views.set(name, {element, link, open});
   element.hidden = true;
   if (!element.isConnected) document.querySelector("main").append(element);
-  byId("views").append(link);
+  links.append(link);
 }
+
+/** Add a view, with a link in the page header. `open(rest)` is called on each navigation to the view, with the text
+ *  after its name, or with the path for the file browser. */
+export function addView(name, label, element, open = () => {}) {
+  register(name, label, element, open, byId("views"));
+}
+
+/** Add a view like `addView`, but with its link below the heading `group` in the Administration section. */
+export function addAdminView(group, name, label, element, open = () => {}) {
+  const nav = byId("admin-views");
+  const links = nav.querySelector(`[aria-label="${group}"]`) ?? nav.appendChild(make("div", {role: "group", "aria-label": group}));
+  register(name, label, element, open, links);
+}
+
+/** Link to the Administration section from the page header. Without this, its views open only by their URLs. */
+export const showAdminSection = () => byId("views").append(sectionLink);
 
 /** Return the name of the view in the URL, and the rest of the fragment. */
 function parseFragment() {
@@ -35,15 +50,23 @@ function leaveView() {
   for (const media of document.querySelectorAll("audio, video")) media.pause();
 }
 
+function markCurrent(link, isCurrent) {
+  if (isCurrent) link.setAttribute("aria-current", "page"); else link.removeAttribute("aria-current");
+}
+
 function showCurrentView() {
   const [name, rest] = parseFragment();
   leaveView();
   for (const [each, {element, link}] of views) {
     element.hidden = each !== name;
-    if (each === name) link.setAttribute("aria-current", "page"); else link.removeAttribute("aria-current");
-    if (each === name) byId("view-name").textContent = link.textContent;
+    markCurrent(link, each === name);
   }
-  views.get(name).open(rest);
+  const {link, open} = views.get(name), isInSection = sectionLink.isConnected && byId("admin-views").contains(link);
+  markCurrent(sectionLink, isInSection);
+  byId("admin-section").hidden = !isInSection;
+  byId("admin-view-name").textContent = link.textContent;
+  byId("view-name").textContent = (isInSection ? sectionLink : link).textContent;
+  open(rest);
 }
 
 /** Start routing. Call this after all views have been added. */

@@ -1,0 +1,25 @@
+// The Administration section: its pages, and who sees each of them.
+
+import {hasRoleAnywhere} from "../api/permissions.js";
+import {showFeed} from "../cluster/event_feed.js";
+import {byId} from "../common/dom.js";
+import {addAdminView, addView, showAdminSection} from "../common/views.js";
+import {lifecycleView, openLifecycle} from "./lifecycle.js";
+import {openQuotas, quotasView} from "./quotas.js";
+import {openSnapshots, snapshotsView} from "./snapshots.js";
+import {openTokens, tokensView} from "./tokens.js";
+
+/** Add the pages that the caller may use. Call this once the permissions are known. */
+export function addAdministration() {
+  // The server shows these four to every user, so their URLs also work without the section.
+  if (hasRoleAnywhere("reader")) addAdminView("Operations", "cluster", "Cluster", byId("cluster-view"), showFeed);
+  else addView("cluster", "Cluster", byId("cluster-view"), showFeed); // all that a token without permissions can see
+  addAdminView("Data", "snapshots", "Snapshots", snapshotsView, openSnapshots);
+  addAdminView("Data", "quotas", "Quotas", quotasView, openQuotas);
+  addAdminView("Data", "lifecycle", "Lifecycle", lifecycleView, openLifecycle);
+  if (!hasRoleAnywhere("admin")) return;
+
+  addAdminView("Access", "tokens", "Tokens", tokensView, openTokens);
+
+  showAdminSection();
+}
