@@ -85,6 +85,11 @@ if TYPE_CHECKING:
     from raftfs.models.object_lock import LockedVersion as LockedVersion
     from raftfs.models.object_lock import LockedVersionList as LockedVersionList
     from raftfs.models.object_lock import ObjectLockConfig as ObjectLockConfig
+    from raftfs.models.sign_in import Binding as Binding
+    from raftfs.models.sign_in import Credential as Credential
+    from raftfs.models.sign_in import DeviceAuthorization as DeviceAuthorization
+    from raftfs.models.sign_in import Provider as Provider
+    from raftfs.models.sign_in import ProviderDetails as ProviderDetails
     from raftfs.models.transactions import OperationResult as OperationResult
     from raftfs.models.transactions import TransactionResult as TransactionResult
     from raftfs.paths import StorePath as StorePath
@@ -112,6 +117,7 @@ _PUBLIC_NAMES_BY_MODULE = {
     "raftfs.testing": "LocalCluster",
     "raftfs.models.lifecycle": "Lifecycle LifecyclePass LifecyclePreview LifecycleRule",
     "raftfs.models.object_lock": "LockedVersion LockedVersionList ObjectLockConfig",
+    "raftfs.models.sign_in": "Binding Credential DeviceAuthorization Provider ProviderDetails",
     "raftfs.models.transactions": "OperationResult TransactionResult",
 }
 

@@ -164,6 +164,51 @@ class NodesTLS(ConfigModel):
             raise ValueError("cert and key must be set together")
 
 
+class ProviderConfig(ConfigModel):
+    """An OpenID Connect identity provider, for single sign-on. Use the same providers on all nodes. A node contacts a
+    provider only when someone signs in, through the proxy in `HTTPS_PROXY` if that is set."""
+
+    name: _Name
+    """Name of the provider. Bindings refer to it, and it is part of each person's identity, so never reuse it for
+    another provider."""
+    issuer: str
+    """The provider's issuer URL, exactly as in the `iss` claim of its JWTs."""
+    title: str | None = None
+    """Name that the sign-in page shows. Default: `name`."""
+    client_id: Annotated[str, Field(min_length=1)] | None = None
+    """Client ID under which raftfs is registered at the provider. Without it, people cannot sign in."""
+    client_secret_file: Path | None = None
+    """File with the client secret, if raftfs is registered as a confidential client."""
+    scopes: list[Annotated[str, Field(pattern=r"^[!-~]+$")]] = ["openid", "profile", "email"]
+    """Scopes to request. Many providers report groups only for the scope `groups`."""
+    audiences: list[Annotated[str, Field(min_length=1)]] = []
+    """Accepted values of the `aud` claim in the JWTs of workloads. Without it, no JWT is exchanged for a session."""
+    ca: Path | None = None
+    """CA certificate used to verify the provider. Default: the system's CAs."""
+    keys_file: Path | None = None
+    """File with the provider's public keys (JWKS), for an issuer whose keys the nodes cannot download."""
+
+    def _check(self) -> None:
+        if self.client_id is None and not self.audiences:
+            raise ValueError(f"provider {self.name} requires client_id (for people), audiences (for workloads) or both")
+        if self.client_id is None and self.client_secret_file is not None:
+            raise ValueError("client_secret_file requires client_id")
+        if "openid" not in self.scopes:
+            raise ValueError('scopes must include "openid"')
+        if self.keys_file is not None and self.client_id is None:
+            return  # the issuer is never contacted, and need not be a URL
+        if not re.fullmatch(r"https?://[^/?#@\s]+[^?#\s]*", self.issuer) or in_the_clear(self.issuer):
+            raise ValueError(f"issuer {self.issuer!r} must be an https:// URL, such as https://login.example.org")
+        if "/.well-known/" in self.issuer:
+            raise ValueError(f"issuer {self.issuer!r} must end before /.well-known/")
+
+
+if TYPE_CHECKING:
+    _Providers: TypeAlias = list[ProviderConfig] | Any
+else:
+    _Providers = list[ProviderConfig]
+
+
 class AuthConfig(ConfigModel):
     """Access control. If this table is present, even if it is empty, clients must authenticate with an access token or
     a client certificate."""
@@ -175,6 +220,12 @@ class AuthConfig(ConfigModel):
     address."""
     requests_per_s: Annotated[int, Field(ge=0, le=limits.REQUESTS_PER_S_MAX)] = 0
     """Rate limit per client IP address, in requests per second; 0 means unlimited."""
+    providers: _Providers = []
+    """Identity providers for single sign-on."""
+
+    def _check(self) -> None:
+        if len(set(names := [provider.name for provider in self.providers])) != len(names):
+            raise ValueError(f"two providers have the same name: {sorted(names)}")
 
 
 class RaftTimes(ConfigModel):

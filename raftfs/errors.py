@@ -91,10 +91,38 @@ class Unauthorized(RaftfsError, PermissionError, code="unauthorized", status=401
     title = "Authentication is required"
 
 
+class SignInFailed(Unauthorized, code="sign_in_failed"):
+    """The identity provider rejected the authorization code, the device code or the cluster's client credentials."""
+
+    title = "The sign-in failed"
+
+
+class InvalidJwt(SignInFailed, code="invalid_jwt"):
+    """``detail`` says which check failed: format, issuer, algorithm, signature, audience, validity period or nonce."""
+
+    title = "The JWT is invalid"
+
+
+class JwtExpired(InvalidJwt, code="jwt_expired"):
+    title = "The JWT has expired"
+
+
+class AuthorizationPending(RaftfsError, code="authorization_pending", status=400):
+    """Poll again after the interval of the device flow. `Retry-After`, if present, must be added to that interval."""
+
+    title = "The sign-in has not been approved yet"
+
+
 class Forbidden(RaftfsError, PermissionError, code="forbidden", status=403):
     """The client lacks the required permission, or the request came from a web page of another origin."""
 
     title = "Permission denied"
+
+
+class NoBinding(Forbidden, code="no_binding"):
+    """The identity provider confirmed who the caller is, but no binding gives the caller any permission."""
+
+    title = "No binding matches"
 
 
 class ObjectLocked(RaftfsError, PermissionError, code="object_locked", status=403):
@@ -225,6 +253,12 @@ class BadAnswer(RaftfsError, code="bad_answer", status=502):
     or the server is faulty."""
 
     title = "The server's response is invalid"
+
+
+class ProviderUnavailable(RaftfsError, code="provider_unavailable", status=502):
+    """The node cannot reach the identity provider, or got an invalid response. Existing sessions keep working."""
+
+    title = "The identity provider is unavailable"
 
 
 class Unavailable(RaftfsError, ConnectionError, code="unavailable", status=503):

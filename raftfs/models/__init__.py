@@ -416,6 +416,8 @@ class TokenEntry(_Response):
     - ``expires_ms``: when it expires; null if it never does.
     - ``s3``: true for an S3 key.
     - ``sha256``: the hash of the token, if it was requested.
+    - ``kind``: "session" or "personal_key" if the token comes from single sign-on. ``person`` is then its owner, as
+      ``PROVIDER:SUB``, ``display_name`` is the owner's name at the provider, and ``label`` describes a personal key.
     """
 
     name: str
@@ -426,6 +428,10 @@ class TokenEntry(_Response):
     requests_per_s: int
     s3: bool = False
     sha256: str | None = Field(default=None, exclude=True)
+    kind: Literal["session", "personal_key"] | None = None
+    person: str | None = None
+    display_name: str | None = None
+    label: str | None = None
 
 
 class TokenList(_Response):
@@ -435,10 +441,15 @@ class TokenList(_Response):
 
 
 class Whoami(_Response):
-    """The caller's name and permissions. ``name`` is null on a server without access control."""
+    """The caller's name and permissions. ``name`` is null on a server without access control. The other
+    fields are as in ``TokenEntry``."""
 
     name: str | None
     grants: list[Grant]
+    expires_ms: int | None = None
+    kind: Literal["session", "personal_key"] | None = None
+    person: str | None = None
+    display_name: str | None = None
 
 
 class ShareRequest(_Request):

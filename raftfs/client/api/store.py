@@ -9,6 +9,7 @@ from raftfs.client.api.leases import LeaseMixin
 from raftfs.client.api.lifecycle import LifecycleMixin
 from raftfs.client.api.object_lock import ObjectLockMixin
 from raftfs.client.api.shares import ShareLinkMixin
+from raftfs.client.api.sign_in import SignInMixin
 from raftfs.client.api.transactions import TransactionMixin
 from raftfs.client.api.watching import WatchMixin
 
@@ -23,5 +24,6 @@ class StoreCalls(
     LifecycleMixin,
     ObjectLockMixin,
     ShareLinkMixin,
+    SignInMixin,
 ):
     """The methods of ``AsyncClient`` that use no local files."""
