@@ -54,6 +54,7 @@ test:  ## lint, types, import rules, quick tests and one real cluster: under 6 m
 
 test-cluster:  ## all else that needs real processes, playbook lint and the documentation: 20 to 30 minutes
 	@$(ENVIRONMENT) test conformance docs playbooks
+	@scripts/clients.sh --sign-in
 	@$(TOGETHER) pytest-cluster check-more
 
 test-clients:  ## real S3 clients of each SDK family do their everyday job: 2 minutes

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Install the S3 clients and servers of tests/system/s3_clients that come from npm and conda-forge into .venv/clients; with --deep,
 # also SeaweedFS. If npm or micromamba is missing, the tests that need it are skipped with a message, or fail with
-# RAFTFS_TEST_ALL=1. With --bench, install the servers and programs that bench/ needs instead.
+# RAFTFS_TEST_ALL=1. With --bench, install the servers and programs that bench/ needs instead, and with --sign-in the
+# identity provider of tests/support/identity_providers.py.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 folder="${RAFTFS_VENV:-.venv}/clients"
@@ -26,7 +27,17 @@ conda() {
     install "$1" micromamba create --yes --quiet --prefix "$folder/$1" --override-channels --channel conda-forge "$2"
 }
 
+# javascript NAME PACKAGE...
+javascript() {
+    install "$1" npm install --loglevel error --no-save --ignore-scripts --no-audit --no-fund --no-update-notifier \
+        --prefix "$folder/$1" "${@:2}"
+}
+
 mkdir -p "$folder"
+if [ "${1:-}" = --sign-in ]; then
+    javascript oidc oidc-provider@9.16.1
+    exit
+fi
 conda minio minio-server
 if [ "${1:-}" = --bench ]; then
     for package in seaweedfs etcd rclone restic; do
@@ -34,8 +45,7 @@ if [ "${1:-}" = --bench ]; then
     done
     exit
 fi
-install javascript npm install --loglevel error --no-save --ignore-scripts --no-audit --no-fund --no-update-notifier \
-    --prefix "$folder/javascript" @aws-sdk/{client-s3,lib-storage,s3-request-presigner}@3
+javascript javascript @aws-sdk/{client-s3,lib-storage,s3-request-presigner}@3
 conda mc minio-client
 if [ "${1:-}" = --deep ]; then
     conda seaweedfs seaweedfs

@@ -30,17 +30,30 @@ need rclone rclone
 need restic restic
 need rsync rsync
 need s3fs s3fs
+need slapd slapd
 need smbclient smbclient
 need smbd samba
 need ssh openssh-client
 need sshd openssh-server
+need starman starman
 need systemd-nspawn systemd-container
 need unzip unzip
 need vim vim
 need zsh zsh
 ldconfig -p | grep -q libfuse3 || missing+=(fuse3)
+# LemonLDAP::NG, and those of its recommended packages that it needs for LDAP and OpenID Connect.
+for package in lib{lemonldap-ng-portal,io-string,net-ldap,io-socket-timeout,unicode-string,string-random}-perl; do
+    [ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")
+done
 
 [ ${#missing[@]} -gt 0 ] || exit 0
 echo "installing ${missing[*]}"
+# Tests start their own servers, so keep Debian from starting the packaged ones, unless the machine has its own policy.
+policy=/usr/sbin/policy-rc.d
+if [ ! -e $policy ]; then
+    trap 'rm -f $policy' EXIT
+    printf '#!/bin/sh\nexit 101\n' >$policy
+    chmod +x $policy
+fi
 apt-get update -q
 DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends "${missing[@]}"
