@@ -1002,6 +1002,8 @@ class Settings(_Response):
     - ``snapshot_keep_s``: the lifetime of each scheduled snapshot in seconds, from 2 to 1,000 intervals.
     - ``snapshot_locked``: 1 if scheduled snapshots are locked, otherwise 0.
     - ``retention_days_max``: the longest period for which a version or a snapshot can be locked.
+    - ``session_s``: how many seconds a session lasts after a sign-in.
+    - ``personal_key_s``: how many seconds a personal key lasts after its owner's last sign-in; 0 allows no new keys.
     """
 
     history_age_s: int
@@ -1010,6 +1012,8 @@ class Settings(_Response):
     snapshot_keep_s: int | None = None
     snapshot_locked: int | None = None
     retention_days_max: int | None = None
+    session_s: int | None = None
+    personal_key_s: int | None = None
 
 
 class SettingsPatch(_Request):
@@ -1021,6 +1025,8 @@ class SettingsPatch(_Request):
     snapshot_keep_s: int | None = Field(default=None, ge=1, le=limits.HISTORY_AGE_S_MAX)
     snapshot_locked: int | None = Field(default=None, ge=0, le=1)
     retention_days_max: int | None = Field(default=None, ge=0, le=limits.RETENTION_DAYS_MAX)
+    session_s: int | None = Field(default=None, ge=1, le=limits.SESSION_S_MAX)
+    personal_key_s: int | None = Field(default=None, ge=0, le=limits.PERSONAL_KEY_S_MAX)
 
 
 class CorsOrigins(_Response):
