@@ -72,6 +72,29 @@ class ObjectLockRequest(_Retention):
     legal_hold: bool = False
 
 
+class Author(_Response):
+    """Who made a change. ``type`` is one of:
+
+    - "token": the access token, S3 key or client certificate called ``name``.
+    - "person": the person with this ``subject`` at the identity provider ``provider``. ``name`` is the display name at
+      the time of the change; it does not identify the person.
+    - "root": a root token from the nodes' configuration.
+    - "member": the certificate of the cluster member ``name``.
+    - "system": the cluster itself; ``name`` is "lifecycle".
+    """
+
+    type: str
+    name: str
+    provider: str | None = None
+    subject: str | None = None
+
+    def __str__(self) -> str:
+        """Return a label for people. Only that of a token has no space, so a token cannot pose as anything else."""
+        if self.type == "person":
+            return f"{self.name or self.subject} ({self.provider})"
+        return {"token": self.name, "root": "root token"}.get(self.type, f"{self.type} {self.name}")
+
+
 class Entry(_Response):
     """A file or directory.
 
@@ -81,6 +104,8 @@ class Entry(_Response):
       Metadata changes do not affect them.
     - ``object_lock``: the version's retention and legal hold, if it has any. It is reported for a single file and in
       its history, but not in directory listings or in the response to a write.
+    - ``author``: who made its last change. It is reported for a single entry, in its history and in an export, but not
+      in the response to a write, and only to callers with read permission (not through a share).
     """
 
     path: str
@@ -95,6 +120,7 @@ class Entry(_Response):
     inode: int | None = None  # missing in responses of older servers
     contents_revision: int = 0
     object_lock: ObjectLock | None = None
+    author: Author | None = None
 
     def model_post_init(self, context: object, /) -> None:
         if not self.contents_revision:  # missing from older servers, where every change counts as a content change
@@ -105,8 +131,9 @@ class Entry(_Response):
         # A null in the output of a listing would suggest that the file is not locked. A return annotation would replace
         # the model's JSON schema.
         fields: dict[str, Any] = serialize(self)
-        if self.object_lock is None:
-            fields.pop("object_lock", None)
+        for name in ("object_lock", "author"):
+            if getattr(self, name) is None:
+                fields.pop(name, None)
         return fields
 
     @property
@@ -837,6 +864,8 @@ class Version(Entry):
     - ``at``: the revision to request in order to read this version.
     - ``ended_ms``: when the file was replaced or deleted.
     - ``removed``: true if the file was deleted rather than replaced.
+    - ``moved_by``: who put the version at this path by a rename or a restore, if it was written earlier.
+    - ``ended_by``: who replaced, moved or deleted it.
     """
 
     since: int
@@ -844,6 +873,8 @@ class Version(Entry):
     ended_ms: int | None
     removed: bool
     at: int
+    moved_by: Author | None = None
+    ended_by: Author | None = None
 
 
 class Removal(_Response):
@@ -852,6 +883,7 @@ class Removal(_Response):
     path: str
     revision: int
     removed_ms: int
+    author: Author | None = None
 
 
 class VersionList(_Response):
@@ -878,6 +910,7 @@ class Change(_Response):
     - ``type``, ``size``, ``revision``: describe the entry after the change, or before its deletion; null for "reset".
     - ``moved_out``: for "removed" and "reset", true if the entry was not deleted but moved out of the watched
       directory.
+    - ``author``: who made the change, if that is known.
     """
 
     change: str
@@ -888,6 +921,7 @@ class Change(_Response):
     size: int | None = None
     revision: int | None = None
     moved_out: bool = False
+    author: Author | None = None
 
 
 class Bookmark(_Response):

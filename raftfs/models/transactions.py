@@ -8,6 +8,7 @@ from pydantic import ConfigDict, Field, model_validator
 
 from raftfs.limits import COMPOSE_PARTS_MAX, FILE_BYTES_MAX, TRANSACTION_OPERATIONS_MAX
 from raftfs.models import (
+    Author,
     CopyRequest,
     EntryType,
     MetadataPatch,
@@ -210,12 +211,15 @@ Operation = Annotated[
 class TransactionRequest(_Request):
     """The body of ``POST /v1/transactions``. If all conditions in ``if`` hold, the operations in ``do`` are applied
     atomically and in order, and each sees the results of the preceding ones. ``marker`` records the replication state
-    of a standby cluster; it is used by replicators and requires ``admin:/``.
+    of a standby cluster; it is used by replicators and requires ``admin:/``. So does ``authors``, which has one item
+    per operation: the author to record instead of the caller, or null for none. It preserves authors in replication and
+    when a backup is restored.
     """
 
     conditions: list[Precondition] = Field(alias="if", default_factory=list, max_length=TRANSACTION_OPERATIONS_MAX)
     operations: list[Operation] = Field(alias="do", default_factory=list, max_length=TRANSACTION_OPERATIONS_MAX)
     marker: MarkerChange | None = None
+    authors: list[Author | None] | None = Field(default=None, max_length=TRANSACTION_OPERATIONS_MAX)
 
 
 class OperationResult(_Response):

@@ -21,7 +21,7 @@ from raftfs.client.http.body import Bytes, SeekableBody, make_body, open_local_b
 from raftfs.client.http.request import json_request
 from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.options import StrPath
-from raftfs.models import EntryType, ObjectLockRequest, RetentionMode
+from raftfs.models import Author, EntryType, ObjectLockRequest, RetentionMode
 from raftfs.models.replication import MarkerChange
 from raftfs.models.transactions import (
     AppendOperation,
@@ -60,6 +60,8 @@ class Transaction:
         self.conditions: list[Precondition] = [] if asked is None else asked.conditions
         self.operations: list[Operation] = [] if asked is None else asked.operations
         self.marker: MarkerChange | None = None if asked is None else asked.marker  # set by replicators
+        # Authors to record instead of the caller, by operation index; the other operations then have none.
+        self.authors: dict[int, Author | None] = {} if asked is None else dict(enumerate(asked.authors or ()))
         # File contents (a body or a local file) by operation index; attached to the operations on commit.
         self.bodies: dict[int, SeekableBody | Path] = {}
 
@@ -243,8 +245,9 @@ class TransactionMixin(BaseClientMixin):
         ``transaction``."""
         # Validate first, so that a transaction with too many operations is rejected before anything is uploaded.
         request = build_model(
-            TransactionRequest, conditions=asked.conditions, operations=asked.operations, marker=asked.marker
-        )
+            TransactionRequest, conditions=asked.conditions, operations=asked.operations, marker=asked.marker,
+            authors=[*map(asked.authors.get, range(len(asked.operations)))] if asked.authors else None,
+        )  # fmt: skip
         claim = encoding.condition_headers(None, lease=lease)
         async with ContentStager(self._transport) as stager:
             request = request.model_copy(update={"operations": await _inline_or_stage_contents(asked, request, stager)})

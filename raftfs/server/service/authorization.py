@@ -56,6 +56,7 @@ class Caller(msgspec.Struct):
     requests_per_s: int = 0
     # the paths that the request has accessed so far, in order; at most AUDIT_PATHS_MAX
     touched: dict[str, None] = msgspec.field(default_factory=dict)
+    author: commands.Author | None = None  # only for callers without ``token``; the state knows the authors of tokens
 
     def record_path_for_audit(self, path: str) -> None:
         if len(self.touched) < limits.AUDIT_PATHS_MAX:
@@ -396,6 +397,9 @@ class AccessControl:
                     self._reject_if_standby(command.path)
             case commands.SetQuota():
                 yield "admin", paths.split(command.path)[0]
+            case commands.Transaction(authors=[_, *_]):
+                yield "admin", paths.ROOT
+                yield from self._required_permissions(msgspec.structs.replace(command, authors=[]))
             case commands.Transaction(conditions=[], operations=[], marker=None):
                 yield (
                     "reader",

@@ -11,6 +11,7 @@ is a result. An exception means a full or corrupt disk or a bug, and rolls back 
 
 from raftfs.server.state.commands import (
     Append,
+    Author,
     ChunkRef,
     Code,
     Command,
@@ -104,6 +105,7 @@ __all__ = [
     "PAGE_BYTES",
     "Append",
     "AppliedLogPosition",
+    "Author",
     "Change",
     "ChunkRef",
     "ChunkUse",

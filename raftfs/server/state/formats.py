@@ -91,6 +91,9 @@ STEADY_TIME_SINCE: Final = 5
 FAILED_PATHS_SINCE: Final = 5
 """The first format in which a standby stores the paths that its replicators have skipped."""
 
+AUTHORS_SINCE: Final = 5
+"""The first format that records the author of each revision; see ``storage.authorship``."""
+
 FIELDS_SINCE: Final[Mapping[type[Command], Mapping[str, int]]] = {
     CommitFile: {"sources": 2, "lock": 5},
     Append: {"lock": 5},
@@ -98,7 +101,7 @@ FIELDS_SINCE: Final[Mapping[type[Command], Mapping[str, int]]] = {
     UploadChunk: {"held_by": 4},
     CompactAppends: {"held_by": 4},
     TokenCreate: {"s3_secret": 2, "is_secret_chosen": 5, "replace": 5},
-    Transaction: {"marker": 4},
+    Transaction: {"marker": 4, "authors": AUTHORS_SINCE},
     SnapshotCreate: {"locked": 5},
     LockSet: {"inode": 5},
     Delegate: {"inode": 5},
@@ -226,6 +229,13 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         "ALTER TABLE share ADD COLUMN policy BLOB",
         "DROP INDEX share_for_all",
         "CREATE INDEX share_by_path ON share (digest, path)",
+        # See ``storage.authorship`` and ``history.authorship_pruning``. type is empty for a run without an author.
+        """CREATE TABLE authorship (
+            revision INTEGER PRIMARY KEY, type TEXT NOT NULL, name TEXT NOT NULL, provider TEXT NOT NULL,
+            subject TEXT NOT NULL, until INTEGER, marked INTEGER NOT NULL)""",
+        """CREATE TABLE authorship_pruning (
+            id INTEGER PRIMARY KEY CHECK (id = 1), horizon INTEGER NOT NULL, inode INTEGER, revision INTEGER)""",
+        "INSERT INTO authorship_pruning VALUES (1, 0, NULL, NULL)",
         "CREATE TABLE cors_origin (position INTEGER PRIMARY KEY, origin TEXT NOT NULL)",
     ),
 }

@@ -55,6 +55,8 @@ FORMAT_1 = Rules(
     event_age_ms_max=604_800_000,
     events_pruned_max=1024,
     timelines_max=0,
+    author_characters_max=0,
+    authorship_pass_runs_min=0,
     locked_directories_max=0,
     retain_until_ms_max=0,
     steady_advance_ms_max=0,
@@ -102,6 +104,8 @@ FORMAT_4 = msgspec.structs.replace(FORMAT_1, metadata_leave_contents=True, event
 FORMAT_5 = msgspec.structs.replace(
     FORMAT_4,
     timelines_max=10_000,
+    author_characters_max=512,
+    authorship_pass_runs_min=10_000,
     locked_entry_cost_copies=4,
     locked_directories_max=10_000,
     retain_until_ms_max=253_402_300_799_999,

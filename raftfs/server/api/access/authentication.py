@@ -20,12 +20,14 @@ from raftfs.net.tokens import digest_of
 from raftfs.paths import ROOT
 from raftfs.server.service.authorization import ALL_PERMISSIONS, AccessControl, Caller
 from raftfs.server.service.public_shares import PublicRead
+from raftfs.server.state import Author
 
 if TYPE_CHECKING:
     from raftfs.config import AuthConfig
 
 _BEARER_PREFIX: Final = "bearer "
 _REQUIRED_ROLES: Final = ("reader", "writer")  # for a file, indexed by ``request.write``
+_ROOT_AUTHOR: Final = Author("root", "root")
 _DOWNLOAD_ROUTES: Final = ("files", "archive")
 _PUBLIC_ROUTES: Final = ("files", "dirs", "archive")  # routes that serve publicly shared paths without a token
 
@@ -122,7 +124,7 @@ class Authenticator:
             return await self._identify_by_token(header, request)
         member = self._identify_member_by_certificate(request, members, trusted=trusted)
         if member is not None:
-            return Caller(f"member {member}", ALL_PERMISSIONS, member=member)
+            return Caller(f"member {member}", ALL_PERMISSIONS, member=member, author=Author("member", member))
         if request.client.certificate is None:
             return None
         return await self._access.authenticate(name=request.client.certificate, timeout_s=request.remaining_s())
@@ -160,7 +162,7 @@ class Authenticator:
     def _lookup_token(self, digest: bytes | None) -> Caller | None:
         """Return the caller whose token has this digest, or None if this node does not know the token."""
         if digest is None or digest in self._root_digests:
-            return None if digest is None else Caller("root token", ALL_PERMISSIONS)
+            return None if digest is None else Caller("root token", ALL_PERMISSIONS, author=_ROOT_AUTHOR)
         return self._access.find_caller(digest)
 
 

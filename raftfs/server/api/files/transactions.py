@@ -132,7 +132,10 @@ def _parse_transaction(
     except errors.RaftfsError as error:
         raise type(error)(f"{where}: {error.detail}") from None
     marker = None if body.marker is None else parse_marker_change(body.marker)
-    return state.Transaction(conditions, operations, marker), uploads, composed
+    authors = [
+        one and state.Author(one.type, one.name, one.provider or "", one.subject or "") for one in body.authors or ()
+    ]
+    return state.Transaction(conditions, operations, marker, authors), uploads, composed
 
 
 def _parse_condition(body: shapes.Precondition) -> state.Condition:

@@ -15,7 +15,7 @@ import msgspec
 
 from raftfs import paths
 from raftfs.server.state.access.shares import shares_of_token
-from raftfs.server.state.commands import Code, Grant, Result, Token, TokenCreate, TokenRevoke
+from raftfs.server.state.commands import Author, Code, Grant, Result, Token, TokenCreate, TokenRevoke
 from raftfs.server.state.formats import FIELDS_SINCE
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import ROLES as ROLES  # for modules that check grants
@@ -56,6 +56,11 @@ def _load_expiry_ms(db: sqlite3.Connection, token: int) -> float:
     return -math.inf if row is None else math.inf if row[0] is None else row[0]
 
 
+def load_author(db: sqlite3.Connection, token: int) -> Author:
+    """Return the author of the changes that are made with the valid token with this id."""
+    return Author("token", db.execute("SELECT name FROM token WHERE id = ?", (token,)).fetchone()[0])
+
+
 def grants_allow(grants: Sequence[Grant], role: str, path: str) -> bool:
     """Return True if the grants include ``role`` for the normalized path and everything below it."""
     needed = ROLES.index(role)
@@ -86,10 +91,17 @@ class Tokens:
         self._db = db
         self._meta = meta
         self._expiry_ms: dict[int, float] = {}  # by token id
+        self._authors: dict[int, Author] = {}
 
     def reset_cache(self) -> None:
         """Call this before any command that may change a token, and after a rollback."""
         self._expiry_ms.clear()
+        self._authors.clear()
+
+    def author(self, token: int) -> Author:
+        if token not in self._authors:
+            self._authors[token] = load_author(self._db, token)
+        return self._authors[token]
 
     def check(self, token: int) -> None:
         """Reject the command if the token with this id is revoked or expired. The id 0 (no stored token) passes."""

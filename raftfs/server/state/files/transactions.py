@@ -17,6 +17,7 @@ from raftfs.server.state.files.tree import FileTree, require_revision_matches
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.standby_markers import StandbyMarkerChange
 from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.authorship import is_valid_author
 from raftfs.server.state.storage.batch_insert import InsertBuffer
 from raftfs.server.state.storage.schema import StateMeta
 
@@ -34,6 +35,11 @@ class TransactionCommandHandler:
         maximum = self._meta.rules.transaction_operations_max
         check_range("number of conditions", len(command.conditions), 0, maximum)
         check_range("number of operations", len(command.operations), 0, maximum)
+        if command.authors and len(command.authors) != len(command.operations):
+            raise Rejected(Code.INVALID, "a transaction with authors needs exactly one for each operation")
+        for author in {*command.authors}:
+            if author is not None and not is_valid_author(author, self._meta.rules):
+                raise Rejected(Code.INVALID, "a transaction has an invalid author")
         for number, condition in enumerate(command.conditions):
             try:
                 self._require_precondition(condition)

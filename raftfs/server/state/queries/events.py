@@ -12,11 +12,13 @@ from contextlib import closing
 from typing import Final, NamedTuple
 
 import msgspec
+from msgspec.structs import astuple
 
 from raftfs import limits, paths
 from raftfs.errors import InvalidRequest, Pruned
 from raftfs.server.state.commands import (
     Append,
+    Author,
     Code,
     Command,
     CommitChunk,
@@ -32,6 +34,8 @@ from raftfs.server.state.commands import (
     SetMetadata,
     Undelete,
 )
+from raftfs.server.state.formats import AUTHORS_SINCE
+from raftfs.server.state.storage.authorship import load_authors
 from raftfs.server.state.storage.batch_insert import InsertBuffer
 from raftfs.server.state.storage.schema import StateMeta
 from raftfs.server.state.storage.time_index import MINUTES_SINCE, record_minute_start_revision
@@ -49,7 +53,7 @@ class Change(msgspec.Struct, frozen=True, array_like=True):
     - "reset": an ancestor of the watched directory was removed, renamed, copied or restored; the client must list again
 
     ``replaced``: the change overwrote another entry at ``path``. The other fields describe the entry as in Stat; for a
-    removal, its last state.
+    removal, its last state. ``author`` is stored only if a transaction gave it; see ``read_events``.
     """
 
     kind: str
@@ -59,6 +63,7 @@ class Change(msgspec.Struct, frozen=True, array_like=True):
     revision: int
     source: str | None = None
     replaced: bool = False
+    author: Author | None = None
 
 
 class MovedOutOfWatchedTree(Change, frozen=True):
@@ -127,11 +132,13 @@ def _change_seen_under_prefix(change: Change, prefix: str) -> Change | None:
     moved = change.kind == "renamed"
     if moved and from_inside:
         assert source is not None
-        return MovedOutOfWatchedTree("removed", source, change.is_directory, change.size, change.revision)
+        return MovedOutOfWatchedTree(
+            "removed", source, change.is_directory, change.size, change.revision, author=change.author
+        )
     if moved and change.is_directory and source is not None and paths.is_inside(prefix, source):
-        return MovedOutOfWatchedTree("reset", prefix, is_directory=True, size=0, revision=0)
+        return MovedOutOfWatchedTree("reset", prefix, is_directory=True, size=0, revision=0, author=change.author)
     if paths.is_inside(prefix, change.path) and change.is_directory and change.kind in _RECURSIVE_KINDS:
-        return Change("reset", prefix, is_directory=True, size=0, revision=0)
+        return Change("reset", prefix, is_directory=True, size=0, revision=0, author=change.author)
     return None
 
 
@@ -154,7 +161,14 @@ def read_events(db: sqlite3.Connection, since: int, current: int) -> list[Event]
             f"the events after revision {since} are no longer retained: list the current files, then watch from the "
             "current revision"
         )
-    return events
+    authors = load_authors(db, [event.revision for event in events])
+    return [_with_author(event, authors.get(event.revision)) for event in events]
+
+
+def _with_author(event: Event, author: Author | None) -> Event:
+    if author is None or any(change.author for change in event.changes):
+        return event
+    return event._replace(changes=[msgspec.structs.replace(change, author=author) for change in event.changes])
 
 
 def iter_stored_events(db: sqlite3.Connection) -> Iterator[Event]:
@@ -175,7 +189,8 @@ class EventLog:
 
     def add(self, since: int, changes: Sequence[Change]) -> None:
         """Store the changes of a command that advanced the tree from revision ``since`` to the current one."""
-        row = (self._meta.revision, since, self._meta.clock_ms, _encode(changes))
+        stored = changes if self._meta.format >= AUTHORS_SINCE else [astuple(one)[:-1] for one in changes]
+        row = (self._meta.revision, since, self._meta.clock_ms, _encode(stored))
         self._rows.add("event", row)
         if self._meta.format >= MINUTES_SINCE and self._meta.clock_ms >= self._minute_end_ms:
             self._minute_end_ms = record_minute_start_revision(self._db, self._meta.clock_ms, since)
