@@ -75,7 +75,7 @@ def test_previews_show_the_content_and_run_no_scripts(browser: Browser, cluster:
 def test_stored_html_runs_no_scripts_at_its_own_url(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/evil.html", f"<p>shown</p><script>{XSS_SCRIPT}</script>".encode(), content_type="text/html")
     log_in(browser, cluster)
-    token = browser.run("return sessionStorage['raftfs-token']")
+    token = browser.run("return localStorage['raftfs-token']")
     browser.chrome.add_cookie({"name": "raftfs_download", "value": token, "path": "/v1/files/evil.html"})
     browser.open(f"{cluster.url}/v1/files/evil.html")
     browser.find("p", "shown")

@@ -11,7 +11,7 @@ import {startFeed} from "./cluster/event_feed.js";
 import {openPath, startFileBrowser} from "./files/file_browser.js";
 import {formatByteRate, formatDuration, formatRate} from "./common/format.js";
 import {startShortcuts} from "./common/keyboard_shortcuts.js";
-import {initialDirectory} from "./common/login.js";
+import {initialDirectory} from "./account/login.js";
 import {versionsSection} from "./history/versions.js";
 import {clearMembers, showMembers} from "./cluster/members.js";
 import {startMenus} from "./common/menus.js";

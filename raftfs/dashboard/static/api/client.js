@@ -21,17 +21,28 @@ export class ApiError extends Error {
   get isTransient() { return this.status === 0 || [429, 502, 503, 504].includes(this.status); }
 }
 
-/** Emits "unauthorized" when a request is rejected with status 401, and "login" when a new token is stored. */
+/** Emits "unauthorized" when a request is rejected with status 401, "login" when any tab stores a new token, and
+ *  "logout" when another tab removes it. */
 export const session = new EventTarget();
 
 export const token = {
-  get: () => sessionStorage.getItem(TOKEN_KEY),
+  get: () => localStorage.getItem(TOKEN_KEY),
   set(value) {
-    sessionStorage.setItem(TOKEN_KEY, value);
+    localStorage.setItem(TOKEN_KEY, value);
     session.dispatchEvent(new Event("login"));
   },
-  clear: () => sessionStorage.removeItem(TOKEN_KEY),
+  clear: () => localStorage.removeItem(TOKEN_KEY),
 };
+
+addEventListener("storage", ({key}) => {
+  if (key === TOKEN_KEY) session.dispatchEvent(new Event(token.get() ? "login" : "logout"));
+});
+
+// Local storage outlives the browser's process, but a cookie without an expiry date does not. Discard the token after
+// a restart, so that the next user of the computer is not signed in. All ports of a host share their cookies.
+const RUNNING_COOKIE = `raftfs_running_${location.port}${encodeURIComponent(BASE_PATH)}=1`;
+if (!document.cookie.split("; ").includes(RUNNING_COOKIE)) token.clear();
+document.cookie = `${RUNNING_COOKIE}; Path=${BASE_PATH}; SameSite=Lax`;
 
 export const authHeaders = () => token.get() ? {Authorization: `Bearer ${token.get()}`} : {};
 
@@ -54,7 +65,7 @@ async function fetchOnce(target, options) {
   const sentToken = token.get();
   let response;
   try {
-    response = await fetch(target, {...options, headers: {...authHeaders(), ...options.headers}});
+    response = await fetch(target, {...options, headers: {...options.anonymous ? {} : authHeaders(), ...options.headers}});
   } catch (error) {
     if (options.signal?.aborted) throw error;
     throw new ApiError("the server is not responding");
@@ -66,9 +77,9 @@ async function fetchOnce(target, options) {
 }
 
 /** Send a request and return the response, or throw ApiError. Transient errors are retried for `retryMs`, and passed to
- *  `onRetry`. Writes carry an idempotency key, so they are applied at most once. */
-export async function request(method, target, {json, body, headers, signal, onRetry, cache = "no-store", retryMs = RETRY_MS} = {}) {
-  const options = {method, body, signal, cache, headers: {...headers}};
+ *  `onRetry`. Writes carry an idempotency key, so they are applied at most once. An `anonymous` request has no token. */
+export async function request(method, target, {json, body, headers, signal, onRetry, anonymous, cache = "no-store", retryMs = RETRY_MS} = {}) {
+  const options = {method, body, signal, cache, anonymous, headers: {...headers}};
   if (json !== undefined) {
     options.body = JSON.stringify(json);
     options.headers["Content-Type"] = "application/json";

@@ -16,6 +16,9 @@ const toBase64Url = bytes => btoa(String.fromCharCode(...bytes)).replaceAll("+",
 
 const toToken = bytes => TOKEN_PREFIX + toBase64Url(bytes);
 
+/** Return 32 random bytes as text. */
+export const randomText = () => toBase64Url(crypto.getRandomValues(new Uint8Array(32)));
+
 function randomS3Secret() {
   let text = "";
   while (text.length < S3_SECRET_LENGTH) {
@@ -27,7 +30,7 @@ function randomS3Secret() {
 
 /** Return {secret, fields}: the secret for the user, and the request fields for the server. */
 export async function generateToken() {
-  const secret = toToken(crypto.getRandomValues(new Uint8Array(32)));
+  const secret = TOKEN_PREFIX + randomText();
   return {secret, fields: {sha256: toHex(await sha256(secret))}};
 }
 
@@ -37,8 +40,14 @@ export async function generateS3Key() {
   return {secret, fields: {sha256: toHex(await sha256(token)), s3_secret: secret}};
 }
 
+/** Return {verifier, challenge} for a sign-in with PKCE (RFC 7636). */
+export async function generatePkce() {
+  const verifier = randomText();
+  return {verifier, challenge: toBase64Url(await sha256(verifier))};
+}
+
 /** Return {link, sha256}: a share link, and the digest of its secret for the server. */
 export async function generateShareLink() {
-  const secret = toBase64Url(crypto.getRandomValues(new Uint8Array(32)));
+  const secret = randomText();
   return {link: new URL(`s/${secret}`, document.baseURI).href, sha256: toHex(await sha256(secret))};
 }
