@@ -11,11 +11,12 @@ import sqlite3
 from typing import Final, NamedTuple
 
 from raftfs.server.state.commands import Code, Result, SetClock
-from raftfs.server.state.formats import COMMANDS_SINCE, STEADY_TIME_SINCE
+from raftfs.server.state.formats import COMMANDS_SINCE, SIGN_IN_SINCE, STEADY_TIME_SINCE
 from raftfs.server.state.lifecycle.ages import rewind_lifecycle_times
 from raftfs.server.state.rejections import check_range
 from raftfs.server.state.storage.locked_versions import OBJECT_LOCK_SINCE
 from raftfs.server.state.storage.schema import StateMeta
+from raftfs.server.state.storage.settings import load_settings
 
 SET_CLOCK_SINCE: Final = COMMANDS_SINCE[SetClock]
 """The first data format with ``SetClock`` and with clock steps in envelopes."""
@@ -71,6 +72,11 @@ class SetClockHandler:
                 self._db.execute(
                     "UPDATE snapshot SET expires_at_ms = min(expires_at_ms, ?) WHERE steady_end_ms IS NOT NULL",
                     (command.time_ms + self._meta.rules.snapshot_lock_s_max * 1000,),
+                )
+            if self._meta.format >= SIGN_IN_SINCE:  # for keys that were extended while the clocks were ahead
+                self._db.execute(
+                    "UPDATE token SET expires_at_ms = min(expires_at_ms, ?) WHERE kind = 'key'",
+                    (command.time_ms + load_settings(self._db, self._meta.rules)["personal_key_s"] * 1000,),
                 )
             self._db.execute("DELETE FROM minute WHERE start_ms > :now", times)
             self._db.execute("UPDATE upload SET expires_at_ms = min(expires_at_ms, :now + expires_ms)", times)

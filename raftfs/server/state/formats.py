@@ -21,8 +21,10 @@ from raftfs.server.state.commands import (
     CompactAppends,
     CompactPatches,
     Copy,
+    CreatePersonalKey,
     CreateScheduledSnapshot,
     Delegate,
+    DeleteBinding,
     Erase,
     Expire,
     Forget,
@@ -31,6 +33,8 @@ from raftfs.server.state.commands import (
     ReplaceChunk,
     ReportReplicationLag,
     ReturnDelegation,
+    RevokePerson,
+    SetBinding,
     SetClock,
     SetCorsOrigins,
     SetLegalHold,
@@ -41,6 +45,7 @@ from raftfs.server.state.commands import (
     SetRetention,
     ShareCreate,
     ShareRevoke,
+    SignIn,
     SnapshotCreate,
     SwitchFormat,
     TokenCreate,
@@ -79,11 +84,19 @@ COMMANDS_SINCE: Final[Mapping[type[Command], int]] = {
     SetLockConfiguration: 5,
     SetRetention: 5,
     SetLegalHold: 5,
+    CreatePersonalKey: 5,
+    DeleteBinding: 5,
+    RevokePerson: 5,
+    SetBinding: 5,
+    SignIn: 5,
 }
 """Maps each command to the format that added it. Unlisted commands date from format 1."""
 
 OWNERS_SINCE: Final = 5
 """The first format that records which token created an object (see ``ownership``) and checks token grants."""
+
+SIGN_IN_SINCE: Final = COMMANDS_SINCE[SignIn]
+"""The first format with bindings, sessions and personal keys."""
 
 STEADY_TIME_SINCE: Final = 5
 """The first format that counts steady time; see ``storage.steady_time``."""
@@ -237,6 +250,20 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
             id INTEGER PRIMARY KEY CHECK (id = 1), horizon INTEGER NOT NULL, inode INTEGER, revision INTEGER)""",
         "INSERT INTO authorship_pruning VALUES (1, 0, NULL, NULL)",
         "CREATE TABLE cors_origin (position INTEGER PRIMARY KEY, origin TEXT NOT NULL)",
+        # Single sign-on; see ``access.bindings`` and ``access.sessions``. grants is MessagePack.
+        """CREATE TABLE binding (
+            number INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT NOT NULL UNIQUE, provider TEXT NOT NULL,
+            claim TEXT NOT NULL, value TEXT NOT NULL, created_ms INTEGER NOT NULL, grants BLOB NOT NULL)""",
+        # kind is 'session', 'key', or NULL for an ordinary token, in which case the person is its creator.
+        "ALTER TABLE token ADD COLUMN kind TEXT",
+        "ALTER TABLE token ADD COLUMN provider TEXT",
+        "ALTER TABLE token ADD COLUMN subject TEXT",
+        "ALTER TABLE token ADD COLUMN display_name TEXT",
+        "ALTER TABLE token ADD COLUMN lifetime_ms INTEGER",
+        "ALTER TABLE token ADD COLUMN is_workload INTEGER NOT NULL DEFAULT 0",
+        "ALTER TABLE token ADD COLUMN bindings TEXT",
+        "CREATE INDEX token_by_person ON token (kind, provider, subject, expires_at_ms)",
+        "CREATE INDEX token_by_expiry ON token (expires_at_ms)",
     ),
 }
 """Maps each format to the SQL that migrates the previous format to it, run in one transaction at the switch."""

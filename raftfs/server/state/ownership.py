@@ -4,7 +4,8 @@
   deleting another token's snapshot requires the admin role for the whole tree.
 - Cluster-wide limits are shared fairly: an *account* gets another lease, lock, share, token, quota or snapshot only
   while it has fewer than remain free, so it gets at most half of a limit. An account is a token together with the
-  tokens that it created as the administrator of a subtree.
+  tokens that it created as the administrator of a subtree. All sessions and keys of a person are one account.
+- A personal key creates no tokens or bindings, through which its holder could keep access after it has expired.
 
 Objects created before format 5 have no owner, except shares, whose owners are found by name at the format switch.
 """
@@ -18,7 +19,15 @@ from typing import Any, Final
 
 from raftfs import paths
 from raftfs.server.state.access.shares import find_share
-from raftfs.server.state.access.tokens import find_token, grants_allow, load_token_grants, token_has_role
+from raftfs.server.state.access.tokens import (
+    find_token,
+    grants_allow,
+    load_token,
+    load_token_grants,
+    may_revoke_as_owner,
+    person_account,
+    token_has_role,
+)
 from raftfs.server.state.commands import (
     Code,
     Delegate,
@@ -28,6 +37,7 @@ from raftfs.server.state.commands import (
     LockSet,
     Result,
     ReturnDelegation,
+    SetBinding,
     SetPolicy,
     SetQuota,
     ShareCreate,
@@ -50,7 +60,7 @@ _LIVE_KEYS_SQL: Final = {
     "lease": "SELECT token AS key FROM lease WHERE expires_at_ms > :now",
     "share": "SELECT id AS key FROM share WHERE coalesce(expires_at_ms > :now, 1)"
     " AND (inode IS NULL OR inode IN (SELECT inode FROM version))",
-    "token": "SELECT id AS key FROM token WHERE coalesce(expires_at_ms > :now, 1)",
+    "token": "SELECT id AS key FROM token WHERE kind IS NULL AND coalesce(expires_at_ms > :now, 1)",
     "quota": "SELECT inode AS key FROM quota",
     "snapshot": f"SELECT name AS key FROM snapshot WHERE name NOT GLOB '{READ_HOLD_PREFIX}*' AND NOT is_scheduled",
 }
@@ -77,6 +87,7 @@ class OwnershipGuard:
             TokenCreate: self._guard_token_create, TokenRevoke: self._guard_token_revoke,
             SetQuota: self._guard_quota_set, SnapshotCreate: self._guard_snapshot_change,
             SnapshotDelete: self._guard_snapshot_change, SetPolicy: self._guard_share_create,
+            SetBinding: self._guard_binding_set,
         }  # fmt: skip
         return {
             **handlers,
@@ -137,7 +148,7 @@ class OwnershipGuard:
         """Reject the command unless the caller owns the lease or may write to all files that the lease has locked. With
         ``key`` (see ``lock_keys``), check only that file."""
         owner = self._find_owner_token("lease", lease)
-        if not self._meta.token or owner == self._meta.token:
+        if not self._meta.token or owner == self._meta.token or self._is_session_of_owner("lease", lease):
             return
         # A lease without an owner may be the caller's, so only its write locks are protected.
         rows = self._db.execute(
@@ -182,6 +193,7 @@ class OwnershipGuard:
         return result
 
     def _guard_token_create(self, command: TokenCreate, handler: CommandHandler) -> Result:
+        self._reject_personal_key("tokens")
         is_limited = self._is_caller_limited()
         if command.replace:
             self._check_revocation(command.name)
@@ -193,8 +205,19 @@ class OwnershipGuard:
         return result
 
     def _guard_token_revoke(self, command: TokenRevoke, handler: CommandHandler) -> Result:
-        self._check_revocation(command.name)
+        found = find_token(self._db, name=command.name)
+        if found is None or not may_revoke_as_owner(load_token(self._db, self._meta.token), found):
+            self._check_revocation(command.name)
         return handler(command)
+
+    def _guard_binding_set(self, command: SetBinding, handler: CommandHandler) -> Result:
+        self._reject_personal_key("bindings")
+        return handler(command)
+
+    def _reject_personal_key(self, what: str) -> None:
+        caller = load_token(self._db, self._meta.token)
+        if caller is not None and caller.person is not None and not caller.is_session:
+            raise Rejected(Code.FORBIDDEN, f"a personal key cannot create {what}: sign in, or use an ordinary token")
 
     def _check_revocation(self, name: str) -> None:
         """Check the permission to revoke a token. The leader cannot: the name may since have passed to another one."""
@@ -224,7 +247,10 @@ class OwnershipGuard:
             if self._db.execute("SELECT 1 FROM snapshot WHERE name = ?", (command.name,)).fetchone() is None:
                 if isinstance(command, SnapshotCreate):
                     self._enforce_fair_share("snapshot", self._meta.rules.snapshots_max)
-            elif self._find_owner_token("snapshot", command.name) not in (None, self._meta.token):
+            elif self._find_owner_token("snapshot", command.name) not in (
+                None,
+                self._meta.token,
+            ) and not self._is_session_of_owner("snapshot", command.name):
                 raise Rejected(
                     Code.FORBIDDEN, f"another client created snapshot {command.name!r}: changing it requires admin:/"
                 )
@@ -242,11 +268,18 @@ class OwnershipGuard:
         row = self._db.execute("SELECT token FROM owner WHERE kind = ? AND key = ?", (kind, key)).fetchone()
         return None if row is None else int(row[0])
 
-    def _owning_account(self, kind: str, key: int) -> int | None:
+    def _owning_account(self, kind: str, key: int | str) -> int | None:
         row = self._db.execute("SELECT account FROM owner WHERE kind = ? AND key = ?", (kind, key)).fetchone()
         return None if row is None else int(row[0])
 
+    def _is_session_of_owner(self, kind: str, key: int | str) -> bool:
+        """Return True if the caller is a session of the person who created the object, perhaps in an earlier one."""
+        caller = load_token(self._db, self._meta.token)
+        return caller is not None and caller.is_session and self._owning_account(kind, key) == self._caller_account()
+
     def _caller_account(self) -> int:
+        if (caller := load_token(self._db, self._meta.token)) is not None and caller.person is not None:
+            return person_account(caller.person)
         return self._owning_account("token", self._meta.token) or self._meta.token
 
     def _record_owner(self, kind: str, key: int | str) -> None:

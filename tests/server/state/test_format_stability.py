@@ -75,6 +75,13 @@ FORMAT_1 = Rules(
     requests_per_s_max=1_000_000,
     s3_secret=re.compile(r"[A-Za-z0-9]{40}"),
     chosen_s3_secret=re.compile(r"[ -~]{8,128}"),
+    bindings_max=1000,
+    claim_bytes_max=512,
+    session_grants_max=1000,
+    sessions_max=50_000,
+    sessions_per_person_max=1000,
+    personal_keys_max=50_000,
+    keys_per_person_max=50,
     shares_max=10_000,
     policy_bytes_max=20 * 1024,
     cors_origins_max=100,
@@ -119,6 +126,8 @@ FORMAT_5 = msgspec.structs.replace(
         "snapshot_keep_s": SettingSpec(1_209_600, 1, 3_153_600_000),
         "snapshot_locked": SettingSpec(0, 0, 1),
         "retention_days_max": SettingSpec(3_000_000, 0, 3_000_000),
+        "session_s": SettingSpec(28_800, 1, 2_592_000),
+        "personal_key_s": SettingSpec(604_800, 0, 31_622_400),
     },
 )
 

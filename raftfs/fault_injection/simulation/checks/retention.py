@@ -103,6 +103,8 @@ class RetentionChecker:
                 self._settings |= command.values
             case c.TokenCreate() if token := self.reader.token(name=command.name):
                 self.tokens[token.id] = command.grants
+            case c.SignIn() | c.CreatePersonalKey() if token := self.reader.token(digest=command.digest):
+                self.tokens[token.id] = token.grants
             case c.SetClock(time_ms=now_ms) if now_ms < self._clock_ms:
                 self._clock_ms = now_ms
                 for revision, (stat, data) in self._versions.items():

@@ -43,6 +43,7 @@ class CommandSource:
     def __init__(self, checker: RetentionChecker, rng: random.Random, unit_ms: int, now_ms: Callable[[], int]) -> None:
         self.checker, self.rng, self.unit_ms, self.now_ms = checker, rng, unit_ms, now_ms
         self.chunks: dict[bytes, bytes] = {}  # the bytes of the chunks that the commands refer to
+        self.session = 0  # the id of the token that sends the next command, if the script needs a certain one
         # As with faults, each seed neglects some commands and favors others.
         self._weights = [_WEIGHTS.get(kind, 1) * rng.choice((0.1, 1, 1, 3)) for kind in GENERATORS]
 
@@ -63,7 +64,8 @@ class CommandSource:
         return generated if isinstance(generated, Iterator) else iter([generated])
 
     def token(self) -> int:
-        return self.pick(0, self.pick(*(one.id for one in self.reader.tokens()), 0))
+        session, self.session = self.session, 0
+        return session or self.pick(0, self.pick(*(token for (token,) in self.rows("SELECT id FROM token")), 0))
 
     def pick(self, *choices: T) -> T:
         return self.rng.choice(choices)
@@ -351,6 +353,33 @@ def _token_create(s: CommandSource) -> c.TokenCreate:
     )  # fmt: skip
 
 
+def _set_binding(s: CommandSource) -> c.SetBinding:
+    return c.SetBinding(s.name(), "provider", "groups", s.name(), [c.Grant(*s.pick(*_GRANTS))], s.often())
+
+
+def _sign_in(s: CommandSource) -> Generator[c.Command, None, bytes]:
+    """Sign in, and return the digest of the session's token."""
+    if not s.reader.bindings():
+        yield _set_binding(s)
+    numbers, digest = [one.number for one in s.reader.bindings() if s.often()], s.rng.randbytes(32)
+    person, lifetime_ms = c.Person("provider", s.name(), s.name()), s.pick(None, s.duration_ms())
+    yield c.SignIn(person, numbers, digest, s.pick(None, "s" * 40), lifetime_ms, is_workload=not s.often())
+    return digest
+
+
+def _create_personal_key(s: CommandSource) -> Script:
+    digest = yield from _sign_in(s)
+    s.session = session.id if (session := s.reader.token(digest=digest)) else 0
+    grants = [] if s.often() else [c.Grant(*s.pick(*_GRANTS))]
+    name = s.pick(s.name(), digest.hex()[:8])
+    yield c.CreatePersonalKey(name, grants, s.rng.randbytes(32), s.pick(None, "s" * 40), s.pick(None, s.duration_ms()))
+
+
+def _revoke_person(s: CommandSource) -> Script:
+    yield from _sign_in(s)
+    yield c.RevokePerson("provider", s.name(), s.often(), s.often())
+
+
 def _share_create(s: CommandSource) -> c.ShareCreate:
     stat, secret = s.stat(), s.pick(None, s.rng.randbytes(32))
     revision = s.pick(None, stat.contents_revision)
@@ -407,6 +436,11 @@ GENERATORS: Final[dict[type, Callable[[CommandSource], c.Command | Script]]] = {
     c.SetPlacement: _set_placement,
     c.TokenCreate: _token_create,
     c.TokenRevoke: lambda s: c.TokenRevoke(s.name(), s.often()),
+    c.SetBinding: _set_binding,
+    c.DeleteBinding: lambda s: c.DeleteBinding(s.pick(s.name(), *(one.name for one in s.reader.bindings()))),
+    c.SignIn: _sign_in,
+    c.CreatePersonalKey: _create_personal_key,
+    c.RevokePerson: _revoke_person,
     c.ShareCreate: _share_create,
     c.ShareRevoke: lambda s: c.ShareRevoke(s.name()),
     c.SetPolicy: lambda s: c.SetPolicy("policy", "/b", s.pick(None, c.Policy("{}", ["*"], [])), "x"),

@@ -38,6 +38,7 @@ ALLOWED_WHEN_FULL = (
     commands.SetPolicy, commands.SetCorsOrigins,
     commands.SetLockConfiguration, commands.SetRetention, commands.SetLegalHold,
     commands.SetLifecycle, commands.Expire,
+    commands.SetBinding, commands.DeleteBinding, commands.SignIn, commands.CreatePersonalKey, commands.RevokePerson,
 )  # fmt: skip
 """These commands free space, are needed by clients to free space safely, or reference data that is already stored."""
 

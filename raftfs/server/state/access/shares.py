@@ -2,7 +2,8 @@
 
 As with a token, only the SHA-256 digest of a link's secret is stored. A share refers to a path, not to the file that
 was there at its creation; only a share with a ``revision`` ends when the file's contents change. A share expires no
-later than the token that created it. Expired shares are deleted when the next share is created.
+later than the token that created it, except that it outlasts the sign-in on which a session or personal key depends.
+Expired shares are deleted when the next share is created.
 
 A bucket policy is a single public share, so it is replaced, revoked and expired as a whole, and its document cannot
 outlive the access that it describes.
@@ -173,8 +174,9 @@ class ShareCommandHandler:
     def _capped_expiry_time_ms(self, expires_ms: int | None) -> int | None:
         ends = [] if expires_ms is None else [self._meta.clock_ms + expires_ms]
         if self._meta.format >= OWNERS_SINCE:
-            query = "SELECT expires_at_ms FROM token WHERE id = ? AND expires_at_ms IS NOT NULL"
-            ends += [end for (end,) in self._db.execute(query, (self._meta.token,))]
+            query = "SELECT CASE WHEN kind IS NULL THEN expires_at_ms ELSE created_ms + lifetime_ms END FROM token"
+            rows = self._db.execute(f"{query} WHERE id = ?", (self._meta.token,))
+            ends += [end for (end,) in rows if end is not None]
         return min(ends, default=None)
 
     def _find_conflicting_shares(self, command: ShareCreate) -> list[Share]:

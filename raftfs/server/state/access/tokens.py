@@ -9,28 +9,34 @@ from __future__ import annotations
 import math
 import sqlite3
 from collections.abc import Sequence
-from typing import Final
+from typing import Any, Final
 
 import msgspec
+from blake3 import blake3
 
 from raftfs import paths
 from raftfs.server.state.access.shares import shares_of_token
-from raftfs.server.state.commands import Author, Code, Grant, Result, Token, TokenCreate, TokenRevoke
-from raftfs.server.state.formats import FIELDS_SINCE
+from raftfs.server.state.commands import Author, Code, Grant, Person, Result, Token, TokenCreate, TokenRevoke
+from raftfs.server.state.formats import FIELDS_SINCE, SIGN_IN_SINCE
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import ROLES as ROLES  # for modules that check grants
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import StateMeta
 
 S3_KEYS_SINCE: Final = FIELDS_SINCE[TokenCreate]["s3_secret"]
-_COLUMNS: Final = "id, name, grants, digest, created_ms, expires_at_ms, requests_per_s"
 _encode = msgspec.msgpack.Encoder().encode
-_decode = msgspec.msgpack.Decoder(list[Grant]).decode
+decode_grants = msgspec.msgpack.Decoder(list[Grant]).decode
 
 
 def find_token(db: sqlite3.Connection, *, digest: bytes | None = None, name: str | None = None) -> Token | None:
     column, value = ("digest", digest) if digest is not None else ("name", name)
-    row = db.execute(f"SELECT {_COLUMNS} FROM token WHERE {column} = ?", (value,)).fetchone()
+    row = db.execute(f"SELECT * FROM token WHERE {column} = ?", (value,)).fetchone()
+    return None if row is None else _token_from_row(row)
+
+
+def load_token(db: sqlite3.Connection, token: int) -> Token | None:
+    """Return the token with this id; None if it was revoked, or for the id 0."""
+    row = db.execute("SELECT * FROM token WHERE id = ?", (token,)).fetchone()
     return None if row is None else _token_from_row(row)
 
 
@@ -42,8 +48,40 @@ def find_s3_secret(db: sqlite3.Connection, name: str) -> str | None:
     return None if row is None else str(row[0])
 
 
-def list_tokens(db: sqlite3.Connection) -> list[Token]:
-    return [_token_from_row(row) for row in db.execute(f"SELECT {_COLUMNS} FROM token ORDER BY name")]
+def list_tokens(db: sqlite3.Connection, version: int) -> list[Token]:
+    """Return the ordinary tokens, without sessions and personal keys. ``version`` is the active data format."""
+    return [*map(_token_from_row, db.execute(f"SELECT * FROM token WHERE {_is_ordinary(version)} ORDER BY name"))]
+
+
+def list_personal_tokens(
+    db: sqlite3.Connection, person: Person | None, now_ms: int, *, is_session: bool
+) -> list[Token]:
+    """Return the valid sessions or personal keys of a person or of everyone, oldest first."""
+    condition, values = owned_by("session" if is_session else "key", person)
+    rows = db.execute(f"SELECT * FROM token WHERE {condition} AND expires_at_ms > ? ORDER BY id", (*values, now_ms))
+    return [*map(_token_from_row, rows)]
+
+
+def owned_by(kind: str, person: Person | None) -> tuple[str, tuple[str, ...]]:
+    """Return an SQL condition and its values that select the tokens of a kind that a person, or anyone, has."""
+    if person is None:
+        return "kind = ?", (kind,)
+    return "kind = ? AND provider = ? AND subject = ?", (kind, person.provider, person.subject)
+
+
+def _is_ordinary(version: int) -> str:
+    return "kind IS NULL" if version >= SIGN_IN_SINCE else "TRUE"
+
+
+def delete_tokens(db: sqlite3.Connection, condition: str, values: Sequence[object]) -> int:
+    """Delete the tokens that meet an SQL condition, with their S3 secrets, and return their number."""
+    db.execute(f"DELETE FROM s3_key WHERE token IN (SELECT id FROM token WHERE {condition})", values)
+    return db.execute(f"DELETE FROM token WHERE {condition}", values).rowcount
+
+
+def person_account(person: Person) -> int:
+    """Return the account (see ``ownership``) that all of a person's tokens share. It is negative, unlike token ids."""
+    return -1 - (int.from_bytes(blake3(_encode((person.provider, person.subject))).digest(8), "big") >> 1)
 
 
 def is_token_valid(db: sqlite3.Connection, token: int, now_ms: int) -> bool:
@@ -70,7 +108,14 @@ def grants_allow(grants: Sequence[Grant], role: str, path: str) -> bool:
 def load_token_grants(db: sqlite3.Connection, token: int) -> list[Grant]:
     """Return the grants of the token with this id; an empty list if it was revoked."""
     row = db.execute("SELECT grants FROM token WHERE id = ?", (token,)).fetchone()
-    return [] if row is None else _decode(row[0])
+    return [] if row is None else decode_grants(row[0])
+
+
+def may_revoke_as_owner(caller: Token | None, token: Token) -> bool:
+    """Return True if no role is needed: a session may revoke all of its person's tokens, and a personal key itself."""
+    if caller is None or caller.person is None:
+        return False
+    return caller.id == token.id or (caller.is_session and caller.person.is_same(token.person))
 
 
 def token_has_role(db: sqlite3.Connection, token: int, role: str, path: str) -> bool:
@@ -79,9 +124,17 @@ def token_has_role(db: sqlite3.Connection, token: int, role: str, path: str) -> 
     return not token or grants_allow(load_token_grants(db, token), role, path)
 
 
-def _token_from_row(row: tuple[int, str, bytes, bytes | None, int, int | None, int]) -> Token:
-    token, name, grants, digest, created_ms, expires_at_ms, requests_per_s = row
-    return Token(token, name, _decode(grants), digest, created_ms, expires_at_ms, requests_per_s)
+def _token_from_row(row: tuple[Any, ...]) -> Token:
+    token = Token(row[0], row[1], decode_grants(row[2]), *row[3:7])
+    kind, provider, subject, display_name, lifetime_ms, is_workload = row[7:13] or (None,) * 6  # absent in format 4
+    if provider is None:
+        return token
+    person = Person(provider, subject, display_name)
+    if kind is None:
+        return msgspec.structs.replace(token, creator=person)
+    return msgspec.structs.replace(
+        token, person=person, is_session=kind == "session", is_workload=bool(is_workload), lifetime_ms=lifetime_ms
+    )
 
 
 class Tokens:
@@ -114,8 +167,8 @@ class Tokens:
 
     def create(self, command: TokenCreate) -> Result:
         rules = self._meta.rules
-        _validate_token_create(command, rules)
-        existing = find_token(self._db, name=command.name)
+        validate_token_create(command, rules)
+        existing, caller = find_token(self._db, name=command.name), load_token(self._db, self._meta.token)
         if existing is not None and self._is_unexpired(existing):
             if _is_same_token(existing, command) and command.s3_secret == self._find_s3_secret(command.name):
                 return Result(Code.OK, self._meta.revision)
@@ -126,7 +179,8 @@ class Tokens:
             if other is not None and other.name != command.name and self._is_unexpired(other):
                 raise Rejected(Code.ALREADY_EXISTS, "this token is already registered under another name")
         count, expired = self._db.execute(
-            "SELECT count(*), count(*) FILTER (WHERE expires_at_ms <= ?) FROM token WHERE name != ?",
+            "SELECT count(*), count(*) FILTER (WHERE expires_at_ms <= ?) FROM token"
+            f" WHERE name != ? AND {_is_ordinary(self._meta.format)}",
             (self._meta.clock_ms, command.name),
         ).fetchone()
         if count - expired >= rules.tokens_max:
@@ -142,6 +196,11 @@ class Tokens:
         )  # fmt: skip
         if command.s3_secret is not None:
             self._db.execute("INSERT INTO s3_key VALUES (last_insert_rowid(), ?)", (command.s3_secret,))
+        if caller is not None and (creator := caller.person or caller.creator) is not None:
+            self._db.execute(
+                "UPDATE token SET provider = ?, subject = ?, display_name = ? WHERE name = ?",
+                (creator.provider, creator.subject, creator.name, command.name),
+            )
         return Result(Code.CREATED, self._meta.revision)
 
     def revoke(self, command: TokenRevoke) -> Result:
@@ -166,21 +225,27 @@ class Tokens:
         return token.expires_at_ms is None or self._meta.clock_ms < token.expires_at_ms
 
 
-def _validate_token_create(command: TokenCreate, rules: Rules) -> None:
-    if not rules.token_name.fullmatch(command.name):
+def check_name(what: str, name: str, rules: Rules) -> None:
+    if not rules.token_name.fullmatch(name):
         raise Rejected(
             Code.INVALID,
-            f"invalid token name {command.name!r}: use 1 to 63 characters from A-Z, a-z, 0-9 and . _ @ -, starting "
+            f"invalid {what} name {name!r}: use 1 to 63 characters from A-Z, a-z, 0-9 and . _ @ -, starting "
             "with a letter or a digit",
         )
-    if len(command.grants) > rules.token_grants_max:
-        raise Rejected(
-            Code.INVALID, f"a token can have at most {rules.token_grants_max} grants, not {len(command.grants)}"
-        )
-    for grant in command.grants:
+
+
+def check_grants(what: str, grants: Sequence[Grant], rules: Rules) -> None:
+    if len(grants) > rules.token_grants_max:
+        raise Rejected(Code.INVALID, f"a {what} can have at most {rules.token_grants_max} grants, not {len(grants)}")
+    for grant in grants:
         check_path(grant.prefix, rules)
         if grant.role not in rules.token_roles:
             raise Rejected(Code.INVALID, f"role {grant.role!r} is not one of {', '.join(rules.token_roles)}")
+
+
+def validate_token_create(command: TokenCreate, rules: Rules) -> None:
+    check_name("token", command.name, rules)
+    check_grants("token", command.grants, rules)
     if command.digest is not None and len(command.digest) != rules.digest_bytes:
         raise Rejected(Code.INVALID, f"a SHA-256 digest has {rules.digest_bytes} bytes, not {len(command.digest)}")
     if command.expires_ms is not None:
@@ -195,6 +260,8 @@ def _validate_token_create(command: TokenCreate, rules: Rules) -> None:
 
 def _is_same_token(existing: Token, command: TokenCreate) -> bool:
     """Return True if the command would create the same token. The expiry time differs on each retry, and is ignored."""
+    if existing.person is not None:
+        return False
     return (existing.grants, existing.digest, existing.requests_per_s, existing.expires_at_ms is None) == (
         command.grants, command.digest, command.requests_per_s, command.expires_ms is None,
     )  # fmt: skip

@@ -1,0 +1,92 @@
+"""Bindings, which map a claim of an identity provider to grants.
+
+A binding never changes. A replacement gets a new number, and the sessions and personal keys that came from the old
+number are revoked in the same command, so that no cache holds outdated grants.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterable
+from typing import Final
+
+import msgspec
+
+from raftfs.server.state.access.tokens import check_grants, check_name, decode_grants, delete_tokens
+from raftfs.server.state.commands import Binding, Code, DeleteBinding, Result, SetBinding
+from raftfs.server.state.rejections import Rejected, check_range
+from raftfs.server.state.rules import Rules
+from raftfs.server.state.storage.schema import StateMeta
+
+_SELECT: Final = "SELECT number, name, provider, claim, value, created_ms, grants FROM binding"
+
+
+def list_bindings(db: sqlite3.Connection, provider: str | None = None) -> list[Binding]:
+    rows = db.execute(f"{_SELECT} WHERE coalesce(provider = ?, 1) ORDER BY name", (provider,))
+    return list(map(_binding_from_row, rows))
+
+
+def find_binding(db: sqlite3.Connection, *, name: str | None = None, number: int | None = None) -> Binding | None:
+    column, value = ("number", number) if name is None else ("name", name)
+    row = db.execute(f"{_SELECT} WHERE {column} = ?", (value,)).fetchone()
+    return None if row is None else _binding_from_row(row)
+
+
+def _binding_from_row(row: tuple[int, str, str, str, str, int, bytes]) -> Binding:
+    return Binding(*row[:6], decode_grants(row[6]))
+
+
+def encode_binding_numbers(bindings: Iterable[Binding]) -> str:
+    """Return the value of the column ``token.bindings``. Each number has a space on both sides, for ``instr``."""
+    return "".join(f" {one.number} " for one in bindings)
+
+
+def check_claim_text(what: str, text: str, rules: Rules, *, bytes_min: int = 1) -> None:
+    check_range(f"the length of {what}", len(text.encode()), bytes_min, rules.claim_bytes_max)
+    if rules.control.search(text):
+        raise Rejected(Code.INVALID, f"{what} contains a control character")
+
+
+class BindingCommandHandler:
+    """Applies the binding commands, which do not change the tree's revision."""
+
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
+        self._db, self._meta = db, meta
+
+    def set(self, command: SetBinding) -> Result:
+        rules = self._meta.rules
+        _validate_binding(command, rules)
+        content = (command.provider, command.claim, command.value)
+        if (existing := find_binding(self._db, name=command.name)) is not None:
+            if (existing.provider, existing.claim, existing.value) == content and existing.grants == command.grants:
+                return Result(Code.OK, self._meta.revision)
+            if not command.replace:
+                raise Rejected(Code.ALREADY_EXISTS, f"binding {command.name!r} already exists: replace or delete it")
+            self._delete(existing)
+        elif self._db.execute("SELECT count(*) FROM binding").fetchone()[0] >= rules.bindings_max:
+            raise Rejected(Code.INVALID, f"the limit of {rules.bindings_max} bindings has been reached: delete some")
+        self._db.execute(
+            "INSERT INTO binding (name, provider, claim, value, created_ms, grants) VALUES (?, ?, ?, ?, ?, ?)",
+            (command.name, *content, self._meta.clock_ms, msgspec.msgpack.encode(command.grants)),
+        )
+        return Result(Code.CREATED if existing is None else Code.REPLACED, self._meta.revision)
+
+    def delete(self, command: DeleteBinding) -> Result:
+        if (existing := find_binding(self._db, name=command.name)) is None:
+            raise Rejected(Code.NOT_FOUND, f"there is no binding {command.name!r}")
+        self._delete(existing)
+        return Result(Code.OK, self._meta.revision)
+
+    def _delete(self, binding: Binding) -> None:
+        self._db.execute("DELETE FROM binding WHERE number = ?", (binding.number,))
+        delete_tokens(self._db, "instr(bindings, ?)", [encode_binding_numbers([binding])])
+
+
+def _validate_binding(command: SetBinding, rules: Rules) -> None:
+    check_name("binding", command.name, rules)
+    check_name("provider", command.provider, rules)
+    check_claim_text("the claim's name", command.claim, rules)
+    check_claim_text("the claim's value", command.value, rules)
+    if not command.grants:
+        raise Rejected(Code.INVALID, "a binding needs at least one grant")
+    check_grants("binding", command.grants, rules)
