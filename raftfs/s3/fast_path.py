@@ -31,11 +31,11 @@ from raftfs.s3.conditions import evaluate_read_conditions
 from raftfs.s3.operations.objects import RequestedRange, apply_range_to_response, object_headers, parse_range
 from raftfs.s3.protocol import parameters
 from raftfs.s3.protocol.errors import S3Error
-from raftfs.s3.protocol.request import S3Request, new_request_id
+from raftfs.s3.protocol.request import SESSION_TOKEN, S3Request, new_request_id
 
 SlowPath: TypeAlias = Callable[[http.Request, PendingRead], Awaitable[Response]]
 _SLOW_PATH_HEADERS: Final = frozenset({"origin", "expect", "if-range"})
-_KNOWN_S3_HEADERS: Final = frozenset({"x-amz-date", "x-amz-content-sha256", "x-amz-checksum-mode"})
+_KNOWN_S3_HEADERS: Final = frozenset({"x-amz-date", "x-amz-content-sha256", "x-amz-checksum-mode", SESSION_TOKEN})
 _OPERATIONS: Final = {"GET": "GetObject", "HEAD": "HeadObject"}
 
 

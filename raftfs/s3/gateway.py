@@ -24,7 +24,7 @@ from raftfs.s3.call import S3Call, S3GatewaySettings, bucket_path
 from raftfs.s3.fast_path import S3FastPath
 from raftfs.s3.fast_writes import S3FastWrites
 from raftfs.s3.notify.position import DeliveryPositionFile
-from raftfs.s3.operations import buckets, policies, post_forms
+from raftfs.s3.operations import buckets, policies, post_forms, sts
 from raftfs.s3.operations.table import find_operation
 from raftfs.s3.protocol import xml
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
@@ -78,11 +78,14 @@ class S3Gateway:
         request, id = None, new_request_id()
         try:
             request = S3Request(raw, self._settings.domains, pending_read)
-            response = await self._dispatch(request)
+            response = await self._dispatch(request, id)
         except Exception as error:
             if isinstance(error, ConnectionError) and not isinstance(error, RaftfsError):
                 raise
-            response = _error_response(raw, _as_s3_error(raw, error), id)
+            failure = _as_s3_error(raw, error)
+            if failure.code == "InvalidAccessKeyId" and request is not None and sts.has_expired_session_token(request):
+                failure = S3Error("ExpiredToken")
+            response = _error_response(raw, failure, id)
         await _handle_unread_body(raw, response)
         if request is not None and "Origin" in request.headers:
             response.headers.update(await self._cors_headers(request))
@@ -100,12 +103,14 @@ class S3Gateway:
         response.headers["x-amz-request-id"] = id
         return response
 
-    async def _dispatch(self, request: S3Request) -> Response:
+    async def _dispatch(self, request: S3Request, id: str) -> Response:
         now = datetime.now(UTC)
         if request.path in _HEALTH_PATHS and _is_health_check(request):
             return await self._handle_health_check(request.path)
         if request.method == "OPTIONS":
             return await self._handle_preflight(request)
+        if sts.is_sts_request(request):
+            return await sts.respond(request, self._keys.gateway_store, id)
         if request.method == "POST" and request.bucket and not request.key and _has_multipart_form(request):
             return await self._handle_post_form(request, now)
         is_v2 = signature_v2.is_presigned_with_v2(request)
@@ -260,7 +265,7 @@ def _error_response(request: http.Request, error: S3Error, id: str) -> Response:
         return Response(status=304)
     context = {"Resource": request.target.partition("?")[0], "RequestId": id}
     content = {"Code": error.code, "Message": error.message, **error.fields, **context}
-    body = b"" if request.is_head else xml.render_document("Error", content, namespace=False)
+    body = b"" if request.is_head else xml.render_document("Error", content, namespace=None)
     headers = error.headers | ({"Retry-After": "1"} if error.status == 503 else {})
     if request.is_head and error.status >= 500:
         headers["x-amz-error-message"] = quote_detail(error.message)

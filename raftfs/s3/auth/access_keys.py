@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import time
+import weakref
 from functools import partial
 from typing import Final
 
@@ -15,6 +16,17 @@ from raftfs.net.tokens import digest_of, s3_token
 
 _CACHE_TTL_S: Final = 10.0
 _CACHED_KEYS_MAX: Final = 10_000
+_IDLE_S: Final = 120.0
+
+
+@dataclasses.dataclass
+class _Key:
+    """A key's token, its client once a request has needed one, and the tasks of the requests that got the client."""
+
+    token: str
+    read_s: float  # when the secret was last read, which happens at least every _CACHE_TTL_S while the key is in use
+    stores: dict[str, GatewayClient] = dataclasses.field(default_factory=dict)  # by token, which rarely changes
+    users: weakref.WeakSet[asyncio.Task[object]] = dataclasses.field(default_factory=weakref.WeakSet)
 
 
 class AccessKeyCache:
@@ -24,10 +36,15 @@ class AccessKeyCache:
     Revocation takes effect with the next request. If ``nodes_check_tokens``, the nodes reject the requests of a revoked
     key's client, so secrets can be cached. Otherwise (older nodes without access control, or nodes that ignore the
     gateway's credentials) every request waits for a linearizable read of the secret, sent after the request arrived.
+
+    Temporary keys come and go, so a key is evicted and its client closed once it has been unused for ``idle_s``. The
+    default outlasts the requests on the fast paths, which have no task.
     """
 
-    def __init__(self, options: Options) -> None:
+    def __init__(self, options: Options, *, idle_s: float | None = None) -> None:
         self._options = options
+        self._idle_s = _IDLE_S + options.deadline_s if idle_s is None else idle_s
+        self._next_eviction_s = 0.0
         self.gateway_store = GatewayClient.from_options(options)
         # For unsigned requests. Ignores the environment, which may contain the gateway's token.
         self.anonymous_store = create_client_ignoring_env(AnonymousClient, dataclasses.replace(options, token=None))
@@ -38,8 +55,7 @@ class AccessKeyCache:
         self._has_credentials = options.token is not None or options.cert is not None
         self._auth_checked_s: float | None = None
         self.nodes_check_tokens = False
-        self._tokens: dict[tuple[str, str], str] = {}  # by access key and secret
-        self._stores: dict[str, GatewayClient] = {}  # by token
+        self._keys: dict[tuple[str, str], _Key] = {}  # by access key and secret
 
     @property
     def endpoints(self) -> tuple[str, ...]:
@@ -65,6 +81,7 @@ class AccessKeyCache:
         if (previous := self._reads_in_flight.get(access_key)) is not None:
             await asyncio.wait([previous])
         self._reads_in_flight[access_key] = self._queued_reads.pop(access_key)
+        await self._evict_idle_keys()
         now_s = time.monotonic()
         try:
             key, nodes_check_keys = await self.gateway_store.read_s3_secret(access_key)
@@ -79,8 +96,27 @@ class AccessKeyCache:
         if len(self._secrets) >= _CACHED_KEYS_MAX:
             self._secrets.clear()
         self._secrets[access_key] = now_s, key.secret
-        self._tokens[access_key, key.secret] = s3_token(key.secret, access_key if key.chosen else None)
+        token, known = (
+            s3_token(key.secret, access_key if key.chosen else None),
+            self._keys.get((access_key, key.secret)),
+        )
+        if known is None:
+            self._keys[access_key, key.secret] = _Key(token, time.monotonic())
+        else:
+            known.token, known.read_s = token, time.monotonic()
         return key.secret
+
+    async def _evict_idle_keys(self) -> None:
+        if (now_s := time.monotonic()) < self._next_eviction_s:
+            return
+        self._next_eviction_s = now_s + self._idle_s / 4
+        stores = []
+        for (access_key, secret), key in [*self._keys.items()]:
+            if now_s - key.read_s >= self._idle_s and all(task.done() for task in key.users):
+                stores += self._keys.pop((access_key, secret)).stores.values()
+                if self._secrets.get(access_key, (0, None))[1] == secret:
+                    del self._secrets[access_key]
+        await asyncio.shield(asyncio.gather(*(store.close() for store in stores)))
 
     def _on_secret_read_done(self, access_key: str, task: asyncio.Task[str | None]) -> None:
         if self._reads_in_flight.get(access_key) is task:
@@ -97,9 +133,12 @@ class AccessKeyCache:
 
     def client_for_key(self, access_key: str, secret: str) -> GatewayClient:
         """Return the client of a key whose secret came from this cache."""
-        if (token := self._tokens[access_key, secret]) not in self._stores:
-            self._stores[token] = self._create_client(token)
-        return self._stores[token]
+        key = self._keys[access_key, secret]
+        if (task := asyncio.current_task()) is not None:
+            key.users.add(task)
+        if key.token not in key.stores:
+            key.stores[key.token] = self._create_client(key.token)
+        return key.stores[key.token]
 
     def _create_client(self, token: str) -> GatewayClient:
         if self._has_credentials:
@@ -113,5 +152,6 @@ class AccessKeyCache:
         for task in reads:
             task.cancel()
         await asyncio.gather(*reads, return_exceptions=True)
-        for store in (self.gateway_store, self.anonymous_store, self.acl_probe, *self._stores.values()):
+        stores = [store for key in self._keys.values() for store in key.stores.values()]
+        for store in (self.gateway_store, self.anonymous_store, self.acl_probe, *stores):
             await store.close()

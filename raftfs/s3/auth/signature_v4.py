@@ -152,7 +152,8 @@ def parse_signature(request: S3Request, now: datetime) -> UnverifiedSignature:
 
 
 def has_only_presign_parameters(query: S3Query) -> bool:
-    return len(query.pairs) == len(_PRESIGN_PARAMETERS) and all(map(query.__contains__, _PRESIGN_PARAMETERS))
+    count = len(_PRESIGN_PARAMETERS) + ("X-Amz-Security-Token" in query)
+    return len(query.pairs) == count and all(map(query.__contains__, _PRESIGN_PARAMETERS))
 
 
 def _unsupported_scheme_error() -> S3Error:

@@ -15,13 +15,13 @@ from multidict import CIMultiDict
 from raftfs.s3.protocol import checksums, lock_headers
 from raftfs.s3.protocol.errors import S3Error, not_implemented_error
 from raftfs.s3.protocol.ignored_names import log_ignored
-from raftfs.s3.protocol.request import SIGV4_PARAMETERS, S3Request
+from raftfs.s3.protocol.request import SESSION_TOKEN, SIGV4_PARAMETERS, S3Request
 
 Verdict = Literal["accept", "ignore", "reject"]
 
 _COMMON_HEADERS: Final = frozenset({
     "x-amz-content-sha256", "x-amz-date", "x-amz-decoded-content-length", "x-amz-expected-bucket-owner",
-    "x-amz-sdk-checksum-algorithm", "x-amz-trailer",
+    "x-amz-sdk-checksum-algorithm", "x-amz-trailer", SESSION_TOKEN,
 })  # fmt: skip
 _DEFAULT_VALUES: Final = ("", "false", "off")
 """Header values that are equivalent to omitting the header."""

@@ -21,9 +21,10 @@ from raftfs.limits import QUERY_PARAMETERS_MAX
 from raftfs.s3.protocol import checksums
 from raftfs.s3.protocol.errors import S3Error
 
+SESSION_TOKEN: Final = "x-amz-security-token"
 SIGV4_PARAMETERS: Final = frozenset({
     "x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-expires", "x-amz-signedheaders", "x-amz-signature",
-    "x-amz-content-sha256", "x-amz-security-token",
+    "x-amz-content-sha256", SESSION_TOKEN,
 })  # fmt: skip
 _CACHED_QUERY_BYTES_MAX: Final = 1024
 """Longer queries are not cached, because even unauthenticated clients can send them."""

@@ -59,12 +59,12 @@ def render_children(content: Mapping[str, Value]) -> str:
     return "".join(pieces)
 
 
-def render_document(name: str, content: Value, *, namespace: bool = True) -> bytes:
-    """Return an XML document with the root element ``name``, in the S3 namespace if ``namespace`` is True."""
+def render_document(name: str, content: Value, *, namespace: str | None = NAMESPACE) -> bytes:
+    """Return an XML document with the root element ``name``."""
     pieces: list[str] = []
     _append_element(name, "" if content is None else content, pieces)
     if namespace:
-        pieces[0] = pieces[0].replace(">", f' xmlns="{NAMESPACE}">', 1)
+        pieces[0] = pieces[0].replace(">", f' xmlns="{namespace}">', 1)
     return f"{_DECLARATION}{''.join(pieces)}".encode("utf-8", "backslashreplace")
 
 
