@@ -96,7 +96,11 @@ def _load_expiry_ms(db: sqlite3.Connection, token: int) -> float:
 
 def load_author(db: sqlite3.Connection, token: int) -> Author:
     """Return the author of the changes that are made with the valid token with this id."""
-    return Author("token", db.execute("SELECT name FROM token WHERE id = ?", (token,)).fetchone()[0])
+    found = load_token(db, token)
+    assert found is not None, "the state machine has checked the token"
+    if (person := found.person) is None:
+        return Author("token", found.name)
+    return Author("person", person.name, person.provider, person.subject)
 
 
 def grants_allow(grants: Sequence[Grant], role: str, path: str) -> bool:
