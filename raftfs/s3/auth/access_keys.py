@@ -110,7 +110,7 @@ class AccessKeyCache:
         if (now_s := time.monotonic()) < self._next_eviction_s:
             return
         self._next_eviction_s = now_s + self._idle_s / 4
-        stores = []
+        stores: list[GatewayClient] = []
         for (access_key, secret), key in [*self._keys.items()]:
             if now_s - key.read_s >= self._idle_s and all(task.done() for task in key.users):
                 stores += self._keys.pop((access_key, secret)).stores.values()

@@ -65,7 +65,7 @@ async def respond(request: S3Request, store: AsyncClient, request_id: str) -> Re
     except _StsError as error:
         failure = error
     else:
-        content = {f"{_ACTION}Result": result, "ResponseMetadata": {"RequestId": request_id}}
+        content: xml.Value = {f"{_ACTION}Result": result, "ResponseMetadata": {"RequestId": request_id}}
         return _xml_response(f"{_ACTION}Response", content, 200)
     details = {
         "Type": "Sender" if failure.status < 500 else "Receiver", "Code": failure.code, "Message": failure.message,
