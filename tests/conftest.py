@@ -34,9 +34,10 @@ gc.set_threshold(20_000)
 
 @pytest.fixture(autouse=True, scope="session")
 def state_of_clients(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """Keep the upload records of clients under test apart from those of the user's own clients."""
+    """Keep the upload records and sessions of clients under test apart from those of the user's own clients."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
+        patch.setenv("XDG_CONFIG_HOME", str(tmp_path_factory.mktemp("config")))
         yield
 
 

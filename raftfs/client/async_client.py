@@ -45,7 +45,10 @@ class AsyncClient(FileTransferMixin):
       and ``key`` is its private key if ``cert`` does not include it. The defaults come from RAFTFS_CA, RAFTFS_CERT and
       RAFTFS_KEY.
     - ``token``: the access token, or ``"@file"`` to read it from a file on each request. The default comes from
-      RAFTFS_TOKEN.
+      RAFTFS_TOKEN. Without a token or ``jwt``, the client uses the session that ``raftfs login`` stored for these
+      endpoints, if there is one.
+    - ``jwt``: a workload's JWT, or ``"@file"`` to read it from a file that may be rotated. The client exchanges it for
+      a session, and renews that before it expires. The default comes from RAFTFS_JWT. A token takes precedence.
     - ``direct``: if False, all requests go to the endpoints. Otherwise the client discovers the cluster's nodes after
       16 requests, or when it uploads a large file. It then sends writes directly to the leader, and reads to the member
       with the lowest latency, if those are reachable. A node that is the only endpoint serves reads itself.

@@ -319,7 +319,8 @@ async def _probe_for_connect_error(address: str) -> str:
 async def _probe_server(client: AsyncClient, name: str, url: str) -> MemberProbe:
     """Request the cluster status from exactly one server, without failover."""
     seconds = min(limits.DOCTOR_ASK_S_MAX, client.options.deadline_s)
-    options = replace(client.options, endpoints=(url,), deadline_s=seconds, attempt_s=seconds)
+    token = client.options.token if client._keeper is None else client._keeper.token
+    options = replace(client.options, endpoints=(url,), token=token, deadline_s=seconds, attempt_s=seconds)
     with suppress(OSError, ValueError):  # the request fails with the same error
         await RESOLVER.resolve(urlsplit(url).hostname or "")  # slow DNS must not look like an unresponsive member
     requested_ms = time.time() * 1000

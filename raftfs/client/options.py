@@ -15,12 +15,13 @@ from raftfs.client.environment import (
     CERT_VARIABLE,
     ENDPOINT_DEFAULT,
     ENDPOINTS_VARIABLE,
+    JWT_VARIABLE,
     KEY_VARIABLE,
     TOKEN_VARIABLE,
 )
 from raftfs.errors import ConfigError, InvalidRequest
 from raftfs.net.addresses import in_the_clear
-from raftfs.net.tokens import absolute_token_reference, read_token
+from raftfs.net.tokens import absolute_token_reference, read_jwt, read_token
 
 StrPath: TypeAlias = str | os.PathLike[str]
 C = TypeVar("C", bound="Configured")
@@ -46,6 +47,7 @@ class Options:
     key: str | None = None
     token: str | None = field(default=None, repr=False)
     direct: bool = True
+    jwt: str | None = field(default=None, repr=False)
 
     def __post_init__(self) -> None:
         if self.key is not None and self.cert is None:
@@ -54,6 +56,9 @@ class Options:
             check_duration(name, getattr(self, name), ConfigError)
         if self.token is not None:
             self.read_token()
+        elif self.jwt is not None:
+            read_jwt(self.jwt)
+        if self.token is not None or self.jwt is not None:
             for endpoint in self.endpoints:
                 if in_the_clear(endpoint):
                     raise ConfigError(f"the access token would be sent unencrypted to {endpoint}: use https://")
@@ -79,21 +84,24 @@ class Configured:
         key: StrPath | None = None,
         token: str | None = None,
         direct: bool = True,
+        jwt: str | None = None,
     ) -> None:
         """Arguments that are None are read from the environment. ``key`` is read from the environment only if ``cert``
-        is too."""
+        is too, and ``token`` and ``jwt`` only if both are None."""
         if ca is None:
             ca = os.environ.get(CA_VARIABLE) or None
         if cert is None and key is None:
             cert, key = os.environ.get(CERT_VARIABLE) or None, os.environ.get(KEY_VARIABLE) or None
         ca, cert, key = (None if path is None else os.path.abspath(path) for path in (ca, cert, key))
-        if token is None:
-            token = os.environ.get(TOKEN_VARIABLE) or None
-        if not isinstance(token, str | None):
-            raise ConfigError(f"token must be a str, not {type(token).__name__}")
+        if token is None and jwt is None:
+            token, jwt = os.environ.get(TOKEN_VARIABLE) or None, os.environ.get(JWT_VARIABLE) or None
+        for name, given in (("token", token), ("jwt", jwt)):
+            if not isinstance(given, str | None):
+                raise ConfigError(f"{name} must be a str, not {type(given).__name__}")
         token = None if token is None else absolute_token_reference(token)
+        jwt = None if jwt is None or token is not None else absolute_token_reference(jwt)
         urls = resolve_endpoints(endpoints)
-        self.options = Options(urls, deadline_s, attempt_s, connect_s, ca, cert, key, token, direct)
+        self.options = Options(urls, deadline_s, attempt_s, connect_s, ca, cert, key, token, direct, jwt)
 
     @classmethod
     def from_options(cls, options: Options) -> Self:

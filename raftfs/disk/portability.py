@@ -27,6 +27,17 @@ def state_directory() -> Path:
     return Path.home() / ".local" / "state"
 
 
+def config_directory() -> Path:
+    """Return the user's configuration directory. Raise RuntimeError without a home directory."""
+    if found := os.environ.get("XDG_CONFIG_HOME"):
+        return Path(found)
+    if sys.platform == "win32":
+        return Path(os.environ.get("APPDATA") or Path.home() / "AppData" / "Roaming")
+    if sys.platform == "darwin":
+        return Path.home() / "Library" / "Application Support"
+    return Path.home() / ".config"
+
+
 def open_read_only(path: str | os.PathLike[str]) -> int:
     if sys.platform == "win32":
         return os.open(path, os.O_RDONLY | os.O_BINARY)  # without O_BINARY, Windows translates line endings

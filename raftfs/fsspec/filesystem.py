@@ -57,6 +57,7 @@ _ENV_VARIABLES: Final = (
     variables.CERT_VARIABLE,
     variables.KEY_VARIABLE,
     variables.TOKEN_VARIABLE,
+    variables.JWT_VARIABLE,
 )
 
 _FSSPEC_OPTIONS: Final = frozenset(
@@ -137,7 +138,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     def __reduce__(self) -> tuple[Any, ...]:
         """Also pickle the settings taken from the environment, which may differ in the unpickling process."""
         found = self.client.options
-        known: dict[str, Any] = {"ca": found.ca, "cert": found.cert, "key": found.key, "token": found.token}
+        known: dict[str, Any] = {name: getattr(found, name) for name in ("ca", "cert", "key", "token", "jwt")}
         if self.host is None:
             known["endpoints"] = found.endpoints
         if self._point_in_time is None or isinstance(self._point_in_time, int):
@@ -149,7 +150,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     def _fs_token(self) -> str:
         """The hash by which fsspec identifies this filesystem. Equal filesystems have the same one in any process."""
         past = [] if self._point_in_time is None else [self._point_in_time]
-        return tokenize(self.client.options, self.client.options.token, self.asynchronous, *past)
+        options = self.client.options
+        return tokenize(options, options.token or options.jwt, self.asynchronous, *past)
 
     @property
     def loop(self) -> asyncio.AbstractEventLoop | None:

@@ -97,11 +97,12 @@ class MountClient(AsyncClient):
 
     @cached_property
     def _transport(self) -> MultiplexedTransport:
-        return MultiplexedTransport(self.options)  # a program is blocked on each request, so latency matters most
+        # A program is blocked on each request, so latency matters most.
+        return MultiplexedTransport(self.options, self._keeper)
 
     @cached_property
     def _download_transport(self) -> Transport:
-        return Transport(self.options)  # reads from a follower if the leader is busy or far away
+        return Transport(self.options, self._keeper)  # reads from a follower if the leader is busy or far away
 
     async def close(self) -> None:
         await self._download_transport.aclose()

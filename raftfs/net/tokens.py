@@ -32,7 +32,7 @@ _SESSION_NAME_DIGITS: Final = 20
 SHARE_SECRET: Final = re.compile(r"[A-Za-z0-9_-]{43}")
 """The format of the secret in a share link."""
 _TOKEN_PATTERN: Final = re.compile(rf"{_TOKEN_PREFIX}[A-Za-z0-9_-]{{43}}")
-
+_JWT_PATTERN: Final = re.compile(r"[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+\.[A-Za-z0-9_-]*")
 
 HOLD_PREFIX: Final = "backup-"
 """The name prefix of the snapshots with which a running backup protects its history from pruning. A client that can
@@ -129,6 +129,17 @@ def read_token(given: str) -> str:
             f"{where} does not contain a raftfs access token: a token begins with raftfs_ and has 50 characters"
         )
     return token
+
+
+def read_jwt(given: str) -> str:
+    """Return a JWT that is given literally or as ``@FILE``. Raises ConfigError if it does not look like one."""
+    jwt = (read_secret_file(Path(given[1:])) if given.startswith("@") else given).strip()
+    if not _JWT_PATTERN.fullmatch(jwt):
+        where = given[1:] if given.startswith("@") else "jwt (RAFTFS_JWT)"
+        raise ConfigError(
+            f"{where} does not contain a JWT, which has three parts separated by dots; to name a file, write @FILE"
+        )
+    return jwt
 
 
 def read_secret_file(path: Path) -> str:

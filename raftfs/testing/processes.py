@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import raftfs.errors
-from raftfs.client.environment import CA_VARIABLE, CERT_VARIABLE, KEY_VARIABLE, TOKEN_VARIABLE
+from raftfs.client.environment import CA_VARIABLE, CERT_VARIABLE, JWT_VARIABLE, KEY_VARIABLE, TOKEN_VARIABLE
 from raftfs.client.procfs import Stat, ask_ps
 from raftfs.disk.private_files import open_private
 from raftfs.net.tokens import absolute_token_reference
@@ -41,8 +41,8 @@ def raftfs_environment() -> dict[str, str]:
     for name in _PATH_VARIABLES:
         if environment.get(name):
             environment[name] = os.path.abspath(environment[name])
-    if TOKEN_VARIABLE in environment:
-        environment[TOKEN_VARIABLE] = absolute_token_reference(environment[TOKEN_VARIABLE])
+    for name in environment.keys() & (TOKEN_VARIABLE, JWT_VARIABLE):
+        environment[name] = absolute_token_reference(environment[name])
     if str(_PACKAGE_PARENT) not in (sysconfig.get_path("purelib"), sysconfig.get_path("platlib")):
         before = environment.get("PYTHONPATH")
         environment["PYTHONPATH"] = f"{_PACKAGE_PARENT}{os.pathsep}{before}" if before else str(_PACKAGE_PARENT)

@@ -166,7 +166,7 @@ def _create_target_client(source: AsyncClient, url: str, *, ca: str | None, **se
     """Return a client for the standby at ``url``. The source's token and certificate are never sent to it."""
     from raftfs.client.options import create_client_ignoring_env, resolve_endpoints
 
-    options = replace(source.options, endpoints=resolve_endpoints(url), ca=ca or source.options.ca, **secrets)
+    options = replace(source.options, endpoints=resolve_endpoints(url), ca=ca or source.options.ca, jwt=None, **secrets)
     return create_client_ignoring_env(type(source), options)
 
 

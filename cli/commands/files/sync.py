@@ -283,9 +283,10 @@ def _client_for_side(client: AsyncClient, side: SyncSide, other_token: str | Non
 
     if side.url is None:
         return create_client_ignoring_env(type(client), client.options)
-    token = client.options.token if other_token is None and only_store else other_token
+    own = client.options
+    token, jwt = (own.token, own.jwt) if other_token is None and only_store else (other_token, None)
     return create_client_ignoring_env(
-        type(client), replace(client.options, endpoints=resolve_endpoints(side.url), token=token)
+        type(client), replace(own, endpoints=resolve_endpoints(side.url), token=token, jwt=jwt)
     )
 
 

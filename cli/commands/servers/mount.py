@@ -21,7 +21,7 @@ from raftfs_cli.terminal import exit_codes, output
 from raftfs_cli.terminal.file_names import parse_prefixed_store_path
 
 _MOUNT_SOURCE: Final = re.compile(r"(?P<urls>.*?)(:(?P<path>/(?!/).*))?")
-_CONNECTION_OPTIONS: Final = frozenset({"ca", "cert", "key", "token"})
+_CONNECTION_OPTIONS: Final = frozenset({"ca", "cert", "key", "token", "jwt"})
 _KERNEL_OPTIONS: Final = frozenset({
     "ro", "rw", "suid", "nosuid", "dev", "nodev", "exec", "noexec", "atime", "noatime", "sync", "async", "dirsync",
     "allow_other", "allow_root",

@@ -9,6 +9,7 @@ from typing import Self
 from raftfs.client.http.multiplexed_transport import LibraryTransport
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import Model, read_response, read_response_as_model
+from raftfs.client.http.session_keeper import SessionKeeper
 from raftfs.client.http.transport import Transport
 from raftfs.client.options import Configured
 from raftfs.errors import UpgradeUnfinished
@@ -18,7 +19,11 @@ from raftfs.models import ClusterStatus
 class BaseClientMixin(Configured):
     @cached_property
     def _transport(self) -> Transport:
-        return LibraryTransport(self.options)
+        return LibraryTransport(self.options, self._keeper)
+
+    @cached_property
+    def _keeper(self) -> SessionKeeper | None:
+        return SessionKeeper(self.options) if self.options.token is None else None
 
     async def close(self) -> None:
         """Close all connections. Calls on a closed client raise RuntimeError; closing it again has no effect."""

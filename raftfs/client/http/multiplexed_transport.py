@@ -31,6 +31,7 @@ from raftfs.client.http.transport import (
     orphaned_connections,
 )
 from raftfs.errors import Forbidden, NotFound, RaftfsError, Unauthorized
+from raftfs.net.addresses import in_the_clear
 from raftfs.net.multiplexing_protocol import encode_headers
 from raftfs.net.sockets import end_when_unacked
 from raftfs.outgoing.liveness import PROBE_TARGET
@@ -65,8 +66,8 @@ class MultiplexedTransport(Transport):
         would require waiting or a multiplexed connection cannot be used. Call it only on the client's event loop."""
         if (connection := self._leader_connection()) is None:
             return None
-        if self._cached_read_headers is None or self._has_token_file:
-            lines = self._default_headers(mutation=False)
+        if self._cached_read_headers is None or self._has_changing_token:
+            lines = self._default_headers(connection.node, mutation=False)
             self._cached_read_headers = lines, encode_headers(lines)
         lines, headers = self._cached_read_headers
         if byte_range is not None:
@@ -81,28 +82,31 @@ class MultiplexedTransport(Transport):
         """Like ``start_read``, for a PUT of ``data`` or, if that is None, a DELETE."""
         if (connection := self._leader_connection()) is None:
             return None
-        if self._cached_write_headers is None or self._has_token_file:
-            self._cached_write_headers = self._default_headers(mutation=True)
+        if self._cached_write_headers is None or self._has_changing_token:
+            self._cached_write_headers = self._default_headers(connection.node, mutation=True)
         write = PendingWrite(connection, target, headers, data, self._cached_write_headers, on_response)
         return write if write.is_sent else None
 
     def _leader_connection(self) -> MultiplexedConnection | None:
         leader = self._router.cached_leader_url
-        connection = None if leader is None else self._pool.get(leader, self._tls_context(leader))
+        if leader is None or (self._keeper is not None and self._keeper.token is not None and in_the_clear(leader)):
+            return None
+        connection = self._pool.get(leader, self._tls_context(leader))
         return connection if connection is not None and connection.supports_raw else None
 
     @property
-    def _has_token_file(self) -> bool:
-        """True if the token is read from a file, which may change between requests."""
-        return self.options.token is not None and self.options.token.startswith("@")
+    def _has_changing_token(self) -> bool:
+        """True if the token may change between requests: it is a session, or is read from a file."""
+        return self._keeper is not None or (self.options.token is not None and self.options.token.startswith("@"))
 
-    def _default_headers(self, *, mutation: bool) -> list[tuple[str, str]]:
+    def _default_headers(self, url: str, *, mutation: bool) -> list[tuple[str, str]]:
         """Return the headers that all requests with the full default deadline share."""
         deadline_s, now_s = self.options.deadline_s, asyncio.get_running_loop().time()
         deadline = CallDeadline(total_s=deadline_s, idle_s=deadline_s, now_s=now_s)
         headers = self._build_headers(Request("", "", mutation=mutation))
         headers.pop("Idempotency-Key", None)
-        return [*headers.items(), ("Raftfs-Timeout", self._timeout_header_value(deadline, mutation=mutation))]
+        headers["Raftfs-Timeout"] = self._timeout_header_value(deadline, mutation=mutation)
+        return [*self._with_session(headers, url).items()]
 
     def _may_multiplex(self, request: Request, *, direct: bool) -> bool:
         return True

@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
 from raftfs import limits
-from raftfs.client import environment
+from raftfs.client import environment, stored_sessions
 from raftfs.client.http.encoding import directory_url_path, file_url_path
 from raftfs.net.tokens import read_token
 
@@ -67,6 +67,8 @@ def _try_get(
     token = os.environ.get(environment.TOKEN_VARIABLE)
     exposed = token and any(server[2] not in _LOOPBACK_HOSTS for server in servers)
     if len(servers) < len(parts) or exposed or any(map(os.environ.get, _TLS_VARIABLES)):
+        return None
+    if not token and (os.environ.get(environment.JWT_VARIABLE) or stored_sessions.load_all()):
         return None
     address, host, port = servers[0].groups()
     try:

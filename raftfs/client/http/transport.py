@@ -33,6 +33,7 @@ from raftfs.client.http.responses import read_response
 from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.http.retry import AttemptFailure, CallDeadline, RetryState
 from raftfs.client.http.send_watchdog import BodySender, IdleWatchdog
+from raftfs.client.http.session_keeper import SessionKeeper, uses_session
 from raftfs.client.options import Options, check_duration
 from raftfs.errors import (
     BadAnswer,
@@ -41,10 +42,12 @@ from raftfs.errors import (
     NotTrusted,
     Outcome,
     RaftfsError,
+    Unauthorized,
     Unavailable,
     UnknownOutcome,
 )
 from raftfs.models import LeaderStatus
+from raftfs.net.addresses import in_the_clear
 from raftfs.net.sockets import end_when_unacked
 from raftfs.net.tls import client_context, explain, explain_certificate_error, refused_by_server
 from raftfs.net.tokens import make_key
@@ -63,7 +66,8 @@ from raftfs.outgoing.uploads import parse_upload_offset
 T = TypeVar("T")
 _NOT_LEADER_STATUS: Final = 307  # a follower's response to a write that it may not forward
 _NOT_SENT: Final = classify_no_response(connected=False, sent=False)
-_ROUTES_WITHOUT_LEASE = ("/v1/cluster/members", "/v1/cluster/leader")  # servers reject a lease on these
+# Servers reject a lease on the first two, and a caller who signs in has no permission for the lease yet.
+_ROUTES_WITHOUT_LEASE = ("/v1/cluster/members", "/v1/cluster/leader", "/v1/session", "/v1/providers")
 orphaned_connections: list[object] = []
 """Connections of a parent process or a closed event loop. Closing them would affect the parent's sockets."""
 
@@ -81,8 +85,8 @@ class Transport:
 
     _leader_reads: ClassVar[bool] = False
 
-    def __init__(self, options: Options) -> None:
-        self.options = options
+    def __init__(self, options: Options, keeper: SessionKeeper | None = None) -> None:
+        self.options, self._keeper = options, keeper
         self._rng = random.Random()
         self._endpoint_index = 0  # the endpoint that the next request tries first
         self._sessions: dict[bool, aiohttp.ClientSession] = {}  # keyed by whether the request body is long
@@ -113,6 +117,7 @@ class Transport:
         deadline = CallDeadline(total_s=total_s, idle_s=options.deadline_s, now_s=loop.time())
         retries = RetryState(mutation=request.mutation, endpoints=len(options.endpoints), rng=self._rng)
         headers = self._build_headers(request)
+        attempt = self._attempt if self._keeper is None else self._attempt_in_session
         last: AttemptFailure | None = None
         if request.pending_read is not None and not request.pending_read.is_claimed:
             member_url: str | None = request.pending_read.node
@@ -124,7 +129,7 @@ class Transport:
             try:
                 if member_url is None and endpoint not in self._checked_endpoints:
                     await self._require_root_endpoint(request, endpoint, deadline)
-                return await self._attempt(request, headers, endpoint, deadline, consume, direct=member_url is not None)
+                return await attempt(request, headers, endpoint, deadline, consume, direct=member_url is not None)
             except AttemptFailure as failure:
                 last = failure.with_traceback(None)  # the traceback would keep this frame, and thus the body, alive
             except NoFreeConnection as error:
@@ -184,6 +189,53 @@ class Transport:
             if request.body.size is not None:
                 headers["Content-Length"] = str(request.body.size)
         return headers
+
+    async def _attempt_in_session(
+        self, request: Request, headers: Mapping[str, str], endpoint: str, deadline: CallDeadline,
+        consume: Callable[[NodeResponse], Awaitable[T]], *, direct: bool = False,
+    ) -> T:  # fmt: skip
+        """Like ``_attempt``, with the keeper's token. If that is rejected, try once more with a new one."""
+        keeper, loop = self._keeper, asyncio.get_running_loop()
+        assert keeper is not None
+        if not uses_session(request):
+            return await self._attempt(request, headers, endpoint, deadline, consume, direct=direct)
+        if keeper.is_due:
+            self.get_session()  # raises RuntimeError if the client is closed
+            await _sign_in_for(request, keeper.refresh(self.fetch_without_session, deadline.left_s(loop.time())))
+        token = keeper.token
+        try:
+            return await self._attempt(
+                request, self._with_session(headers, endpoint), endpoint, deadline, consume, direct=direct
+            )
+        except AttemptFailure as failure:
+            if not isinstance(failure.error, Unauthorized):
+                raise
+            replacing = keeper.replace(token, self.fetch_without_session, deadline.left_s(loop.time()))
+            if not await _sign_in_for(request, replacing):
+                keeper.explain_rejection(failure.error)
+                raise
+            if request.body is not None and not request.body.can_replay:
+                raise
+        headers = self._with_session(headers, endpoint)
+        return await self._attempt(request, headers, endpoint, deadline, consume, direct=direct)
+
+    def _with_session(self, headers: Mapping[str, str], url: str) -> Mapping[str, str]:
+        """Add the keeper's token, if there is one. Raises AttemptFailure for a member's URL that would expose it."""
+        if self._keeper is None or self._keeper.token is None:
+            return headers
+        if in_the_clear(url):
+            raise AttemptFailure(Unavailable(f"the session would be sent unencrypted to {url}"), _NOT_SENT)
+        return {**headers, "Authorization": f"Bearer {self._keeper.token}"}
+
+    async def fetch_without_session(self, request: Request) -> bytes:
+        """Send one of the keeper's requests. It gets a transport of its own, because a subclass may hold back requests
+        until another one succeeds, which in turn waits for the keeper."""
+        plain = Transport(self.options)
+        plain._endpoint_index = self._endpoint_index
+        try:
+            return await plain.send(request, read_response)
+        finally:
+            await plain.aclose()
 
     async def _attempt(
         self,
@@ -320,8 +372,9 @@ class Transport:
             return parse_upload_offset(response.headers)
 
         head = Request("HEAD", upload.target)
+        headers = self._with_session(self._build_headers(head), endpoint)
         try:
-            offset = await self._attempt(head, self._build_headers(head), endpoint, deadline, consume, direct=direct)
+            offset = await self._attempt(head, headers, endpoint, deadline, consume, direct=direct)
         except AttemptFailure as failure:
             if failure.attempt.retryable:
                 raise
@@ -407,6 +460,8 @@ class Transport:
         await self._liveness.close()
         for session in sessions:
             await session.close()
+        if self._keeper is not None:
+            await self._keeper.sign_out(self.fetch_without_session)
 
     def _owns_sessions(self) -> bool:
         return self._owner == (os.getpid(), asyncio.get_running_loop())
@@ -420,6 +475,15 @@ class Transport:
         if loop is not asyncio._get_running_loop():
             with contextlib.suppress(TimeoutError):
                 closing.result(limits.CLIENT_LET_GO_S_MAX)
+
+
+async def _sign_in_for(request: Request, signing_in: Awaitable[T]) -> T:
+    """Await a call of the keeper. Its error is that of an attempt of ``request`` that was never sent."""
+    try:
+        return await signing_in
+    except RaftfsError as error:
+        error.outcome = "not_applied" if request.mutation else None
+        raise AttemptFailure(error, _NOT_SENT._replace(retryable=False)) from None
 
 
 def _has_long_body(response: NodeResponse) -> bool:

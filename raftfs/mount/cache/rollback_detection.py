@@ -137,7 +137,7 @@ class _RollbackGuardedTransport(Transport):
     """Checks for a store rollback before each attempt, because a retry during an outage may reach another store."""
 
     def __init__(self, store: RollbackGuardedClient) -> None:
-        super().__init__(store.options)
+        super().__init__(store.options, store._keeper)
         self._store = store
 
     async def send(self, request: Request, consume: Callable[[NodeResponse], Awaitable[T]]) -> T:

@@ -1,0 +1,124 @@
+"""Provides the token of a client that was given none: the session that ``raftfs login`` stored, or one for which the
+workload's JWT is exchanged. Gateways never have a keeper, because they send requests on behalf of others."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import os
+import time
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Final, TypeAlias
+
+from raftfs import limits
+from raftfs.client import stored_sessions
+from raftfs.client.http.request import Request, json_request
+from raftfs.client.http.responses import parse_model
+from raftfs.client.options import Options
+from raftfs.errors import DeadlineExceeded, RaftfsError, Unavailable, UnknownOutcome
+from raftfs.models import LeaderStatus, TokenEntry
+from raftfs.models.sign_in import SignInRequest
+from raftfs.models.validation import build_model
+from raftfs.net.tokens import digest_of, make_token, read_jwt
+
+SESSION_ENDED: Final = "your session has expired or was revoked: run `raftfs login`"
+
+Fetch: TypeAlias = Callable[[Request], Awaitable[bytes]]
+"""Sends a request without the session, and returns the response body."""
+
+
+def uses_session(request: Request) -> bool:
+    """Return False for the requests of a sign-in, which must work although the session has expired."""
+    is_sign_in = request.target == "/v1/session" and request.method == "POST"
+    return not is_sign_in and not request.target.startswith("/v1/providers")
+
+
+async def fetch_cluster_identity(fetch: Fetch, options: Options, timeout_s: float | None = None) -> str | None:
+    response = await fetch(Request("GET", "/v1/cluster/leader", timeout_s=timeout_s))
+    return parse_model(LeaderStatus, response, options.endpoints[0]).identity
+
+
+class SessionKeeper:
+    """The session that all transports of one client share. ``token`` is None while there is none."""
+
+    def __init__(self, options: Options) -> None:
+        self._options = options
+        self.token: str | None = None
+        self._due_s = -math.inf  # the monotonic time at which to look for a new token
+        self._signed_in_pid: int | None = None  # the process that exchanged the JWT
+        self._lock = asyncio.Lock()
+        self._lock_owner: tuple[int, asyncio.AbstractEventLoop] | None = None
+
+    def __repr__(self) -> str:
+        return f"<SessionKeeper, {'no' if self.token is None else 'with a'} session>"
+
+    @property
+    def is_due(self) -> bool:
+        return time.monotonic() >= self._due_s
+
+    async def refresh(self, fetch: Fetch, timeout_s: float) -> None:
+        """Get the first token, or renew one that is still valid. A failed renewal is not an error, and is repeated
+        later: the session has half of its lifetime left."""
+        if self.token is None:
+            await self.replace(None, fetch, timeout_s)
+            return
+        self._due_s = time.monotonic() + limits.SESSION_RENEW_RETRY_S
+        with suppress(RaftfsError):
+            await self.replace(self.token, fetch, min(timeout_s, limits.SESSION_RENEW_S_MAX))
+
+    async def replace(self, old: str | None, fetch: Fetch, timeout_s: float) -> bool:
+        """Get a token in place of ``old``, and return True if there is another one. Raises the error of the sign-in."""
+        loop = asyncio.get_running_loop()
+        if self._lock_owner != (owner := (os.getpid(), loop)):
+            self._lock, self._lock_owner = asyncio.Lock(), owner
+        end_s = loop.time() + timeout_s
+        try:
+            await asyncio.wait_for(self._lock.acquire(), timeout_s)
+        except TimeoutError:
+            raise DeadlineExceeded("the deadline passed during the sign-in") from None
+        try:
+            if self.token == old:  # otherwise a concurrent call has replaced it
+                left_s = max(end_s - loop.time(), 0.001)
+                if self._options.jwt is None:
+                    await self._load_stored_session(fetch, left_s)
+                else:
+                    await self._exchange_jwt(self._options.jwt, fetch, left_s)
+        finally:
+            self._lock.release()
+        return self.token != old
+
+    async def sign_out(self, fetch: Fetch) -> None:
+        """Try to revoke a session that this process got for a JWT, so that those of short commands do not pile up."""
+        if self._signed_in_pid == os.getpid():
+            self._signed_in_pid, headers = None, {"Authorization": f"Bearer {self.token}"}
+            with suppress(RaftfsError):
+                await fetch(
+                    Request("DELETE", "/v1/session", headers=headers, mutation=True, timeout_s=limits.SIGN_OUT_S_MAX)
+                )
+
+    def explain_rejection(self, error: RaftfsError) -> None:
+        """Say what to do about the Unauthorized error of a request for which no other token could be found."""
+        if self._options.jwt is None and self.token is not None:
+            error.detail = SESSION_ENDED
+
+    async def _load_stored_session(self, fetch: Fetch, timeout_s: float) -> None:
+        options = self._options
+        found = [one for one in stored_sessions.load_all() if one.applies_to(options.endpoints, options.cert)]
+        if found:  # the same URL may lead to another cluster by now, as with a forwarded port
+            cluster = await fetch_cluster_identity(fetch, options, timeout_s)
+            found = [one for one in found if one.cluster == cluster]
+        self.token, self._due_s = found[0].token if found else None, math.inf
+
+    async def _exchange_jwt(self, given: str, fetch: Fetch, timeout_s: float) -> None:
+        token, sent_s = make_token(), time.monotonic()
+        digest = digest_of(token)
+        assert digest is not None
+        body = build_model(SignInRequest, jwt=read_jwt(given), sha256=digest.hex())
+        try:
+            response = await fetch(json_request("POST", "/v1/session", body, timeout_s))
+        except UnknownOutcome as error:  # the caller would take it for the outcome of its own request
+            raise Unavailable(f"the sign-in with the JWT did not finish: {error.detail}") from None
+        entry = parse_model(TokenEntry, response, self._options.endpoints[0])
+        lifetime_s = math.inf if entry.expires_ms is None else (entry.expires_ms - entry.created_ms) / 1000
+        self.token, self._due_s, self._signed_in_pid = token, sent_s + lifetime_s / 2, os.getpid()

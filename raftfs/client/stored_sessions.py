@@ -1,0 +1,81 @@
+"""The sessions that ``raftfs login`` stores in the user's configuration directory, one file for each cluster.
+
+A session is used only with the URLs at which its owner signed in, and only while the same cluster responds there.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+from collections.abc import Iterable
+from pathlib import Path
+from typing import NamedTuple
+
+from raftfs.disk import portability
+from raftfs.disk.private_files import open_private
+from raftfs.errors import ConfigError
+from raftfs.net.tokens import digest_of
+
+
+class StoredSession(NamedTuple):
+    """``cluster`` is the cluster's identity, and ``cert`` the client certificate that was used to sign in, if any."""
+
+    cluster: str
+    endpoints: list[str]
+    cert: str | None
+    token: str
+
+    def __repr__(self) -> str:
+        return f"<StoredSession for {', '.join(self.endpoints)}>"
+
+    def applies_to(self, endpoints: Iterable[str], cert: str | None) -> bool:
+        """A token overrides a certificate, so a client with another certificate must not send the session."""
+        return set(endpoints) <= set(self.endpoints) and cert in (None, self.cert)
+
+
+def load_all() -> list[StoredSession]:
+    """Return the stored sessions, without those that are unreadable or corrupt."""
+    try:
+        files = sorted(_directory().glob("*.json"))
+    except (OSError, RuntimeError):  # RuntimeError: the user has no home directory
+        return []
+    return [session for file in files if (session := _load(file)) is not None]
+
+
+def save(session: StoredSession) -> None:
+    """Store a session in place of the cluster's earlier one. Raises ConfigError."""
+    try:
+        file = _file(session.cluster)
+        file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        temporary = file.with_suffix(f".{os.getpid()}")
+        try:
+            with open_private(temporary, "wb") as stream:
+                stream.write(json.dumps(session._asdict()).encode())
+            temporary.replace(file)
+        finally:
+            temporary.unlink(missing_ok=True)
+    except (OSError, RuntimeError) as error:
+        raise ConfigError(f"cannot save the session: {error}; set XDG_CONFIG_HOME to a writable directory") from error
+
+
+def delete(session: StoredSession) -> None:
+    _file(session.cluster).unlink(missing_ok=True)
+
+
+def _directory() -> Path:
+    return portability.config_directory() / "raftfs" / "sessions"
+
+
+def _file(cluster: str) -> Path:
+    return _directory() / f"{hashlib.sha256(cluster.encode()).hexdigest()[:32]}.json"  # a server chose the identity
+
+
+def _load(file: Path) -> StoredSession | None:
+    try:
+        fields = json.loads(file.read_bytes())
+        session = StoredSession(*(fields[name] for name in StoredSession._fields))
+        is_valid = all(isinstance(text, str) for text in (session.cluster, *session.endpoints))
+        return session if is_valid and digest_of(session.token) else None
+    except (OSError, LookupError, TypeError, ValueError):
+        return None
