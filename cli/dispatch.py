@@ -63,6 +63,13 @@ _COMMANDS_BY_HEADING: Final = {
         "recover": "commands.admin.recover.recover",
         "bench": "commands.admin.bench.bench",
     },
+    "Single sign-on": {
+        "login": "commands.admin.login.login",
+        "logout": "commands.admin.login.logout",
+        "whoami": "commands.admin.tokens.whoami",
+        "key": "commands.admin.personal_keys.app",
+        "binding": "commands.admin.bindings.app",
+    },
     "Other interfaces": {
         "mount": "commands.servers.mount.mount",
         "shell": "dispatch.shell",

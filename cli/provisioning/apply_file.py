@@ -180,15 +180,31 @@ class KeySpec(ConfigModel):
             raise ConfigError(f"key {self.id}: {self.secret_file or self.secret_env}: {CHOSEN_S3_SECRET_RULE}")
 
 
+class BindingSpec(ConfigModel):
+    name: str
+    provider: str = Field(min_length=1)
+    claim: str = Field(min_length=1)
+    value: str = Field(min_length=1)
+    grants: list[Annotated[str, AfterValidator(_normalize_grant)]] = Field(
+        min_length=1, max_length=limits.TOKEN_GRANTS_MAX
+    )
+
+    def _check(self) -> None:
+        if not KEY_ID.fullmatch(self.name):
+            raise ValueError(f"name {KEY_ID_RULE}")
+
+
 class ApplyFile(ConfigModel):
     settings: Annotated[SettingsPatch, BeforeValidator(_parse_settings)] = Field(default_factory=SettingsPatch)
     default_cors: CorsRequest | None = None
     directories: list[DirectorySpec] = Field(default_factory=list)
     keys: list[KeySpec] = Field(default_factory=list)
+    bindings: list[BindingSpec] = Field(default_factory=list)
 
     def _check(self) -> None:
         _require_unique("the directory", (directory.path for directory in self.directories))
         _require_unique("the key", (key.id for key in self.keys))
+        _require_unique("the binding", (binding.name for binding in self.bindings))
         for outer, inner in permutations([one.path for one in self.directories if one.object_lock], 2):
             if paths.is_inside(inner, outer):
                 raise ValueError(f"object_lock of {outer} also applies to {inner}: remove it there")

@@ -15,7 +15,7 @@ from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.models import Entry
 from raftfs.s3 import bucket_settings, cors
-from raftfs_cli.provisioning.apply_file import ApplyFile, DirectorySpec, KeySpec
+from raftfs_cli.provisioning.apply_file import ApplyFile, BindingSpec, DirectorySpec, KeySpec
 
 TEMPORARY_ERRORS: Final = (errors.Unavailable, errors.DeadlineExceeded, errors.UnknownOutcome, errors.UpgradeUnfinished)
 """A new cluster reports UpgradeUnfinished until it has switched to the current data format."""
@@ -26,7 +26,7 @@ _RETRY_S: Final = 0.5
 
 @dataclass(frozen=True)
 class Change:
-    """A change that was made, or would be in a dry run. ``target`` is "cluster", a path, or "key ID"."""
+    """A change that was made, or would be in a dry run. ``target``: "cluster", a path, "key ID" or "binding NAME"."""
 
     target: str
     action: str
@@ -56,7 +56,7 @@ class Reconciler:
                         raise
 
     def _steps(self, file: ApplyFile) -> Iterator[tuple[str, Callable[[], Awaitable[None]]]]:
-        """Keys come last, so that an application cannot write before its directories are protected."""
+        """Keys and bindings come last, so that nobody can write before the directories are protected."""
         yield "cluster", self._await_quorum
         yield "cluster", partial(self._apply_settings, file)
         yield "cluster", partial(self._apply_default_cors, file)
@@ -67,6 +67,7 @@ class Reconciler:
         for directory in sorted(file.directories, key=lambda one: one.path):
             yield from ((directory.path, partial(step, directory)) for step in steps)
         yield from ((f"key {key.id}", partial(self._apply_key, key)) for key in file.keys)
+        yield from ((f"binding {one.name}", partial(self._apply_binding, one)) for one in file.bindings)
 
     async def _change(self, action: str, write: Callable[[], Awaitable[object]]) -> None:
         if not self._dry_run:
@@ -203,3 +204,13 @@ class Reconciler:
             requests_per_s=spec.requests_per_s,
         )  # fmt: skip
         await self._change(action, write)
+
+    async def _apply_binding(self, spec: BindingSpec) -> None:
+        found = next((one for one in await self._client.binding_list() if one.name == spec.name), None)
+        match = spec.provider, spec.claim, spec.value
+        if found is not None:
+            grants = {f"{grant.role}:{grant.prefix}" for grant in found.grants}
+            if (found.provider, found.claim, found.value) == match and grants == set(spec.grants):
+                return
+        action = "create" if found is None else "change, and revoke its sessions and personal keys"
+        await self._change(action, partial(self._client.binding_set, spec.name, *match, spec.grants))

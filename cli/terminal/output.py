@@ -257,6 +257,7 @@ def _detail_with_option_names(error: RaftfsError) -> str:
 
 _OPTION_BY_FIELD: Final = {
     "cluster": {"copies": "--copies"},
+    "key": {"expires_s": "--expires"},
     "quota": {"files_max": "--files", "bytes_max": "--bytes"},
     "share": {"expires_s": "--for", "password": "--password"},
     "snapshot": {"revision": "--revision", "expires_s": "--expires"},
@@ -270,6 +271,8 @@ def _error_hint_key(error: RaftfsError) -> str:
     """Return the key into ``_HINTS``: the error's code, or a more specific key if the code is ambiguous."""
     if error.code == "unavailable" and f"cannot reach {ENDPOINT_DEFAULT}:" in error.detail:
         return "no_answer_here"
+    if error.code == "unauthorized" and "raftfs login" in error.detail:
+        return "session_ended"  # needs no hint
     if error.code == "is_a_directory" and error.outcome == "not_applied" and _command_name != "rm":
         return "replaces_no_directory"
     return error.code
@@ -292,7 +295,8 @@ _HINTS = {
     "append local_error": "the first argument is the local file to append, the second is the path in the store",
     "unavailable": "check the members with `raftfs cluster status`, or set another --endpoint or RAFTFS_ENDPOINTS",
     "no_answer_here": f"{DEV_UP_HINT}; to use another cluster, set --endpoint or RAFTFS_ENDPOINTS",
-    "unauthorized": "pass an access token with --token or RAFTFS_TOKEN",
+    "unauthorized": "run `raftfs login`, or pass an access token with --token or RAFTFS_TOKEN",
+    "no_binding": "ask an administrator to run `raftfs binding create`",
     "not_trusted": "pass the servers' CA with --ca or RAFTFS_CA, and your client certificate with --cert and --key",
     "replaces_no_directory": "a file cannot replace a directory: specify a path inside it",
     "put is_a_directory": "use -r to copy directories",

@@ -19,7 +19,7 @@ EQUIVALENT_COMMANDS: Final = {
     "link": ("share",), "publish": ("share --public",), "unshare": ("share --revoke",),
     "search": ("find",), "restore": ("undelete", "backup restore"), "versions": ("history",),
     "start": ("dev up",), "up": ("dev up",), "run": ("dev up",), "stop": ("dev down",), "down": ("dev down",),
-    "whoami": ("token whoami",), "check": ("doctor",), "health": ("doctor",), "version": ("--version",),
+    "signin": ("login",), "check": ("doctor",), "health": ("doctor",), "version": ("--version",),
 }  # fmt: skip
 
 

@@ -26,8 +26,8 @@ def apply(
     """Set up buckets, keys and settings from a file.
 
     The file describes directories with their versioning, quotas, lifecycle rules, object lock, CORS and public access;
-    S3 keys; and cluster settings. The command changes only what differs, and removes nothing that the file does not
-    mention, so it is safe to repeat.
+    S3 keys; bindings; and cluster settings. The command changes only what differs, and removes nothing that the file
+    does not mention, so it is safe to repeat.
     """
     from raftfs_cli.provisioning.apply_file import load_apply_file
     from raftfs_cli.provisioning.reconciler import Change, Reconciler

@@ -19,6 +19,7 @@ from raftfs_cli.terminal import output
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
     from raftfs.models import ShareEntry, TokenEntry, Whoami
+    from raftfs.models.sign_in import Binding
 
 _SHARES_SHOWN_MAX: Final = 20
 
@@ -87,7 +88,7 @@ def create(
         raise typer.BadParameter("cannot be combined with --s3 or --replace", param_hint="--certificate")
     if secret_env is not None and (not s3 or file is not None):
         raise typer.BadParameter("requires --s3, and cannot be combined with --file", param_hint="--secret-env")
-    expires_s = _parse_expiry(expires)
+    expires_s = parse_expiry(expires)
     given = _read_s3_secret(file, secret_env) if s3 else None if file is None else _load_or_create_token(file)[0]
 
     async def work(client: AsyncClient) -> tuple[str | None, bool]:
@@ -113,7 +114,7 @@ def create(
 @app.command("list")
 @connection.with_client_options
 def list_tokens() -> None:
-    """List the tokens and certificates that you have permission to revoke."""
+    """List the tokens, certificates, sessions and personal keys that you have permission to revoke."""
 
     async def work(client: AsyncClient) -> tuple[list[TokenEntry], bool]:
         return await client.token_list(), await _has_access_control(client)
@@ -122,15 +123,17 @@ def list_tokens() -> None:
     rows = [
         (
             one.name,
-            one.type,
-            _grants_text(one),
+            (one.kind or one.type).replace("_", " "),
+            grants_text(one),
             output.utc_date(one.created_ms),
             output.utc_date(one.expires_ms),
             one.requests_per_s or "unlimited",
+            person_text(one),
         )
         for one in found
     ]
-    headings = ("NAME", "TYPE", "PERMISSIONS", "CREATED", "EXPIRES", "REQUESTS/S")
+    person_heading = "PERSON" if any(one.person for one in found) else ""
+    headings = ("NAME", "TYPE", "PERMISSIONS", "CREATED", "EXPIRES", "REQUESTS/S", person_heading)
     output.result(found, *output.align_columns([headings, *rows], right=[5]))
     _warn_if_auth_disabled(has_auth)
 
@@ -138,7 +141,13 @@ def list_tokens() -> None:
 @app.command()
 @connection.with_client_options
 def revoke(
-    names: Annotated[list[str], typer.Argument(metavar="NAME...", help="Names as in `raftfs token list`.")],
+    names: Annotated[
+        list[str] | None, typer.Argument(metavar="[NAME...]", help="Names as in `raftfs token list`.")
+    ] = None,
+    person: Annotated[
+        str | None,
+        typer.Option(metavar="PROVIDER:SUB", help="Instead, revoke all sessions and personal keys of this person."),
+    ] = None,
     shares: Annotated[
         bool | None,
         typer.Option(
@@ -151,6 +160,14 @@ def revoke(
 ) -> None:
     """Revoke tokens and certificates, effective from the next request. Use --shares if a token was stolen; it also
     works after the token has been revoked."""
+    if person is not None:
+        if names or shares is not None:
+            raise typer.BadParameter("cannot be combined with NAME, --shares or --keep-shares", param_hint="--person")
+        connection.run_with_client(lambda client: client.person_revoke(person))
+        output.result({"revoked_person": person}, f"{person}: all sessions and personal keys revoked")
+        return
+    if not names:
+        raise typer.BadParameter("specify the NAME of a token, or --person")
     should_prompt = shares is None and sys.stdin.isatty() and sys.stderr.isatty() and not output.is_json_mode()
     # Checked first, because the caller may revoke its own token.
     has_auth = connection.run_with_client(_has_access_control)
@@ -205,7 +222,11 @@ def _share_count_text(shares: list[ShareEntry]) -> str:
 def whoami() -> None:
     """Show your authenticated name and your permissions."""
     found = connection.run_with_client(lambda client: client.whoami())
-    output.result(found, f"{found.name or 'anonymous (access control is disabled)'}: {_grants_text(found)}")
+    name = person_text(found) or found.name or "anonymous (access control is disabled)"
+    lines = [f"{name}: {grants_text(found)}"]
+    if found.kind is not None:
+        lines.append(f"{found.kind.replace('_', ' ')} {found.name}, expires {output.local_time(found.expires_ms)}")
+    output.result(found, *lines)
 
 
 async def _has_access_control(client: AsyncClient) -> bool:
@@ -247,7 +268,7 @@ def _read_s3_secret(file: Path | None, variable: str | None) -> str | None:
     return None if file is None else read_secret_file(file)
 
 
-def _parse_expiry(text: str | None) -> float | None:
+def parse_expiry(text: str | None) -> float | None:
     if text is None:
         return None
     found = parse_duration(text)
@@ -256,5 +277,10 @@ def _parse_expiry(text: str | None) -> float | None:
     return found
 
 
-def _grants_text(principal: TokenEntry | Whoami) -> str:
+def person_text(principal: TokenEntry | Whoami) -> str:
+    """Return the owner of a session or personal key. The display name alone could pose as someone else."""
+    return f"{principal.display_name} ({principal.person})" if principal.display_name else principal.person or ""
+
+
+def grants_text(principal: TokenEntry | Whoami | Binding) -> str:
     return " ".join(f"{grant.role}:{grant.prefix}" for grant in principal.grants) or "cluster status only"

@@ -1,0 +1,79 @@
+"""``raftfs binding``: map the claims of identity providers to permissions."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from raftfs.errors import AlreadyExists
+from raftfs_cli.arguments import connection
+from raftfs_cli.commands.admin.tokens import grants_text
+from raftfs_cli.terminal import output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.models.sign_in import Binding
+
+app = typer.Typer(help="Grant permissions to the groups, people and workloads of identity providers.")
+
+
+@app.command()
+@connection.with_client_options
+def create(
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the binding.")],
+    match: Annotated[
+        str,
+        typer.Argument(
+            metavar="PROVIDER:CLAIM=VALUE",
+            help="Whom it applies to, such as company:groups=staff. The claim must equal VALUE, or be a list that "
+            "contains it.",
+        ),
+    ],
+    grants: Annotated[
+        list[str],
+        typer.Argument(metavar="ROLE:PATH...", help="Permissions: the role reader, writer or admin on PATH."),
+    ],
+    replace: Annotated[
+        bool,
+        typer.Option(
+            "--replace",
+            help="If NAME exists, change it. This revokes the sessions and personal keys that depend on it.",
+        ),
+    ] = False,
+) -> None:
+    """Create a binding. It applies from each person's next sign-in."""
+    parts = re.fullmatch(r"([^:=]+):([^=]+)=(.+)", match)
+    if parts is None:
+        raise typer.BadParameter(f"{match!r} is not PROVIDER:CLAIM=VALUE, such as company:groups=staff")
+    provider, claim, value = parts.groups()
+
+    async def work(client: AsyncClient) -> Binding:
+        if not replace and any(one.name == name for one in await client.binding_list()):
+            raise AlreadyExists(f"the binding {name} exists: use --replace to change it", outcome="not_applied")
+        return await client.binding_set(name, provider, claim, value, grants)
+
+    found = connection.run_with_client(work)
+    output.result(found, f"{name}: {_match_text(found)} gets {grants_text(found)}")
+
+
+@app.command("list")
+@connection.with_client_options
+def list_bindings() -> None:
+    """List the bindings that you have permission to change."""
+    found = connection.run_with_client(lambda client: client.binding_list())
+    rows = [(one.name, _match_text(one), grants_text(one)) for one in found]
+    output.result(found, *output.align_columns([("NAME", "MATCH", "PERMISSIONS"), *rows]))
+
+
+@app.command()
+@connection.with_client_options
+def delete(name: Annotated[str, typer.Argument(metavar="NAME", help="Name as in `raftfs binding list`.")]) -> None:
+    """Delete a binding, and revoke the sessions and personal keys that depend on it."""
+    connection.run_with_client(lambda client: client.binding_delete(name))
+    output.result({"deleted": name}, f"{name}: deleted")
+
+
+def _match_text(binding: Binding) -> str:
+    return f"{binding.provider}:{binding.claim}={binding.value}"
