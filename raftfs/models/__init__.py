@@ -88,6 +88,14 @@ class Author(_Response):
     provider: str | None = None
     subject: str | None = None
 
+    @property
+    def id(self) -> str:
+        """A string that identifies the author: a token's name (which has no colon), ``person:PROVIDER:SUBJECT``, or
+        ``TYPE:NAME``."""
+        if self.type == "person":
+            return f"person:{self.provider}:{self.subject}"
+        return self.name if self.type == "token" else f"{self.type}:{self.name}"
+
     def __str__(self) -> str:
         """Return a label for people. Only that of a token has no space, so a token cannot pose as anything else."""
         if self.type == "person":
@@ -104,8 +112,8 @@ class Entry(_Response):
       Metadata changes do not affect them.
     - ``object_lock``: the version's retention and legal hold, if it has any. It is reported for a single file and in
       its history, but not in directory listings or in the response to a write.
-    - ``author``: who made its last change. It is reported for a single entry, in its history and in an export, but not
-      in the response to a write, and only to callers with read permission (not through a share).
+    - ``author``: who made its last change. It is reported in a history and in an export; for a single entry and in a
+      listing only on request; and never through a share.
     """
 
     path: str

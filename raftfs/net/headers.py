@@ -15,4 +15,7 @@ OBJECT_LOCK_HEADERS: Final = {
 }  # fmt: skip
 """Headers for the fields of an entry's ``object_lock``. A version that has one always has the last header."""
 
+WANTS_AUTHORS: Final = "Raftfs-Authors"  # not a query parameter, which a node of an older release would reject
+AUTHOR: Final = "Raftfs-Author"
+
 TRANSFERRING: Final = "Raftfs-Transferring"  # set by /readyz while requests wait for chunk transfers

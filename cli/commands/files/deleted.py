@@ -13,8 +13,6 @@ if TYPE_CHECKING:
     from raftfs.client import AsyncClient
     from raftfs.models import Version
 
-_HEADINGS = ("DELETED", "SIZE", "REVISION", "PATH")
-
 
 def print_deleted_entries(path: str, glob: str | None, *, human: bool, null: bool) -> None:
     async def show(client: AsyncClient) -> None:
@@ -28,7 +26,9 @@ def print_deleted_entries(path: str, glob: str | None, *, human: bool, null: boo
             elif null:
                 output.print_nul_terminated(one.path for one in found)
             elif found:
-                output.print_lines(*_deleted_table_lines(found, human=human)[not is_first :])
+                if is_first:  # the other pages need the same columns
+                    has_authors = any(one.ended_by for one in found)
+                output.print_lines(*_deleted_table_lines(found, human=human, has_authors=has_authors)[not is_first :])
                 is_first = False
             if before is None:
                 break
@@ -40,14 +40,15 @@ def print_deleted_entries(path: str, glob: str | None, *, human: bool, null: boo
     connection.run_with_client(show)
 
 
-def _deleted_table_lines(found: list[Version], *, human: bool) -> list[str]:
+def _deleted_table_lines(found: list[Version], *, human: bool, has_authors: bool) -> list[str]:
     rows = [
         (
             output.local_time(one.ended_ms),
             "-" if one.type == "directory" else output.human_bytes(one.size) if human else one.size,
             one.at,
+            *[one.ended_by or "-"] * has_authors,
             one.path + "/" * (one.type == "directory"),
         )
         for one in found
     ]
-    return output.format_table(_HEADINGS, rows, right=[1, 2])
+    return output.format_table(("DELETED", "SIZE", "REVISION", *["BY"] * has_authors, "PATH"), rows, right=[1, 2])

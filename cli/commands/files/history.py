@@ -95,21 +95,28 @@ def _delete_version_permanently(path: str, revision: int, *, as_replicator: bool
 
 
 def _format_versions(versions: list[Version]) -> list[str]:
-    heads = ("REVISION", "SIZE", "MODIFIED", "UNTIL", *(["LOCK"] if any(one.object_lock for one in versions) else []))
-    rows = [
-        (
-            one.at, one.size, output.format_local_time_or_dash(one.modified_ms), _version_end_text(one),
-            describe_lock(one.object_lock),
-        )[: len(heads)]
-        for one in versions
-    ]  # fmt: skip
-    return output.format_table(heads, rows, right=[0, 1])
+    columns: dict[str, list[object]] = {
+        "REVISION": [one.at for one in versions],
+        "SIZE": [one.size for one in versions],
+        "MODIFIED": [output.format_local_time_or_dash(one.modified_ms) for one in versions],
+    }
+    if any(one.author or one.moved_by for one in versions):
+        columns["AUTHOR"] = [*map(_version_author_text, versions)]
+    columns["UNTIL"] = [*map(_version_end_text, versions)]
+    if any(one.object_lock for one in versions):
+        columns["LOCK"] = [describe_lock(one.object_lock) for one in versions]
+    return output.format_table([*columns], [*zip(*columns.values(), strict=True)], right=[0, 1])
+
+
+def _version_author_text(version: Version) -> str:
+    return f"{version.author or '-'}" + (f", moved here by {version.moved_by}" if version.moved_by else "")
 
 
 def _version_end_text(version: Version) -> str:
     if version.ended_ms is None:
         return "now"
-    return f"{output.local_time(version.ended_ms)} {'deleted' if version.removed else 'replaced'}"
+    by = f" by {version.ended_by}" if version.removed and version.ended_by else ""
+    return f"{output.local_time(version.ended_ms)} {'deleted' if version.removed else 'replaced'}{by}"
 
 
 @connection.with_client_options

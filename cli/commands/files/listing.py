@@ -207,7 +207,7 @@ def _reversed_with_is_last(siblings: list[Entry]) -> list[tuple[Entry, bool]]:
 @connection.with_read_options
 def stat(path: Annotated[str, store_paths.path_argument(help="A file or directory.")]) -> None:
     """Show the details of a file or directory, with its metadata."""
-    entry = connection.run_with_client(lambda client: client.stat(path, **connection.read_option_kwargs()))
+    entry = connection.run_with_client(lambda client: client.stat(path, author=True, **connection.read_option_kwargs()))
     rows: list[tuple[str, object]] = [
         ("path", entry.path),
         ("type", entry.type),
@@ -216,6 +216,8 @@ def stat(path: Annotated[str, store_paths.path_argument(help="A file or director
         ("created", output.format_local_time_or_dash(entry.created_ms)),
         ("modified", output.format_local_time_or_dash(entry.modified_ms)),
     ]
+    if entry.author:
+        rows.append(("author", entry.author))
     if entry.content_type:
         rows.append(("content type", entry.content_type))
     if entry.object_lock:

@@ -61,9 +61,9 @@ def watch(
     replaced.
 
     With --exec, the command receives the change in the environment variables RAFTFS_PATH, RAFTFS_CHANGE (created,
-    modified, removed, renamed ...), RAFTFS_TYPE, RAFTFS_FROM and RAFTFS_REVISION. Running the same `raftfs watch`
-    command again resumes where it stopped. A failed command is retried with backoff while later changes are processed,
-    and an interrupted command is run again.
+    modified, removed, renamed ...), RAFTFS_TYPE, RAFTFS_FROM, RAFTFS_REVISION and RAFTFS_AUTHOR (a token's name, or
+    person:PROVIDER:SUBJECT). Running the same `raftfs watch` command again resumes where it stopped. A failed command
+    is retried with backoff while later changes are processed, and an interrupted command is run again.
 
     With --post, events are delivered in order, and each is retried until it gets a 2xx response. Delivery also resumes
     after a restart.
@@ -136,8 +136,9 @@ async def _print_events(client: AsyncClient, path: str, since: int | None, count
 
 def _change_line(event: WatchEvent, change: Change) -> str:
     source_note = "" if change.source is None else f" from {change.source}"
+    by = [f"by {change.author}"] if change.author else []
     shown: tuple[Any, ...] = (f"r{event.revision}", output.local_time(event.time_ms), change.change)
-    return "  ".join((*shown, f"{change.path}{'/' if change.type == 'directory' else ''}{source_note}"))
+    return "  ".join((*shown, f"{change.path}{'/' if change.type == 'directory' else ''}{source_note}", *by))
 
 
 async def _consume_events(

@@ -34,14 +34,15 @@ class SettledFileFinder:
         if event.revision > self._settled_revision:
             self._settled_revision = (await self._client.bookmark(event.bookmark)).revision
             await asyncio.sleep(self._settle_s)
+        author = _author_id(change)
         with suppress(NotFound, NotADirectory):
             entry = await self._client.stat(change.path)
             if change.type != "file" and entry.type == "directory":
                 async for below in self._client.list(change.path, recursive=True):
                     if below.type == "file" and below.size and below.contents_revision <= event.revision:
-                        yield ExecJob(event.revision, change.change, below.path, "file")
+                        yield ExecJob(event.revision, change.change, below.path, "file", "", author)
             elif entry.size and entry.contents_revision <= (change.revision or event.revision) <= entry.revision:
-                yield ExecJob(event.revision, change.change, change.path, "file", change.source or "")
+                yield ExecJob(event.revision, change.change, change.path, "file", change.source or "", author)
 
 
 class WatchCommandRunner:
@@ -59,9 +60,8 @@ class WatchCommandRunner:
         for number in range(self._position.handled_change_count(event), len(event.changes)):
             change = event.changes[number]
             if self._settled_finder is None:
-                await self._run_new_job(
-                    ExecJob(event.revision, change.change, change.path, change.type or "", change.source or "")
-                )
+                details = change.type or "", change.source or "", _author_id(change)
+                await self._run_new_job(ExecJob(event.revision, change.change, change.path, *details))
             else:
                 async for job in self._settled_finder.jobs_for_settled_files(event, change):
                     await self._run_new_job(job)
@@ -110,6 +110,10 @@ class WatchCommandRunner:
             retries.remove(failure)
 
 
+def _author_id(change: Change) -> str:
+    return "" if change.author is None else change.author.id
+
+
 async def _run_shell_command(command: str, job: ExecJob) -> int:
     """Run the command and return its exit code. On cancellation, send SIGTERM to the command and wait for it."""
     variables = {
@@ -118,6 +122,7 @@ async def _run_shell_command(command: str, job: ExecJob) -> int:
         "RAFTFS_TYPE": job.type,
         "RAFTFS_FROM": job.source,
         "RAFTFS_REVISION": str(job.revision),
+        "RAFTFS_AUTHOR": job.author,
     }
     process = await asyncio.create_subprocess_shell(command, env={**os.environ, **variables})
     try:

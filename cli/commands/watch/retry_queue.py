@@ -27,6 +27,7 @@ class ExecJob(msgspec.Struct, frozen=True):
     path: str
     type: str = ""
     source: str = ""
+    author: str = ""
 
     def __str__(self) -> str:
         return f"{self.path} ({self.change}, r{self.revision})"

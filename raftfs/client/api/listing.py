@@ -19,6 +19,7 @@ from raftfs.client.signatures import flatten_batches
 from raftfs.client.time_parsing import Moment, to_past_datetime
 from raftfs.errors import InvalidPath, InvalidRequest, IsADirectory, NotADirectory, NotFound
 from raftfs.models import Consistency, Entry, EntryList, EntryType, ExportPage
+from raftfs.net.headers import WANTS_AUTHORS
 from raftfs.outgoing.sessions import NodeResponse, response_url
 from raftfs.paths import StorePath
 
@@ -63,9 +64,11 @@ class ListingMixin(BaseClientMixin):
         max_staleness: float | None = None,
         revision: int | None = None,
         at: Moment | None = None,
+        author: bool = False,
         timeout: float | None = None,
     ) -> Entry:
-        """Return the entry for a path: its type, size in bytes, revision, timestamps and metadata. Raises NotFound."""
+        """Return the entry for a path: its type, size in bytes, revision, timestamps and metadata. With ``author``, the
+        entry also says who made its last change, if that is known. Raises NotFound."""
         revision = await self._resolve_revision(revision, at, timeout)
         query = encoding.read_query_params(consistency, max_staleness, revision)
         normal = paths.normalize(path)
@@ -75,8 +78,9 @@ class ListingMixin(BaseClientMixin):
 
         async with enforce_call_timeout(timeout):
             return await self._send_head(
-                normal, consume, is_directory=normal == paths.ROOT, query=query, timeout=timeout
-            )
+                normal, consume, is_directory=normal == paths.ROOT, query=query, timeout=timeout,
+                headers={WANTS_AUTHORS: "true"} if author else None,
+            )  # fmt: skip
 
     async def _send_head(
         self,
@@ -85,13 +89,14 @@ class ListingMixin(BaseClientMixin):
         *,
         is_directory: bool,
         query: Mapping[str, str] | None = None,
+        headers: Mapping[str, str] | None = None,
         timeout: float | None = None,
     ) -> T:
         """Send a HEAD request for a path. ``is_directory`` is a guess; if it is wrong, retry with the other type."""
         while True:
             target = encoding.directory_url_path(path) if is_directory else encoding.file_url_path(path)
             try:
-                request = Request("HEAD", target, query=query or {}, timeout_s=timeout)
+                request = Request("HEAD", target, query=query or {}, headers=headers or {}, timeout_s=timeout)
                 return await self._transport.send(request, consume)
             except IsADirectory:
                 is_directory = True

@@ -10,7 +10,7 @@ from typing import Final, Literal, NamedTuple
 
 from raftfs import errors
 from raftfs.client import AsyncClient
-from raftfs.models import Entry, WatchEvent
+from raftfs.models import Author, Entry, WatchEvent
 from raftfs.s3.protocol import attributes
 
 _SUBTREE_CHANGES: Final = ("removed", "renamed", "copied", "restored")
@@ -23,6 +23,7 @@ class ChangedPath(NamedTuple):
     path: str
     kind: Literal["file", "gone", "fleeting", "folder", "tree"]
     size: int = 0
+    author: Author | None = None
 
 
 class ObjectChange(NamedTuple):
@@ -42,20 +43,21 @@ def changed_paths(event: WatchEvent) -> list[ChangedPath]:
     """Return the sorted, non-overlapping paths that an event changed. Only a transaction's net effect counts."""
     found, existed = dict[str, ChangedPath](), dict[str, bool]()
     for change in event.changes:
+        author = change.author
         vacated = change.source if change.change == "renamed" else change.path if change.change == "removed" else None
         if change.type == "directory":
             if change.change in _SUBTREE_CHANGES:
-                found |= {
-                    f"{path}/": ChangedPath(f"{path}/", "tree") for path in (change.path, vacated) if path is not None
-                }
+                for path in filter(None, (change.path, vacated)):
+                    found[f"{path}/"] = ChangedPath(f"{path}/", "tree", 0, author)
             elif change.change == "metadata":
-                found.setdefault(f"{change.path}/", ChangedPath(f"{change.path}/", "folder"))
+                found.setdefault(f"{change.path}/", ChangedPath(f"{change.path}/", "folder", 0, author))
         elif change.change != "metadata":
             if vacated is not None:
-                found[vacated] = ChangedPath(vacated, "gone" if existed.setdefault(vacated, True) else "fleeting")
+                is_gone = existed.setdefault(vacated, True)
+                found[vacated] = ChangedPath(vacated, "gone" if is_gone else "fleeting", 0, author)
             if change.change != "removed":
                 existed.setdefault(change.path, change.replaced or change.change == "modified")
-                found[change.path] = ChangedPath(change.path, "file", change.size or 0)
+                found[change.path] = ChangedPath(change.path, "file", change.size or 0, author)
     result = list[ChangedPath]()
     for path in sorted(found, key=sort_key):
         if not (result and result[-1].kind == "tree" and path.startswith(result[-1].path)):

@@ -140,9 +140,10 @@ class WebhookMessageBuilder:
         else:
             kind, fields = rules.DELETE_EVENT, {}
         fields = {"key": quote_plus(key, safe="/"), **fields, "sequencer": f"{event.revision:016X}"}
+        principal = OWNER_ID if changed.author is None else changed.author.id
         return [
             WebhookMessage(self._message_id(position.cluster, event, change, rule),
-                self._encode_s3_event_json(event, kind, rule, name, fields))
+                self._encode_s3_event_json(event, kind, rule, name, fields, principal))
             for rule in matching if rule.matches_event(kind)
         ]  # fmt: skip
 
@@ -162,13 +163,15 @@ class WebhookMessageBuilder:
         return f"{cluster}-r{event.revision}-{digest[:32]}"
 
     def _encode_s3_event_json(
-        self, event: WatchEvent, kind: str, rule: NotificationRule, bucket: str, fields: dict[str, str | int]
-    ) -> bytes:
+        self, event: WatchEvent, kind: str, rule: NotificationRule, bucket: str, fields: dict[str, str | int],
+        principal: str,
+    ) -> bytes:  # fmt: skip
         record = {
             "eventVersion": "2.1", "eventSource": "aws:s3", "awsRegion": self._region,
             "eventTime": xml.format_time(xml.time_from_ms(event.time_ms)), "eventName": kind,
+            "userIdentity": {"principalId": principal},
             # A watch does not know the request behind a change, but parsers require these fields.
-            "userIdentity": {"principalId": OWNER_ID}, "requestParameters": {"sourceIPAddress": "0.0.0.0"},
+            "requestParameters": {"sourceIPAddress": "0.0.0.0"},
             "responseElements": {"x-amz-request-id": f"{event.revision:016X}", "x-amz-id-2": OWNER_ID},
             "s3": {
                 "s3SchemaVersion": "1.0", "configurationId": rule.id,

@@ -22,6 +22,7 @@ from raftfs.http import Request, Response, json_response
 from raftfs.limits import PAGE_ENTRIES_DEFAULT
 from raftfs.paths import normalize
 from raftfs.server.api.files.reading import json_read_response
+from raftfs.server.api.protocol.authors import VisibleAuthors
 from raftfs.server.api.protocol.entry_fields import entry_json
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.object_lock import object_lock_json
@@ -112,21 +113,23 @@ class HistoryRoutes(RouteGroup):
             )
             return page.entries, page.removals, page.before, page.after
 
-        locks: list[ObjectLock | None] = []
+        locks, authors = list[ObjectLock | None](), VisibleAuthors()
 
-        def read_with_locks(reader: Reader) -> tuple[list[PastVersion], list[Removal], int | None, str | None]:
+        def read_with_details(reader: Reader) -> tuple[list[PastVersion], list[Removal], int | None, str | None]:
             page = read_page(reader)
+            revisions = [revision for one in page[0] for revision in (one.stat.revision, one.since, one.until)]
+            authors.load(reader, revisions + [one.revision for one in page[1]])
             locks.extend(self.service.files.object_lock(reader, one.stat) for one in page[0])
             return page
 
         (found, ends, next_before, after_key), info = await self.service.files.query(
-            path, parse_read_options(request), read_with_locks
+            path, parse_read_options(request), read_with_details
         )
 
         def render() -> Response:
-            removals = [{"path": one.path, "revision": one.revision, "removed_ms": one.removed_ms} for one in ends]
+            removals = [_removal_json(one, authors) for one in ends]
             rest = {"next": next_before, "revision": info.revision, "after": after_key}
-            versions = list(map(_version_json, found, locks))
+            versions = [_version_json(one, lock, authors) for one, lock in zip(found, locks, strict=True)]
             return json_read_response({"versions": versions, **rest, "removals": removals}, info)
 
         return await asyncio.to_thread(render) if len(found) > PAGE_ENTRIES_DEFAULT else render()
@@ -211,9 +214,16 @@ def _check_snapshot_name(name: str) -> str:
     return name
 
 
-def _version_json(one: PastVersion, lock: ObjectLock | None) -> dict[str, Any]:
+def _version_json(one: PastVersion, lock: ObjectLock | None, authors: VisibleAuthors) -> dict[str, Any]:
+    moved_at = one.since if one.since > one.stat.revision else None
     span = {"since": one.since, "until": one.until, "ended_ms": one.ended_ms, "removed": one.removed, "at": one.at}
-    return {**entry_json(one.stat), **span} | ({} if lock is None else {"object_lock": object_lock_json(lock)})
+    by = authors.fields(one.stat.path, author=one.stat.revision, moved_by=moved_at, ended_by=one.until)
+    return {**entry_json(one.stat), **span, **by} | ({} if lock is None else {"object_lock": object_lock_json(lock)})
+
+
+def _removal_json(one: Removal, authors: VisibleAuthors) -> dict[str, Any]:
+    by = authors.fields(one.path, author=one.revision)
+    return {"path": one.path, "revision": one.revision, "removed_ms": one.removed_ms, **by}
 
 
 def _snapshot_json(one: Snapshot) -> dict[str, Any]:

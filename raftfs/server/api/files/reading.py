@@ -15,6 +15,13 @@ from raftfs.limits import FILE_BYTES_MAX, PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX
 from raftfs.net.file_parts import LocalPart
 from raftfs.paths import ROOT, normalize
 from raftfs.server import state
+from raftfs.server.api.protocol.authors import (
+    AUTHOR_HEADER,
+    WANTS_AUTHORS_HEADER,
+    VisibleAuthors,
+    author_headers,
+    wants_authors,
+)
 from raftfs.server.api.protocol.conditions import if_range_matches, should_send_content
 from raftfs.server.api.protocol.entry_fields import entry_json, stat_headers
 from raftfs.server.api.protocol.object_lock import OBJECT_LOCK_RESPONSE_HEADERS, object_lock_headers
@@ -97,25 +104,30 @@ class ReadRoutes(RouteGroup):
         "HEAD /v1/files/{path}",
         "Get the attributes and metadata of a file or directory.",
         query=(*READ_QUERY, PUBLIC, FORWARD),
-        headers=READ_CONDITIONS,
+        headers=(*READ_CONDITIONS, WANTS_AUTHORS_HEADER),
         responses={
-            200: ResponseSpec("The file or directory exists.", headers=_FILE_HEADERS),
+            200: ResponseSpec("The file or directory exists.", headers=(*_FILE_HEADERS, AUTHOR_HEADER)),
             304: ResponseSpec("The entry has not been modified.", headers=STAT_HEADERS),
         },
         raises=(*_LOOKUP_ERRORS, errors.PreconditionFailed),
     )
     async def head_file(self, request: Request) -> Response:
-        return head_response(*await self.service.files.stat(request.path, parse_read_options(request)), request)
+        stat, info = await self.service.files.stat(request.path, parse_read_options(request))
+        response = head_response(stat, info, request)
+        response.headers.update(author_headers(request, self.service.reader, stat))
+        return response
 
     @operation(
         "HEAD /v1/dirs/{path}", "Check whether a directory exists.", query=(*READ_QUERY, PUBLIC),
-        responses={200: ResponseSpec("The directory exists.", headers=STAT_HEADERS)}, raises=_LOOKUP_ERRORS,
+        headers=(WANTS_AUTHORS_HEADER,),
+        responses={200: ResponseSpec("The directory exists.", headers=(*STAT_HEADERS, AUTHOR_HEADER))},
+        raises=_LOOKUP_ERRORS,
     )  # fmt: skip
     async def head_directory(self, request: Request) -> Response:
         stat, info = await self.service.files.stat(request.path, parse_read_options(request))
         if not stat.is_directory:
             raise errors.NotADirectory(f"{stat.path} is a file, not a directory; use /v1/files to read it")
-        headers = _read_response_headers(stat, info)
+        headers = _read_response_headers(stat, info) | author_headers(request, self.service.reader, stat)
         if version := self.service.reader.run_query(lifecycle_version, stat.path):
             headers[header_names.LIFECYCLE_VERSION] = str(version)
         return Response(headers=headers)
@@ -146,6 +158,7 @@ class ReadRoutes(RouteGroup):
                 int_schema(),
             ),
         ),
+        headers=(WANTS_AUTHORS_HEADER,),
         responses={200: ResponseSpec("One page of entries.", models.EntryList, READ_HEADERS)},
         raises=_LOOKUP_ERRORS,
     )
@@ -156,9 +169,11 @@ class ReadRoutes(RouteGroup):
             None if tops else path, read, _build_listing_reader(path, query, read.revision, tops),
             cursor=None if is_share_visitor() else query.get("cursor"), prefix=query.get("prefix") or "",
         )  # fmt: skip
+        authors = VisibleAuthors(is_wanted=wants_authors(request))
+        authors.load(self.service.reader, (one.revision for one in page.entries))
         if len(page.entries) > PAGE_ENTRIES_DEFAULT:  # encode large pages in a thread to keep the loop responsive
-            return await asyncio.to_thread(_listing_response, page, info)
-        return _listing_response(page, info)
+            return await asyncio.to_thread(_listing_response, page, info, authors)
+        return _listing_response(page, info, authors)
 
     @operation(
         "GET /v1/uploads", "List incomplete uploads.", text="Requires the `writer` role on `path`.", query=(
@@ -196,7 +211,7 @@ class ReadRoutes(RouteGroup):
             query.get("path") or ROOT, parse_read_options(request), limit=query.get("limit"),
             cursor=query.get("cursor"), since=query.get("data_since"),
         )  # fmt: skip
-        return await asyncio.to_thread(_export_response, page, info)
+        return await self._respond_with_export(page, info)
 
     @operation(
         "GET /v1/export/written",
@@ -220,7 +235,12 @@ class ReadRoutes(RouteGroup):
             lambda reader: reader.export_changed_small_files(path, since,
                 reader.revision() if until is None else until),
         )  # fmt: skip
-        return await asyncio.to_thread(_export_response, page, info)
+        return await self._respond_with_export(page, info)
+
+    async def _respond_with_export(self, page: state.ExportPage, info: ReadInfo) -> Response:
+        authors = VisibleAuthors()
+        authors.load(self.service.reader, (one.stat.revision for one in page.entries))
+        return await asyncio.to_thread(_export_response, page, info, authors)
 
 
 def may_exceed_frame(request: Request) -> bool:
@@ -330,16 +350,16 @@ def json_read_response(value: object, info: ReadInfo) -> Response:
     return response
 
 
-def _listing_response(page: Page, info: ReadInfo) -> Response:
-    return json_read_response(
-        {"entries": list(map(entry_json, page.entries)), "next": page.next, "revision": page.revision}, info
-    )
+def _listing_response(page: Page, info: ReadInfo, authors: VisibleAuthors) -> Response:
+    entries = list(map(entry_json, page.entries))
+    authors.add_to_entries(entries)
+    return json_read_response({"entries": entries, "next": page.next, "revision": page.revision}, info)
 
 
-def _export_response(page: state.ExportPage, info: ReadInfo) -> Response:
-    return json_read_response(
-        {"entries": list(map(_exported_entry_json, page.entries)), "next": page.next, "revision": page.revision}, info
-    )
+def _export_response(page: state.ExportPage, info: ReadInfo, authors: VisibleAuthors) -> Response:
+    entries = list(map(_exported_entry_json, page.entries))
+    authors.add_to_entries(entries)
+    return json_read_response({"entries": entries, "next": page.next, "revision": page.revision}, info)
 
 
 def _exported_entry_json(one: state.ExportedEntry) -> dict[str, Any]:

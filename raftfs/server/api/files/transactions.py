@@ -133,7 +133,8 @@ def _parse_transaction(
         raise type(error)(f"{where}: {error.detail}") from None
     marker = None if body.marker is None else parse_marker_change(body.marker)
     authors = [
-        one and state.Author(one.type, one.name, one.provider or "", one.subject or "") for one in body.authors or ()
+        None if one is None else state.Author(one.type, one.name, one.provider or "", one.subject or "")
+        for one in body.authors or ()
     ]
     return state.Transaction(conditions, operations, marker, authors), uploads, composed
 

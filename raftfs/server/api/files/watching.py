@@ -13,6 +13,7 @@ from raftfs.errors import Diverged, InvalidRequest, Overloaded, Pruned
 from raftfs.http import Request, Response, header_names, json_response
 from raftfs.limits import REVISIONS_MAX
 from raftfs.models import Bookmark
+from raftfs.server.api.protocol.authors import author_json
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.parameters import FLAG_SCHEMA, REVISION, int_schema
 from raftfs.server.service.files.watches import Watch
@@ -151,6 +152,8 @@ def _encode_event(event: Event, timeline: str | None) -> bytes:
 def _change_json(change: Change) -> dict[str, Any]:
     fields: dict[str, Any] = {"change": change.kind, "path": change.path, "from": change.source}
     fields["replaced"] = change.replaced
+    if change.author is not None:
+        fields["author"] = author_json(change.author)
     if isinstance(change, MovedOutOfWatchedTree):
         fields["moved_out"] = True
     if change.kind == "reset":

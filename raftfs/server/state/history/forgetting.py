@@ -24,6 +24,7 @@ from raftfs.server.state.files.quotas import NO_USAGE, Usage
 from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX
 from raftfs.server.state.files.standby import StandbyState
 from raftfs.server.state.files.tree import FileTree, ResolvedPath, require_revision_matches
+from raftfs.server.state.history.authorship_pruning import keep_author
 from raftfs.server.state.queries.path_history import NameBinding, PathHistory, Removal, VersionSpan, name_bindings
 from raftfs.server.state.queries.removed_names import find_removed_name
 from raftfs.server.state.rejections import Rejected, check_path, check_range
@@ -163,6 +164,7 @@ class VersionForgetter:
         restored = old.version._replace(inode=self._meta.allocate_inode())
         self._tree.contents.add_reference(restored.content)
         namespace.add_version(self._db, restored)
+        keep_author(self._db, restored.rev_from)
         self._tree.link_entry(resolved, restored, revision)
         assert old.until is not None, "it was not there"
         add_forgotten_version(self._db, path, old.revision, old.until, reinstated_at=revision, since=old.since)

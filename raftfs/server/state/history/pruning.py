@@ -25,6 +25,7 @@ from typing import NamedTuple
 from raftfs.server.state.commands import Code, Prune, Result
 from raftfs.server.state.files.quotas import Quotas
 from raftfs.server.state.files.snapshots import Snapshots, do_snapshots_need_prune
+from raftfs.server.state.history.authorship_pruning import does_authorship_need_pruning, prune_authorship
 from raftfs.server.state.queries.deleted_entries import prune_removals
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage import namespace
@@ -100,7 +101,7 @@ def is_prune_due(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
         return True
     if db.execute(waiting).fetchone()[0] or (has_forgotten_rows(db) and has_obsolete_forgotten_rows(db)):
         return True
-    if do_locks_need_pruning(db, now_ms, rules):
+    if do_locks_need_pruning(db, now_ms, rules) or does_authorship_need_pruning(db, rules):
         return True
     cutoffs = _compute_cutoff_times(db, now_ms, rules)
     oldest, by_age, by_number = db.execute("SELECT oldest, by_age, by_number FROM pruning").fetchone()
@@ -142,6 +143,7 @@ class HistoryPruner:
         step.prune_revision_spans()
         step.prune_forgotten_table()
         step.release_ended_locks(self._meta.clock_ms, self._meta.steady_ms)
+        step.prune_authorship()
         return Result(Code.OK, self._meta.revision, pruned=expired + step.rows_done)
 
 
@@ -183,6 +185,9 @@ class _PruneStep:
             for row in find_ended_rows(self._db, now_ms, steady_ms, self._remaining_row_budget):
                 delete_locked_row(self._db, self._contents, row)
                 self.rows_done += 1
+
+    def prune_authorship(self) -> None:
+        self.rows_done += prune_authorship(self._db, self._remaining_row_budget, self._rules)
 
     def delete_unreferenced_contents(self) -> None:
         self.rows_done += self._contents.delete_unreferenced(self._remaining_row_budget)

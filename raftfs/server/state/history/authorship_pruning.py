@@ -1,0 +1,101 @@
+"""Deletes the runs of ``storage.authorship`` that nothing refers to any more, by mark and sweep.
+
+Versions are not indexed by revision, as that would slow down every write. So a *pass* visits all versions and marks
+their runs with its ``horizon``, the oldest revision that reads and watches can reach. Then it deletes the unmarked runs
+below the horizon. A pass starts only after as many revisions as there are files, which bounds its cost per write.
+
+``authorship_pruning`` has the position of the pass: the next ``inode`` to mark, then the next ``revision`` to sweep.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from itertools import pairwise
+from typing import Final
+
+from raftfs.server.state.rules import Rules
+from raftfs.server.state.storage.authorship import has_authorship
+from raftfs.server.state.storage.schema import ROOT_INODE
+
+_MARK_RUNS: Final = (
+    "UPDATE authorship SET marked = (SELECT horizon FROM authorship_pruning) WHERE revision IN"
+    " (SELECT (SELECT max(revision) FROM authorship WHERE revision <= rev_from) FROM ({}))"
+)
+_INDEXED_REFERENCES: Final = (
+    ("version_past", "rev_to"), ("dirent_past", "rev_to"), ("locked_version", "rev_from"),
+    ("locked_version", "removed_at"),
+)  # fmt: skip
+_IS_REFERENCED: Final = "SELECT " + " OR ".join(
+    f"EXISTS (SELECT 1 FROM {table} WHERE {column} >= :first AND {column} < :until)"
+    for table, column in _INDEXED_REFERENCES
+)
+
+
+def does_authorship_need_pruning(db: sqlite3.Connection, rules: Rules) -> bool:
+    if not has_authorship(db):
+        return False
+    last, inode, revision = db.execute("SELECT horizon, inode, revision FROM authorship_pruning").fetchone()
+    return inode is not None or revision is not None or _horizon_if_pass_is_due(db, last, rules) is not None
+
+
+def prune_authorship(db: sqlite3.Connection, limit: int, rules: Rules) -> int:
+    """Process about ``limit`` rows, and return a number that is positive unless there was nothing to do."""
+    if not limit or not has_authorship(db):
+        return 0
+    horizon, inode, revision = db.execute("SELECT horizon, inode, revision FROM authorship_pruning").fetchone()
+    if inode is not None:
+        _mark(db, inode, limit)
+    elif revision is not None:
+        _sweep(db, horizon, revision, limit)
+    elif (horizon := _horizon_if_pass_is_due(db, horizon, rules)) is not None:
+        db.execute("UPDATE authorship_pruning SET horizon = ?, inode = (SELECT last_inode FROM meta)", (horizon,))
+    else:
+        return 0
+    return limit
+
+
+def keep_author(db: sqlite3.Connection, revision: int) -> None:
+    """Mark the run of an old version that gets a new inode, which the current pass does not visit."""
+    if has_authorship(db):
+        db.execute(_MARK_RUNS.format("SELECT ? AS rev_from"), (revision,))
+
+
+def _horizon_if_pass_is_due(db: sqlite3.Connection, last: int, rules: Rules) -> int | None:
+    horizon, files = db.execute(
+        "SELECT min(oldest, coalesce((SELECT since FROM event ORDER BY revision LIMIT 1), oldest)),"
+        " coalesce((SELECT files FROM below WHERE inode = ?), 0) FROM pruning",
+        (ROOT_INODE,),
+    ).fetchone()
+    query = "SELECT 1 FROM authorship WHERE revision > ? AND revision <= ? LIMIT 1 OFFSET ?"
+    if horizon - last < files or not db.execute(query, (last, horizon, rules.authorship_pass_runs_min)).fetchone():
+        return None
+    return int(horizon)
+
+
+def _mark(db: sqlite3.Connection, high: int, limit: int) -> None:
+    """Mark the runs of some inodes, from ``high`` downwards. A version moves between the two tables, so both are
+    visited in one step."""
+    tables, low = ("version", "version_past"), ROOT_INODE
+    for table in tables:
+        query = f"SELECT inode FROM {table} WHERE inode <= ? ORDER BY inode DESC LIMIT 1 OFFSET ?"
+        low = max([low, *(db.execute(query, (high, limit // 2)).fetchone() or ())])
+    for table in tables:
+        db.execute(_MARK_RUNS.format(f"SELECT rev_from FROM {table} WHERE inode BETWEEN ? AND ?"), (low, high))
+    db.execute(
+        "UPDATE authorship_pruning SET inode = ?, revision = ?", (low - 1, None) if low > ROOT_INODE else (None, 0)
+    )
+
+
+def _sweep(db: sqlite3.Connection, horizon: int, start: int, limit: int) -> None:
+    """Delete unreferenced runs. The others get an explicit end, so that they never cover a deleted run's revisions."""
+    rows = db.execute(
+        "SELECT revision, until, marked FROM authorship WHERE revision BETWEEN ? AND ? ORDER BY revision LIMIT ?",
+        (start, horizon, limit + 1),
+    ).fetchall()
+    for (first, until, marked), (following, _, _) in pairwise(rows):
+        run = {"first": first, "until": until or following}
+        if marked != horizon and not db.execute(_IS_REFERENCED, run).fetchone()[0]:
+            db.execute("DELETE FROM authorship WHERE revision = :first", run)
+        elif until is None:
+            db.execute("UPDATE authorship SET until = :until WHERE revision = :first", run)
+    db.execute("UPDATE authorship_pruning SET revision = ?", (rows[-1][0] if len(rows) > limit else None,))
