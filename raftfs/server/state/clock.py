@@ -11,6 +11,7 @@ import sqlite3
 from typing import Final, NamedTuple
 
 from raftfs.server.state.commands import Code, Result, SetClock
+from raftfs.server.state.files.backup_reports import BACKUP_REPORTS_SINCE
 from raftfs.server.state.formats import COMMANDS_SINCE, SIGN_IN_SINCE, STEADY_TIME_SINCE
 from raftfs.server.state.lifecycle.ages import rewind_lifecycle_times
 from raftfs.server.state.rejections import check_range
@@ -83,6 +84,8 @@ class SetClockHandler:
             self._adjust_leases_for_rewind(times)
             if self._meta.format >= OBJECT_LOCK_SINCE:
                 self._adjust_locked_versions_for_rewind(times)
+            if self._meta.format >= BACKUP_REPORTS_SINCE:
+                self._clamp("backup", ("started_ms",), times)
             rewind_lifecycle_times(self._db, self._meta, command.time_ms)
             self._meta.clock_ms = command.time_ms
         return Result(Code.OK, self._meta.revision)

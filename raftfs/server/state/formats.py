@@ -31,6 +31,7 @@ from raftfs.server.state.commands import (
     LockSet,
     PatchFile,
     ReplaceChunk,
+    ReportBackup,
     ReportReplicationLag,
     ReturnDelegation,
     RevokePerson,
@@ -84,6 +85,7 @@ COMMANDS_SINCE: Final[Mapping[type[Command], int]] = {
     SetLockConfiguration: 5,
     SetRetention: 5,
     SetLegalHold: 5,
+    ReportBackup: 5,
     CreatePersonalKey: 5,
     DeleteBinding: 5,
     RevokePerson: 5,
@@ -188,6 +190,10 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         "CREATE TABLE cluster_identity (id INTEGER PRIMARY KEY CHECK (id = 1), identity BLOB NOT NULL)",
         "ALTER TABLE lag ADD COLUMN is_diverged INTEGER NOT NULL DEFAULT 0",
         "ALTER TABLE lag ADD COLUMN failed_files INTEGER NOT NULL DEFAULT 0",
+        # See ``files.backup_reports``.
+        """CREATE TABLE backup (
+            destination TEXT PRIMARY KEY, revision INTEGER NOT NULL, files INTEGER NOT NULL, size INTEGER NOT NULL,
+            started_ms INTEGER NOT NULL)""",
         # The paths that the replicators of a standby have skipped; see ``files.standby``.
         "CREATE TABLE failed_path (path TEXT PRIMARY KEY, reason TEXT NOT NULL, files INTEGER NOT NULL)",
         # Forgotten versions awaiting erasure, and the log indexes of the last request and the last seal; see

@@ -90,6 +90,7 @@ FORMAT_1 = Rules(
     followed_revision_max=2**62,
     site_name_bytes_max=1024,
     lag_reports_max=32,
+    backup_reports_max=32,
     failed_paths_max=100,
     failure_reason_characters_max=400,
     lifecycle_directories_max=10_000,

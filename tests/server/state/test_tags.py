@@ -13,7 +13,7 @@ COMMAND_TAGS = """
     ReplaceChunk Seal SetClock SetCorsOrigins SetLegalHold SetLifecycle SetLockConfiguration SetMetadata SetPolicy
     SetQuota SetRetention SetSettings ShareCreate ShareRevoke SnapshotCreate SnapshotDelete SwitchVersion TokenCreate
     TokenRevoke Transaction TruncateContent Undelete UploadAbort UploadBegin UploadChunk UploadCopy UploadExpire
-    CreatePersonalKey DeleteBinding RevokePerson SetBinding SignIn
+    CreatePersonalKey DeleteBinding ReportBackup RevokePerson SetBinding SignIn
 """
 MESSAGE_TAGS = """
     Append AppendAck Behind PreVote PreVoteGrant Probe ProbeAck ReadIndexAnswer ReadIndexRequest RejoinAnswer

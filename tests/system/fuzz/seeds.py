@@ -62,6 +62,7 @@ from raftfs.server.state.commands import (
     Remove,
     Rename,
     ReplaceChunk,
+    ReportBackup,
     ReportReplicationLag,
     Retention,
     ReturnDelegation,
@@ -166,6 +167,7 @@ COMMANDS: list[Command] = [
     Delegate("/d/f", Claim("jobs/nightly", 1), 1),
     ReturnDelegation("/d/f", Claim("jobs/nightly", 1), 1, [DelegatedLock(7, True, 0, 10)]),
     LeaseRelease("jobs/nightly", 1),
+    ReportBackup("host: /backups", 3, 2, 100, 1500),
     ReportReplicationLag("a", "b", Lag(1500, 2, 3)),
     Transaction(
         [],

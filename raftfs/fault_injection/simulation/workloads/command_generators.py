@@ -445,6 +445,7 @@ GENERATORS: Final[dict[type, Callable[[CommandSource], c.Command | Script]]] = {
     c.ShareRevoke: lambda s: c.ShareRevoke(s.name()),
     c.SetPolicy: lambda s: c.SetPolicy("policy", "/b", s.pick(None, c.Policy("{}", ["*"], [])), "x"),
     c.SetCorsOrigins: lambda s: c.SetCorsOrigins(s.pick([], ["*"])),
+    c.ReportBackup: lambda s: c.ReportBackup(s.pick("nightly", "weekly"), 1, 1, 1, s.pick(0, 60_000)),
     c.ReportReplicationLag: lambda s: c.ReportReplicationLag("source", "target", s.pick(None, Lag(1, 1, 1))),
     c.LeaseAcquire: lambda s: c.LeaseAcquire(s.file(), "holder", s.unit_ms),
     c.LeaseRenew: _with_lease(lambda s, _, lease: c.LeaseRenew(lease.name, lease.token, s.unit_ms)),

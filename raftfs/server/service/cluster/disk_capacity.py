@@ -35,7 +35,7 @@ ALLOWED_WHEN_FULL = (
     commands.SetPlacement, commands.Delegate, commands.ReturnDelegation, commands.ReportReplicationLag, commands.Erase,
     commands.TruncateContent, commands.ReplaceChunk, commands.CommitChunk,
     commands.CreateScheduledSnapshot,
-    commands.SetPolicy, commands.SetCorsOrigins,
+    commands.SetPolicy, commands.SetCorsOrigins, commands.ReportBackup,
     commands.SetLockConfiguration, commands.SetRetention, commands.SetLegalHold,
     commands.SetLifecycle, commands.Expire,
     commands.SetBinding, commands.DeleteBinding, commands.SignIn, commands.CreatePersonalKey, commands.RevokePerson,
