@@ -14,7 +14,7 @@ from raftfs_cli.terminal import exit_codes, output
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
-    from raftfs.client.doctor import Diagnosis, HealthProblem
+    from raftfs.diagnosis import Diagnosis, HealthProblem
 
 
 @connection.with_client_options
@@ -49,8 +49,8 @@ async def _diagnose(client: AsyncClient, local: list[HealthProblem]) -> Diagnosi
 
 
 def _find_node_config_problems(config: Path) -> list[HealthProblem]:
-    from raftfs.client.doctor import HealthProblem
     from raftfs.config import NodeConfig
+    from raftfs.diagnosis import HealthProblem
     from raftfs.server.offline.check import check_files
 
     try:

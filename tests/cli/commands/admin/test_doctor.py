@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from raftfs import limits
-from raftfs.client.doctor import HealthProblem, MemberProbe, find_problems
+from raftfs.diagnosis import HealthProblem, MemberProbe, find_problems
 from raftfs.fault_injection.nemesis import clock
 from raftfs.fault_injection.nemesis.machine import CannotRun, find_libfaketime
 from raftfs.models import ClusterStatus
