@@ -10,6 +10,7 @@ from __future__ import annotations
 import sqlite3
 from typing import Final, NamedTuple
 
+from raftfs.server.state.access.token_use import TOKEN_USE_SINCE
 from raftfs.server.state.commands import Code, Result, SetClock
 from raftfs.server.state.files.backup_reports import BACKUP_REPORTS_SINCE
 from raftfs.server.state.formats import COMMANDS_SINCE, SIGN_IN_SINCE, STEADY_TIME_SINCE
@@ -86,6 +87,8 @@ class SetClockHandler:
                 self._adjust_locked_versions_for_rewind(times)
             if self._meta.format >= BACKUP_REPORTS_SINCE:
                 self._clamp("backup", ("started_ms",), times)
+            if self._meta.format >= TOKEN_USE_SINCE:
+                self._clamp("token", ("used_ms",), times)
             rewind_lifecycle_times(self._db, self._meta, command.time_ms)
             self._meta.clock_ms = command.time_ms
         return Result(Code.OK, self._meta.revision)

@@ -30,6 +30,7 @@ from raftfs.server.state.commands import (
     Forget,
     LockSet,
     PatchFile,
+    RecordTokenUse,
     ReplaceChunk,
     ReportBackup,
     ReportReplicationLag,
@@ -85,6 +86,7 @@ COMMANDS_SINCE: Final[Mapping[type[Command], int]] = {
     SetLockConfiguration: 5,
     SetRetention: 5,
     SetLegalHold: 5,
+    RecordTokenUse: 5,
     ReportBackup: 5,
     CreatePersonalKey: 5,
     DeleteBinding: 5,
@@ -255,6 +257,8 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         """CREATE TABLE authorship_pruning (
             id INTEGER PRIMARY KEY CHECK (id = 1), horizon INTEGER NOT NULL, inode INTEGER, revision INTEGER)""",
         "INSERT INTO authorship_pruning VALUES (1, 0, NULL, NULL)",
+        # The time of the last use, or 0; see ``access.token_use``.
+        "ALTER TABLE token ADD COLUMN used_ms INTEGER NOT NULL DEFAULT 0",
         "CREATE TABLE cors_origin (position INTEGER PRIMARY KEY, origin TEXT NOT NULL)",
         # Single sign-on; see ``access.bindings`` and ``access.sessions``. grants is MessagePack.
         """CREATE TABLE binding (

@@ -12,6 +12,7 @@ COMMAND_TAGS = """
     LeaseAcquire LeaseRelease LeaseRenew LockSet MakeDirectory NoteLag PatchFile Place Prune Remove Rename
     ReplaceChunk Seal SetClock SetCorsOrigins SetLegalHold SetLifecycle SetLockConfiguration SetMetadata SetPolicy
     SetQuota SetRetention SetSettings ShareCreate ShareRevoke SnapshotCreate SnapshotDelete SwitchVersion TokenCreate
+    RecordTokenUse
     TokenRevoke Transaction TruncateContent Undelete UploadAbort UploadBegin UploadChunk UploadCopy UploadExpire
     CreatePersonalKey DeleteBinding ReportBackup RevokePerson SetBinding SignIn
 """

@@ -444,6 +444,7 @@ GENERATORS: Final[dict[type, Callable[[CommandSource], c.Command | Script]]] = {
     c.ShareCreate: _share_create,
     c.ShareRevoke: lambda s: c.ShareRevoke(s.name()),
     c.SetPolicy: lambda s: c.SetPolicy("policy", "/b", s.pick(None, c.Policy("{}", ["*"], [])), "x"),
+    c.RecordTokenUse: lambda s: c.RecordTokenUse([(s.pick(1, 2), s.pick(1, 2**42))]),
     c.SetCorsOrigins: lambda s: c.SetCorsOrigins(s.pick([], ["*"])),
     c.ReportBackup: lambda s: c.ReportBackup(s.pick("nightly", "weekly"), 1, 1, 1, s.pick(0, 60_000)),
     c.ReportReplicationLag: lambda s: c.ReportReplicationLag("source", "target", s.pick(None, Lag(1, 1, 1))),
