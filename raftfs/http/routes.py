@@ -16,6 +16,7 @@ class RequiredAccess(Enum):
     """The access that a caller needs for one method of a route, if authentication is enabled."""
 
     NOTHING = "no authentication"
+    ANYONE = "no authentication, but the rate limits apply; for signing in"
     NAME = "a valid token or certificate"
     RIGHTS = "rights at some path"
     PATHS = "rights at the paths that the use case checks; a response without any check is held back as a bug"
@@ -80,6 +81,16 @@ ROUTES: Final = {
     "tokens": Route("/v1/tokens", {**_READ_ANY_GRANT, "POST": RequiredAccess.PATHS}),
     "token": Route("/v1/tokens/{name}", {"DELETE": RequiredAccess.PATHS}),
     "token/s3": Route("/v1/tokens/{name}/s3", {"GET": RequiredAccess.ADMIN}),
+    "providers": Route("/v1/providers", {"GET": RequiredAccess.ANYONE}),
+    "provider": Route("/v1/providers/{name}", {"GET": RequiredAccess.ANYONE}),
+    "provider/device": Route("/v1/providers/{name}/device", {"POST": RequiredAccess.ANYONE}),
+    "session": Route("/v1/session", {"POST": RequiredAccess.ANYONE, "DELETE": RequiredAccess.NAME}),
+    "keys": Route("/v1/keys", dict.fromkeys(("GET", "POST"), RequiredAccess.NAME)),
+    "key": Route("/v1/keys/{name}", {"DELETE": RequiredAccess.NAME}),
+    "people": Route("/v1/people", {"GET": RequiredAccess.ADMIN}),
+    "person": Route("/v1/people/{name}", _by_path("DELETE"), "/v1/people/(.+)"),
+    "bindings": Route("/v1/bindings", {"GET": RequiredAccess.ADMIN}),
+    "binding": Route("/v1/bindings/{name}", _by_path("PUT", "DELETE")),
     "shares": Route("/v1/shares", {**_READ_ANY_GRANT, "POST": RequiredAccess.PATHS}),
     "share": Route("/v1/shares/{name}", {"DELETE": RequiredAccess.PATHS}),
     "policy": Route("/v1/policies/{name}", _by_path("GET", "PUT", "DELETE")),

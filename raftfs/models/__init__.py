@@ -453,6 +453,7 @@ class TokenEntry(_Response):
     - ``sha256``: the hash of the token, if it was requested.
     - ``kind``: "session" or "personal_key" if the token comes from single sign-on. ``person`` is then its owner, as
       ``PROVIDER:SUB``, ``display_name`` is the owner's name at the provider, and ``label`` describes a personal key.
+    - ``created_by``: the person who created an ordinary token, if any.
     """
 
     name: str
@@ -467,6 +468,7 @@ class TokenEntry(_Response):
     person: str | None = None
     display_name: str | None = None
     label: str | None = None
+    created_by: str | None = None
 
 
 class TokenList(_Response):

@@ -109,7 +109,7 @@ class Credential(TokenEntry):
 class PersonalKeyRequest(_Request):
     """The body of ``POST /v1/keys``.
 
-    - ``label``: describes the key to its owner.
+    - ``label``: the start of the key's name: up to 50 letters, digits and ``._@-``.
     - ``grants``: the key's permissions, which the session must have. If omitted, the key gets those of the session.
     - ``sha256``, ``s3_secret``: as in ``SignInRequest``.
     - ``expires_s``: the key's lifetime in seconds. In any case, it expires once its owner has not signed in for the
@@ -126,7 +126,7 @@ class PersonalKeyRequest(_Request):
 class BindingRequest(_Request):
     """The body of ``PUT /v1/bindings/{name}``. The binding gives ``grants`` to everyone for whom ``provider`` reports a
     ``claim`` that equals ``value``, or is a list that contains it. Dots in ``claim`` select a nested claim, as in
-    ``realm_access.roles``."""
+    ``realm_access.roles``. The claims ``email``, ``name`` and ``preferred_username`` cannot be used."""
 
     provider: str
     claim: str

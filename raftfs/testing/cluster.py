@@ -63,7 +63,7 @@ class LocalCluster:
     killed. ``tls`` enables TLS on all ports, with a new CA (see ``ca``). ``auth`` enables access control, and writes an
     administrator's token to the file ``token``. ``s3`` starts an S3 gateway and creates an access key for it.
     ``node_options`` are NodeConfig settings for all nodes, such as ``chunk_grace_s=1`` or ``times={"heartbeat_ms": 20,
-    ...}``.
+    ...}``. The option ``providers`` is a list of dicts for ``[[auth.providers]]``, and enables access control.
 
     Another process can control the same cluster with ``LocalCluster.open(dir)``. This class is not thread-safe.
     """

@@ -151,6 +151,7 @@ class ClusterLayout:
         for node in self.node_ids:
             values: dict[str, Any] = {"id": node, "cluster_id": self.cluster_id, "data_dir": str(self.data_dir(node))}
             values |= {"reserve_bytes": _RESERVE_BYTES, **self.options}
+            values.pop("providers", None)  # belongs in [auth]
             self._write_config(
                 node, {**values, **self._node_tls_config(node), **self._auth_config(), "members": members}
             )
@@ -208,7 +209,8 @@ class ClusterLayout:
             raise ConfigError(
                 f"{self.token_file} no longer contains a token: delete the file, and a new token will be created"
             )
-        return {"auth": {"root_tokens": [digest.hex()], "frontends": [FRONTEND]}}
+        providers = {"providers": self.options["providers"]} if self.options.get("providers") else {}
+        return {"auth": {"root_tokens": [digest.hex()], "frontends": [FRONTEND], **providers}}
 
     def _write_config(self, name: str, values: dict[str, Any]) -> None:
         self.server_dir(name).mkdir(mode=0o700, exist_ok=True)
@@ -242,6 +244,10 @@ class ClusterLayout:
         None keeps the stored value; a new cluster defaults to 3 nodes and free ports. Raise ConfigError for changes
         that an existing cluster cannot make, such as a different number of nodes.
         """
+        if options.get("providers"):
+            if auth is False:
+                raise ConfigError("identity providers require access control")
+            auth = True
         if not cls.exists(directory):
             nodes = 3 if nodes is None else nodes
             return cls(

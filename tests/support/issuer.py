@@ -100,7 +100,7 @@ class Issuer:
                 return 302, f"{form['redirect_uri']}?{urlencode(result)}"
             case "/device":
                 return 200, {
-                    "device_code": self._new_code({}), "user_code": "WXYZ-1234", "expires_in": 600, "interval": 0.01,
+                    "device_code": self._new_code(form), "user_code": "WXYZ-1234", "expires_in": 600, "interval": 0.01,
                     "verification_uri": f"{self.url}/approve",
                 }  # fmt: skip
             case "/token":
@@ -119,7 +119,7 @@ class Issuer:
         if "device_code" in form and self.device_errors:
             return 400, {"error": self.device_errors.pop(0)}
         request = self._codes.pop(form.get("code") or form["device_code"], None)
-        presented = (_challenge(form["code_verifier"]), form["redirect_uri"]) if "code" in form else (None, None)
+        presented = (_challenge(form["code_verifier"]), form.get("redirect_uri"))
         if request is None or presented != (request.get("code_challenge"), request.get("redirect_uri")):
             return 400, {"error": "invalid_grant", "error_description": "the code is unknown"}
         return 200, {"id_token": self.jwt(nonce=request.get("nonce")), "access_token": "access", "token_type": "Bearer"}

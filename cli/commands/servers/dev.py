@@ -59,6 +59,10 @@ def up(
     if not ClusterLayout.exists(dir):
         port, s3 = _default_port() if port is None else port, s3 is None or s3
     options = _parse_settings(settings or [])
+    if (table := options.pop("auth", None)) is not None:
+        if not isinstance(table, dict) or list(table) != ["providers"]:
+            raise typer.BadParameter("of the table auth, only auth.providers can be set", param_hint="--set")
+        options |= table
     cluster = LocalCluster(nodes, dir, port, detach=detach, tls=tls, auth=auth, s3=s3, **options)
     if detach:
         _start_detached(cluster)

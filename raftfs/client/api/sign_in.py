@@ -100,7 +100,7 @@ class SignInMixin(BaseClientMixin):
     ) -> Credential:  # fmt: skip
         """Create a personal key for the person who is signed in. Save its ``secret``, which cannot be shown again.
 
-        - ``label``: describes the key to its owner.
+        - ``label``: the start of the key's name: up to 50 letters, digits and ``._@-``.
         - ``grants``: the key's permissions, such as ``"reader:/team"``. The default is those of the session.
         - ``expires_s``: the key's lifetime in seconds. In any case, it expires once its owner has not signed in for the
           cluster setting ``personal_key_s``.
@@ -126,22 +126,37 @@ class SignInMixin(BaseClientMixin):
     ) -> Binding:
         """Create or replace a binding, which gives ``grants`` to everyone for whom ``provider`` reports a ``claim``
         that equals or contains ``value``. Changing a binding revokes the sessions and personal keys that depend on it.
-        Raises Forbidden."""
+        Raises Forbidden without ``admin:/``."""
         body = build_model(BindingRequest, provider=provider, claim=claim, value=value, grants=parse_grants(grants))
         return await self._fetch_json(json_request("PUT", _url_path("bindings", name), body, timeout), Binding)
 
     async def binding_list(self, *, timeout: float | None = None) -> list[Binding]:
-        """Return the bindings that you have permission to change, sorted by name."""
+        """Return the bindings, sorted by name. Raises Forbidden without ``admin:/``."""
         return (await self._fetch_json(Request("GET", "/v1/bindings", timeout_s=timeout), BindingList)).bindings
 
     async def binding_delete(self, name: str, *, timeout: float | None = None) -> None:
         """Delete a binding, and revoke the sessions and personal keys that depend on it. Raises NotFound, Forbidden."""
         await self._send_delete(_url_path("bindings", name), timeout)
 
-    async def person_revoke(self, person: str, *, timeout: float | None = None) -> None:
+    async def person_tokens(self, person: str | None = None, *, timeout: float | None = None) -> list[TokenEntry]:
+        """Return the personal keys and sessions of a person, given as ``PROVIDER:SUB``, or of everyone. ``token_list``
+        does not include them. Raises Forbidden without ``admin:/``."""
+        request = Request("GET", "/v1/people", query={} if person is None else {"person": person}, timeout_s=timeout)
+        return (await self._fetch_json(request, TokenList)).tokens
+
+    async def person_revoke(
+        self, person: str, *, shares: bool = False, tokens: bool = False, timeout: float | None = None
+    ) -> None:
         """Revoke all sessions and personal keys of a person, given as ``PROVIDER:SUB``. The person can sign in again
-        for as long as the provider and a binding allow it. Raises NotFound, Forbidden."""
-        await self._send_delete(_url_path("people", person), timeout)
+        for as long as the provider and a binding allow it.
+
+        - ``shares``: also revoke the share links and public paths that the person created.
+        - ``tokens``: also revoke the ordinary tokens that the person created as an administrator.
+
+        Raises NotFound, Forbidden.
+        """
+        query = {name: "true" for name, is_set in (("shares", shares), ("tokens", tokens)) if is_set}
+        await self._send_delete(_url_path("people", person), timeout, query=query)
 
     async def _sign_in(self, timeout: float | None, *, s3: bool = False, **fields: Any) -> Credential:
         self._require_encrypted_endpoints()

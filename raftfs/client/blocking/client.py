@@ -348,6 +348,7 @@ class Client(Configured):
     binding_set = blocking_method(AsyncClient.binding_set)
     binding_list = blocking_method(AsyncClient.binding_list)
     binding_delete = blocking_method(AsyncClient.binding_delete)
+    person_tokens = blocking_method(AsyncClient.person_tokens)
     person_revoke = blocking_method(AsyncClient.person_revoke)
     certificate_allow = blocking_method(AsyncClient.certificate_allow)
     whoami = blocking_method(AsyncClient.whoami)

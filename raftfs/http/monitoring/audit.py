@@ -33,6 +33,7 @@ def log_request(request: Request, response: Response) -> None:
         paths = [request.path]
     fields = {
         "caller": client.name or None,
+        "token": client.token or None,
         "address": client.address,
         "hops": request.headers.get(header_names.FORWARDED),
         "method": request.method,

@@ -87,7 +87,7 @@ def _operation_json(one: ApiOperation, schemas: _ComponentSchemas) -> dict[str, 
     }
     if one.text:
         fields["description"] = one.text
-    if one.required_access is RequiredAccess.NOTHING:
+    if one.required_access in (RequiredAccess.NOTHING, RequiredAccess.ANYONE):
         fields["security"] = []
     fields["parameters"] = [
         *(_parameter_json(PATH_PARAMETERS[name], "path") for name in re.findall(r"{(\w+)}", one.path)),

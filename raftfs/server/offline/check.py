@@ -25,8 +25,12 @@ _USER_VERSION: Final = slice(60, 64)
 
 
 def check_files(config: NodeConfig) -> list[str]:
-    """Check the data directory and the certificates, and return notes for the operator. Raises ConfigError (an unusable
+    """Check the data directory and the other files, and return notes for the operator. Raises ConfigError (an unusable
     file, another member's data), CorruptData (only obvious corruption; see fsck) or DataTooNew."""
+    for provider in config.auth.providers if config.auth else ():
+        from raftfs.server.service.sign_in.provider_files import read_provider_files
+
+        read_provider_files(provider)
     return [*_check_certificates(config), *_check_data_dir(config)]
 
 

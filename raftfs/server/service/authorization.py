@@ -32,7 +32,7 @@ from raftfs.net.tokens import HOLD_PREFIX
 from raftfs.server.service import public_shares
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.state import Lease, Reader, Share, Snapshot, Token, commands
-from raftfs.server.state.access.tokens import grants_allow
+from raftfs.server.state.access.tokens import grants_allow, may_revoke_as_owner
 from raftfs.server.state.commands import Command, Grant
 from raftfs.server.state.files.standby import FORGET_ADVICE, read_only_reason
 
@@ -57,6 +57,7 @@ class Caller(msgspec.Struct):
     # the paths that the request has accessed so far, in order; at most AUDIT_PATHS_MAX
     touched: dict[str, None] = msgspec.field(default_factory=dict)
     author: commands.Author | None = None  # only for callers without ``token``; the state knows the authors of tokens
+    record: Token | None = None  # the stored token
 
     def record_path_for_audit(self, path: str) -> None:
         if len(self.touched) < limits.AUDIT_PATHS_MAX:
@@ -440,6 +441,8 @@ class AccessControl:
                     yield from self._permissions_to_revoke(commands.TokenRevoke(command.name))
             case commands.TokenRevoke():
                 yield from self._permissions_to_revoke(command)
+            case commands.CreatePersonalKey():
+                pass  # the state machine requires a session that has the key's permissions
             case _:
                 yield "admin", paths.ROOT
 
@@ -456,7 +459,10 @@ class AccessControl:
     def _permissions_to_revoke(self, command: commands.TokenRevoke) -> Iterator[_Permission]:
         """Yield the permissions to revoke a token. If only its shares remain, permission to revoke one of them is
         enough, because the state machine revokes only the shares that the caller may revoke."""
-        found = self._reader.token(name=command.name)
+        found, caller = self._reader.token(name=command.name), _caller.get()
+        if found is not None and caller is not None and may_revoke_as_owner(caller.record, found):
+            yield "reader", caller.grants[0].prefix
+            return
         if found is None and command.shares:
             for share in self._reader.shares_created_by_token(command.name):
                 if has_role("writer", share.path):
@@ -542,7 +548,14 @@ class AccessControl:
 
 
 def _caller_from_token(token: Token) -> Caller:
-    return Caller(token.name, token.grants, token.id, requests_per_s=token.requests_per_s)
+    name = token.name
+    if token.person is not None:  # shortened to what a share can record as its creator
+        name = person_id(token.person).encode()[: limits.LEASE_HOLDER_BYTES_MAX].decode(errors="ignore")
+    return Caller(name, token.grants, token.id, requests_per_s=token.requests_per_s, record=token)
+
+
+def person_id(person: commands.Person) -> str:
+    return f"{person.provider}:{person.subject}"
 
 
 def _permissions_to_grant(grants: Sequence[Grant]) -> Iterator[tuple[str, str]]:

@@ -49,6 +49,10 @@ def anyone(_caller: Caller) -> bool:
     return True
 
 
+def nobody(_caller: Caller) -> bool:
+    return False
+
+
 def authenticated(caller: Caller) -> bool:
     return caller.token is not None
 
@@ -72,6 +76,7 @@ _RETAIN = f"/v1/files/team/worm/<n>?retention_mode=governance&retain_until_ms={_
 _RETAINED, _HELD = [("PUT", _RETAIN, b"x")], [("PUT", "/v1/files/team/worm/<n>?legal_hold", b"x")]
 _UPLOAD = [("PUT", "/v1/uploads?path=/team/w/<n>&upload=<n>", b"x")]
 _GRANT = {"name": "t<n>", "sha256": "<n><n>", "grants": [{"role": "reader", "prefix": "/team"}]}
+_BINDING = {"provider": "a", "claim": "groups", "value": "staff", "grants": _GRANT["grants"]}
 _SHARE = {"path": "/team/f", "sha256": "<r><n>"}
 _CLAIM = {"lease": "/team/lease", "token": "<lease>"}
 _DELEGATION = {"path": "/team/w/<n>", "number": 1, **_CLAIM}
@@ -173,7 +178,7 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ],
     ("forget", "POST"): [
         Row("/v1/forget", WRITE, 200, {"path": "/team/f", "revisions": [1]}),
-        Row("/v1/forget", lambda _: False, 200, {"path": "/zqReplicatedPath/f", "revisions": [1]}),
+        Row("/v1/forget", nobody, 200, {"path": "/zqReplicatedPath/f", "revisions": [1]}),
         Row("/v1/forget", ADMIN, 200, {"path": "/zqReplicatedPath/f", "revisions": [1], "as_replicator": True}),
     ],
     ("compose", "POST"): [
@@ -257,6 +262,20 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
         Row("/v1/tokens/missing?shares", ADMIN, 404),
     ],
     ("token/s3", "GET"): [Row("/v1/tokens/missing/s3", ADMIN, 404)],
+    ("providers", "GET"): [Row("/v1/providers", anyone)],
+    ("provider", "GET"): [Row("/v1/providers/missing", anyone, 404)],
+    ("provider/device", "POST"): [Row("/v1/providers/missing/device", anyone, 404)],
+    ("session", "POST"): [Row("/v1/session", anyone, 401, {"jwt": "x", "sha256": "<n><n>"})],
+    # No ordinary token is a session. tests/system/security/test_sign_in.py sends these as sessions and personal keys.
+    ("session", "DELETE"): [Row("/v1/session", nobody, 204)],
+    ("keys", "GET"): [Row("/v1/keys", nobody)],
+    ("keys", "POST"): [Row("/v1/keys", nobody, 201, {"label": "a", "sha256": "<n><n>"})],
+    ("key", "DELETE"): [Row("/v1/keys/missing", nobody, 404)],
+    ("people", "GET"): [Row("/v1/people", ADMIN), Row("/v1/people?person=a:b", ADMIN)],
+    ("person", "DELETE"): [Row("/v1/people/a:b", ADMIN, 404), Row("/v1/people/a:b?shares&tokens", ADMIN, 404)],
+    ("bindings", "GET"): [Row("/v1/bindings", ADMIN)],
+    ("binding", "PUT"): [Row("/v1/bindings/b<n>", ADMIN, 201, _BINDING)],
+    ("binding", "DELETE"): [Row("/v1/bindings/b<n>", ADMIN, 204, None, [("PUT", "/v1/bindings/b<n>", _BINDING)])],
     ("shares", "GET"): [Row("/v1/shares", any_grant), Row("/v1/shares?token=zqShareMaker", any_grant)],
     ("shares", "POST"): [Row("/v1/shares", WRITE, 201, _SHARE)],
     ("share", "DELETE"): [Row("/v1/shares/<name>", WRITE, 204, None, [("POST", "/v1/shares", _SHARE)])],

@@ -44,12 +44,12 @@ class Authenticator:
     async def run_authenticated(self, request: Request, handler: Callable[[Request], Awaitable[Response]]) -> Response:
         """Run a handler as the request's caller. Raises Unauthorized, Forbidden, TooManyRequests, Unavailable."""
         need = request.required_access
-        if need is RequiredAccess.LINK:
-            self._identify_and_rate_limit_client(request)
-        if need in (RequiredAccess.NOTHING, RequiredAccess.LINK):
+        if need in (RequiredAccess.NOTHING, RequiredAccess.ANYONE, RequiredAccess.LINK):
+            if need is not RequiredAccess.NOTHING:
+                self._identify_and_rate_limit_client(request)
             return await handler(request)
         caller = await self._authenticate(request)
-        request.client.name, request.client.touched = caller.name, caller.touched
+        _record_for_audit(request, caller)
         # Forwarders often poll the progress of an upload; polls do not count toward the client's rate limit.
         with self._access.acting_as(caller, counted=not request.has_parameter("peek")):
             if need is RequiredAccess.ADMIN:
@@ -75,7 +75,7 @@ class Authenticator:
     def rate_limit_and_record_caller(self, request: Request, caller: Caller) -> None:
         """Apply the rate limit, and record the caller and path for the audit log. Raises TooManyRequests."""
         self._identify_and_rate_limit_client(request)
-        request.client.name, request.client.touched = caller.name, caller.touched
+        _record_for_audit(request, caller)
         caller.record_path_for_audit(request.path)
 
     async def _authenticate(self, request: Request) -> Caller:
@@ -164,6 +164,12 @@ class Authenticator:
         if digest is None or digest in self._root_digests:
             return None if digest is None else Caller("root token", ALL_PERMISSIONS, author=_ROOT_AUTHOR)
         return self._access.find_caller(digest)
+
+
+def _record_for_audit(request: Request, caller: Caller) -> None:
+    request.client.name, request.client.touched = caller.name, caller.touched
+    if (token := caller.record) is not None and token.person is not None:
+        request.client.token = token.name
 
 
 def describe_public_read(request: Request) -> PublicRead:

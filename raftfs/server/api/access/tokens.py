@@ -15,8 +15,9 @@ from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.parameters import FLAG_SCHEMA
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.authorization import ALL_PERMISSIONS, current_caller, require_role
-from raftfs.server.state import Code, Grant, Token, TokenCreate, TokenRevoke
+from raftfs.server.service.authorization import ALL_PERMISSIONS, current_caller, person_id, require_role
+from raftfs.server.service.service import Service
+from raftfs.server.state import Code, Grant, Reader, Token, TokenCreate, TokenRevoke
 
 _REVOKE_SHARES: Final = Parameter(
     "shares",
@@ -43,12 +44,12 @@ class TokenRoutes(RouteGroup):
     )
     async def list(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
-        tokens = self.service.access.revocable_tokens()
+        tokens, reader = self.service.access.revocable_tokens(), self.service.reader
         if not request.query.get("hashes"):
-            return json_response({"tokens": list(map(self._token_json, tokens))})
+            return json_response({"tokens": [token_json(reader, token) for token in tokens]})
         require_role("admin", ROOT)
         return json_response(
-            {"tokens": [self._token_json(t) | {"sha256": t.digest and t.digest.hex()} for t in tokens]}
+            {"tokens": [token_json(reader, t) | {"sha256": t.digest and t.digest.hex()} for t in tokens]}
         )
 
     @operation(
@@ -59,7 +60,10 @@ class TokenRoutes(RouteGroup):
     async def whoami(self, request: Request) -> Response:
         caller = current_caller()
         name, grants = (None, ALL_PERMISSIONS) if caller is None else (caller.name, caller.grants)
-        return json_response({"name": name, "grants": _grants_json(grants)})
+        found: dict[str, Any] = {"name": name, "grants": grants_json(grants)}
+        if caller is not None and (token := caller.record) is not None and token.person is not None:
+            found |= {"name": token.name, "expires_ms": token.expires_at_ms, **_person_json(token)}
+        return json_response(found)
 
     @json_write_endpoint(
         "POST /v1/tokens",
@@ -91,7 +95,7 @@ class TokenRoutes(RouteGroup):
         found = self.service.reader.token(name=body.name)
         if found is None:
             raise NotFound(f"{body.name} was revoked while the request was in progress", outcome="applied")
-        return json_response(self._token_json(found), status=201 if result.code is Code.CREATED else 200)
+        return json_response(token_json(self.service.reader, found), status=201 if result.code is Code.CREATED else 200)
 
     @operation(
         "GET /v1/tokens/{name}/s3", "Get the secret of an S3 key, which S3 gateways use to verify signatures.",
@@ -120,17 +124,38 @@ class TokenRoutes(RouteGroup):
         await self.service.proposer.write(TokenRevoke(request.path, request.query.get("shares")), write)
         return Response(status=204)
 
-    def _token_json(self, token: Token) -> dict[str, Any]:
-        return {
-            "name": token.name, "type": "certificate" if token.digest is None else "token",
-            "grants": _grants_json(token.grants), "created_ms": token.created_ms, "expires_ms": token.expires_at_ms,
-            "requests_per_s": token.requests_per_s, "s3": self.service.reader.s3_secret(token.name) is not None,
-        }  # fmt: skip
+
+def token_json(reader: Reader, token: Token) -> dict[str, Any]:
+    found = {
+        "name": token.name, "type": "certificate" if token.digest is None else "token",
+        "grants": grants_json(token.grants), "created_ms": token.created_ms, "expires_ms": token.expires_at_ms,
+        "requests_per_s": token.requests_per_s, "s3": reader.s3_secret(token.name) is not None,
+    }  # fmt: skip
+    if token.creator is not None:
+        found["created_by"] = person_id(token.creator)
+    if token.person is not None and not token.is_session:
+        found["label"] = token.name.rpartition("-")[0]
+    return found | _person_json(token)
+
+
+def created_token_response(service: Service, request: Request, sha256: str) -> Response:
+    """Return the response to a request that has created the session or personal key with this hash."""
+    if (found := service.reader.token(digest=bytes.fromhex(sha256))) is None:
+        raise NotFound("the new token was revoked while the request was in progress", outcome="applied")
+    request.subject = found.name
+    return json_response(token_json(service.reader, found), status=201)
+
+
+def _person_json(token: Token) -> dict[str, Any]:
+    if token.person is None:
+        return {}
+    kind = "session" if token.is_session else "personal_key"
+    return {"kind": kind, "person": person_id(token.person), "display_name": token.person.name or None}
 
 
 def _chosen_key_digest(name: str, secret: str) -> bytes | None:
     return digest_of(s3_token(secret, name))
 
 
-def _grants_json(grants: Iterable[Grant]) -> list[dict[str, str]]:
+def grants_json(grants: Iterable[Grant]) -> list[dict[str, str]]:
     return [{"role": grant.role, "prefix": grant.prefix} for grant in grants]

@@ -1,0 +1,131 @@
+"""``/v1/providers`` and ``/v1/session``: signing in with an identity provider, and signing out."""
+
+from __future__ import annotations
+
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, Final
+
+from raftfs import limits
+from raftfs.errors import (
+    AlreadyExists,
+    AuthorizationPending,
+    Forbidden,
+    InvalidJwt,
+    InvalidRequest,
+    JwtExpired,
+    NoBinding,
+    NotFound,
+    ProviderUnavailable,
+    SignInFailed,
+    UpgradeUnfinished,
+)
+from raftfs.http import Request, Response, json_response, problem_response
+from raftfs.http.rate_limits import AddressRateLimiter
+from raftfs.models import TokenEntry
+from raftfs.models.sign_in import DeviceAuthorization, ProviderDetails, ProviderList, SignInRequest
+from raftfs.server.api.access.tokens import created_token_response
+from raftfs.server.api.protocol.json_writes import check_no_body, json_write_endpoint
+from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
+from raftfs.server.api.protocol.options import parse_lease_claim
+from raftfs.server.service import WriteOptions
+from raftfs.server.service.authorization import current_caller
+from raftfs.server.service.sign_in.sessions import provider_deadline
+from raftfs.server.state import TokenRevoke
+
+if TYPE_CHECKING:
+    from raftfs.config import ProviderConfig
+
+_FLOW_ERRORS: Final = (NotFound, ProviderUnavailable, SignInFailed)
+
+
+class SignInRoutes(RouteGroup):
+    @cached_property
+    def _rate_limiter(self) -> AddressRateLimiter:
+        """For requests that reach a provider, so that one client cannot use up the provider's rate limit."""
+        return AddressRateLimiter(limits.SIGN_IN_REQUESTS_PER_S_MAX)
+
+    @operation(
+        "GET /v1/providers",
+        "List the identity providers.",
+        text="No provider is contacted.",
+        responses={200: ResponseSpec("The identity providers of this node.", ProviderList)},
+    )
+    async def providers(self, request: Request) -> Response:
+        found = self.service.sign_in.providers.values()
+        return json_response({"providers": [_provider_json(one.config) for one in found]})
+
+    @operation(
+        "GET /v1/providers/{name}",
+        "Get the sign-in flows that an identity provider supports.",
+        responses={200: ResponseSpec("The identity provider.", ProviderDetails)},
+        raises=(NotFound, ProviderUnavailable),
+    )
+    async def provider(self, request: Request) -> Response:
+        provider = self.service.sign_in.provider(request.path)
+        async with provider_deadline(provider, request.remaining_s()):
+            metadata = (await provider.discover(allow_stale=False)).metadata
+        is_for_people = provider.config.client_id is not None
+        flows = {
+            "authorization_endpoint": metadata.authorization_endpoint if is_for_people else None,
+            "device_flow": is_for_people and metadata.device_authorization_endpoint is not None,
+        }
+        return json_response(_provider_json(provider.config) | flows)
+
+    @operation(
+        "POST /v1/providers/{name}/device",
+        "Start a device authorization flow.",
+        responses={200: ResponseSpec("The flow has started.", DeviceAuthorization)},
+        raises=_FLOW_ERRORS,
+    )
+    async def device(self, request: Request) -> Response:
+        check_no_body(request)
+        provider = self.service.sign_in.provider(request.path, for_people=True)
+        self._rate_limiter.count(request.client.address)
+        async with provider_deadline(provider, request.remaining_s()):
+            return json_response((await provider.start_device_flow()).model_dump())
+
+    @json_write_endpoint(
+        "POST /v1/session",
+        "Sign in: exchange an authorization code, a device code or a JWT for a session.",
+        text="The session gets the permissions of all bindings that match. Repeat a request with the same `sha256` to "
+        "retry it. The client must check the `state` of an authorization code flow itself.",
+        body=SignInRequest,
+        bytes_max=4 * limits.JWT_BYTES_MAX,
+        headers=(),
+        responses={201: ResponseSpec("The session exists.", TokenEntry)},
+        raises=(
+            *_FLOW_ERRORS, InvalidJwt, JwtExpired, AuthorizationPending, NoBinding, AlreadyExists, UpgradeUnfinished,
+        ),
+    )  # fmt: skip
+    async def sign_in(self, request: Request, write: WriteOptions, body: SignInRequest) -> Response:
+        request.subject = (body.provider or "")[: limits.QUOTED_CLAIM_CHARACTERS_MAX]
+        if parse_lease_claim(request) is not None:  # a rejection would reveal the lease's holder
+            raise InvalidRequest("a sign-in cannot depend on a lease")
+        if body.jwt is None:
+            self._rate_limiter.count(request.client.address)
+        try:
+            await self.service.sign_in.sign_in(body, write, request.client)
+        except AuthorizationPending as error:
+            slow_down = {"Retry-After": f"{error.retry_after_s:g}"} if error.retry_after_s else None
+            return problem_response(error, write=True, headers=slow_down)
+        return created_token_response(self.service, request, body.sha256)
+
+    @json_write_endpoint(
+        "DELETE /v1/session",
+        "Sign out: revoke the session that sends this request.",
+        responses={204: ResponseSpec("The session was revoked.")},
+    )
+    async def sign_out(self, request: Request, write: WriteOptions) -> Response:
+        caller = current_caller()
+        if caller is None or (session := caller.record) is None or not session.is_session:
+            raise Forbidden("only a session can sign out: other access tokens are revoked by their name")
+        request.subject = session.name
+        await self.service.proposer.write(TokenRevoke(session.name), write)
+        return Response(status=204)
+
+
+def _provider_json(config: ProviderConfig) -> dict[str, Any]:
+    return {
+        "name": config.name, "title": config.title or config.name, "issuer": config.issuer,
+        "client_id": config.client_id, "scopes": config.scopes,
+    }  # fmt: skip

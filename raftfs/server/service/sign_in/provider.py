@@ -1,0 +1,280 @@
+"""A node's client for one identity provider. Every request has a timeout, a size limit and a rate limit."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import hashlib
+import logging
+import math
+import secrets
+import ssl
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple, TypeVar
+from urllib.parse import quote_plus
+
+import aiohttp
+import msgspec
+from joserfc.jwk import Key
+
+from raftfs import limits
+from raftfs.errors import AuthorizationPending, ConfigError, InvalidJwt, ProviderUnavailable, SignInFailed, TooLarge
+from raftfs.http.rate_limits import RateLimiter
+from raftfs.models.sign_in import AuthorizationCode, DeviceAuthorization
+from raftfs.net.addresses import in_the_clear
+from raftfs.outgoing.sessions import CachingResolver, read_body
+from raftfs.server.service.sign_in.claims import Claims
+from raftfs.server.service.sign_in.provider_files import KeySet, ProviderFiles, read_provider_files
+from raftfs.server.service.sign_in.verification import Jwt, import_keys, quoted
+
+if TYPE_CHECKING:
+    from raftfs.config import ProviderConfig
+
+log = logging.getLogger(__name__)
+
+T = TypeVar("T")
+_Url = Annotated[str, msgspec.Meta(pattern=r"^https?://[!-~]+\Z")]
+_Seconds = Annotated[float, msgspec.Meta(ge=0, le=86_400)]
+_DEVICE_GRANT: Final = "urn:ietf:params:oauth:grant-type:device_code"
+_DEVICE_INTERVAL_S: Final = 5.0  # the default of RFC 8628
+
+
+class Metadata(msgspec.Struct):
+    """The discovery document. Issuers for workloads have no endpoints, and some put a placeholder there."""
+
+    issuer: str
+    jwks_uri: str | None = None
+    authorization_endpoint: str | None = None
+    token_endpoint: str | None = None
+    userinfo_endpoint: str | None = None
+    device_authorization_endpoint: str | None = None
+    token_endpoint_auth_methods_supported: list[str] | None = None
+
+
+class _Tokens(msgspec.Struct):
+    id_token: str
+    access_token: str
+
+
+class _Rejection(msgspec.Struct):
+    error: str
+    error_description: str | None = None
+
+
+class _Device(msgspec.Struct):
+    device_code: str
+    user_code: Annotated[str, msgspec.Meta(pattern=r"^[ -~]+\Z")]
+    expires_in: _Seconds
+    verification_uri: _Url | None = None
+    verification_url: _Url | None = None  # Google's name for it
+    verification_uri_complete: _Url | None = None
+    interval: _Seconds | None = None
+
+
+class Discovered(NamedTuple):
+    files: ProviderFiles
+    metadata: Metadata
+    keys: list[Key]
+    at_s: float
+
+
+class IdentityProvider:
+    """``monotonic_s`` times the cache and the rate limit, and ``time_ms`` is the cluster time. All coroutines may raise
+    ProviderUnavailable, and those that redeem or request a code also SignInFailed and TooManyRequests."""
+
+    def __init__(self, config: ProviderConfig, monotonic_s: Callable[[], float], time_ms: Callable[[], int]) -> None:
+        self.config, self._monotonic_s, self._time_ms = config, monotonic_s, time_ms
+        self._discovered: Discovered | None = None
+        self._loading: asyncio.Task[None] | None = None
+        self._failure, self._retry_s = "", -math.inf  # why the last load failed, and when the next one may start
+        self._reload_s = -math.inf  # when an unknown key may next cause a load
+        self._rate_limiter = RateLimiter(1)
+
+    async def close(self) -> None:
+        if self._loading is not None:
+            self._loading.cancel()
+            await asyncio.wait([self._loading])
+
+    async def discover(self, *, allow_stale: bool = True) -> Discovered:
+        """Return the discovery document and the keys, loading them unless they are cached."""
+        if self._cached(limits.PROVIDER_CACHE_S) is None:
+            await self._load_once()
+        if (found := self._cached(limits.PROVIDER_STALE_S_MAX if allow_stale else limits.PROVIDER_CACHE_S)) is None:
+            raise ProviderUnavailable(self._failure, outcome="not_applied")
+        return found
+
+    def _cached(self, age_s_max: float) -> Discovered | None:
+        found = self._discovered
+        return found if found is not None and self._monotonic_s() - found.at_s < age_s_max else None
+
+    async def verify(self, jwt: Jwt, audiences: Sequence[str]) -> Claims:
+        """Return the claims of a valid JWT. Raises InvalidJwt."""
+        name, issuer = self.config.name, jwt.claims.get("iss")
+        if issuer != self.config.issuer:
+            raise InvalidJwt(f"the JWT's issuer is {quoted(issuer)}, but that of {name} is {self.config.issuer!r}")
+        if not jwt.is_signed_by((await self.discover()).keys):
+            if self._loading is not None or self._monotonic_s() >= self._reload_s:  # the keys may have been rotated
+                self._reload_s = self._monotonic_s() + limits.PROVIDER_RELOAD_S_MIN
+                await self._load_once()
+            if not jwt.is_signed_by((await self.discover()).keys):
+                if self._failure:
+                    raise ProviderUnavailable(f"{self._failure}; no cached key matches the JWT", outcome="not_applied")
+                raise InvalidJwt(f"the JWT's signature matches no key of {name}; its key ID is {quoted(jwt.key_id)}")
+        jwt.check_claims(audiences, self._time_ms() / 1000)
+        return jwt.claims
+
+    async def start_device_flow(self) -> DeviceAuthorization:
+        """Some providers require PKCE in this flow too. Its verifier is put before the device code, so that any node
+        can finish the flow."""
+        if (url := (await self.discover()).metadata.device_authorization_endpoint) is None:
+            raise SignInFailed(f"the identity provider {self.config.name} does not support the device flow")
+        verifier = secrets.token_urlsafe(32)
+        challenge = base64.urlsafe_b64encode(hashlib.sha256(verifier.encode()).digest()).rstrip(b"=").decode()
+        form = {"scope": " ".join(self.config.scopes), "code_challenge": challenge, "code_challenge_method": "S256"}
+        found = await self._post_as_client(url, form, _Device)
+        if (page := found.verification_uri or found.verification_url) is None:
+            raise self.unavailable(f"the response from {url} has no verification_uri")
+        return DeviceAuthorization(
+            device_code=f"{verifier}.{found.device_code}", user_code=found.user_code, verification_uri=page,
+            verification_uri_complete=found.verification_uri_complete, expires_s=found.expires_in,
+            interval_s=found.interval or _DEVICE_INTERVAL_S,
+        )  # fmt: skip
+
+    async def redeem(self, code: AuthorizationCode | str) -> tuple[Claims, str]:
+        """Redeem an authorization code or a device code. Return the claims of the ID token, and the access token.
+        Raises AuthorizationPending."""
+        if isinstance(code, str):
+            verifier, _, device_code = code.partition(".")
+            form = {"grant_type": _DEVICE_GRANT, "device_code": device_code, "code_verifier": verifier}
+        else:
+            form = {"grant_type": "authorization_code", **code.model_dump(exclude={"nonce"})}
+        if (url := (await self.discover()).metadata.token_endpoint) is None:
+            raise SignInFailed(f"the identity provider {self.config.name} has no token endpoint")
+        tokens, client_id = await self._post_as_client(url, form, _Tokens), self.config.client_id or ""
+        claims = await self.verify(Jwt(tokens.id_token), [client_id])
+        if claims.get("azp", client_id) != client_id:
+            raise InvalidJwt(f"the ID token was issued to the client {quoted(claims['azp'])}, not to {client_id!r}")
+        if not isinstance(code, str) and claims.get("nonce") != code.nonce:
+            raise InvalidJwt("the ID token's nonce is not that of this sign-in: sign in again")
+        return claims, tokens.access_token
+
+    async def add_userinfo(self, claims: Claims, access_token: str) -> Claims:
+        """Return the claims of an ID token, plus those that only the userinfo endpoint reports."""
+        discovered = await self.discover()
+        if (url := discovered.metadata.userinfo_endpoint) is None:
+            return claims
+        found = await self._request(url, dict[str, Any], discovered.files.tls, f"Bearer {access_token}")
+        if found.get("sub") != claims["sub"]:
+            raise SignInFailed(f"the userinfo of {self.config.name} describes another subject than its ID token")
+        return {**found, **claims}
+
+    async def _load_once(self) -> None:
+        """Wait for a load, unless one failed recently. Concurrent callers share one load, which outlives them."""
+        if self._loading is None and self._monotonic_s() >= self._retry_s:
+            self._loading = asyncio.create_task(self._load_and_record(), name=f"provider {self.config.name}")
+        if self._loading is not None:
+            await asyncio.shield(self._loading)
+
+    async def _load_and_record(self) -> None:
+        try:
+            self._discovered, self._failure = await self._load(), ""
+        except (ProviderUnavailable, ConfigError) as error:
+            if error.detail != self._failure:
+                log.warning("%s", error.detail)
+            self._failure, self._retry_s = error.detail, self._monotonic_s() + limits.PROVIDER_RETRY_S
+        finally:
+            self._loading = None
+
+    async def _load(self) -> Discovered:
+        config = self.config
+        files, metadata = await asyncio.to_thread(read_provider_files, config), Metadata(config.issuer)
+        if files.keys is None or config.client_id is not None:
+            url = f"{config.issuer.rstrip('/')}/.well-known/openid-configuration"
+            metadata = await self._request(url, Metadata, files.tls)
+        if metadata.issuer != config.issuer:
+            raise self.unavailable(
+                f"it reports the issuer {quoted(metadata.issuer)}, but {config.issuer!r} is configured"
+            )
+        if config.client_id is not None and metadata.authorization_endpoint is not None:
+            self._require_secure(metadata.authorization_endpoint)
+        if (keys := files.keys) is None:
+            if metadata.jwks_uri is None:
+                raise self.unavailable("its discovery document has no jwks_uri: set keys_file")
+            if not (keys := import_keys((await self._request(metadata.jwks_uri, KeySet, files.tls)).keys)):
+                raise self.unavailable(f"{metadata.jwks_uri} has no usable public key: let it sign with RS256 or ES256")
+        return Discovered(files, metadata, keys, self._monotonic_s())
+
+    async def _post_as_client(self, url: str, form: dict[str, str], model: type[T]) -> T:
+        name, client_id, discovered = self.config.name, self.config.client_id or "", await self.discover()
+        self._rate_limiter.take(name, f"sign-in with {name}", limits.PROVIDER_REQUESTS_PER_S_MAX, self._monotonic_s())
+        secret, methods = discovered.files.client_secret, discovered.metadata.token_endpoint_auth_methods_supported
+        form, authorization = {**form, "client_id": client_id}, None
+        if secret is not None and methods and "client_secret_basic" not in methods:
+            form["client_secret"] = secret
+        elif secret is not None:
+            authorization = (
+                "Basic " + base64.b64encode(f"{quote_plus(client_id)}:{quote_plus(secret)}".encode()).decode()
+            )
+        return await self._request(url, model, discovered.files.tls, authorization, form)
+
+    async def _request(
+        self, url: str, model: type[T], tls: ssl.SSLContext, authorization: str | None = None,
+        form: Mapping[str, str] | None = None,
+    ) -> T:  # fmt: skip
+        """Send a GET request, or a POST request with ``form``. Redirects are not followed."""
+        self._require_secure(url)
+        headers = {"Accept": "application/json", "Accept-Encoding": "identity"}
+        if authorization is not None:
+            headers["Authorization"] = authorization
+        method, may_use_proxy = "GET" if form is None else "POST", url.startswith("https://")
+        connector = aiohttp.TCPConnector(resolver=CachingResolver(), ssl=tls)
+        try:
+            async with (
+                asyncio.timeout(limits.PROVIDER_REQUEST_S_MAX),
+                aiohttp.ClientSession(connector=connector, trust_env=may_use_proxy, auto_decompress=False) as session,
+                session.request(method, url, data=form, headers=headers, allow_redirects=False) as response,
+            ):
+                status, body = response.status, await read_body(response, limits.PROVIDER_RESPONSE_BYTES_MAX, TooLarge)
+        except TimeoutError:
+            raise self.unavailable(f"{url} did not respond within {limits.PROVIDER_REQUEST_S_MAX:g} s") from None
+        except aiohttp.ClientConnectorCertificateError as error:
+            reason = getattr(error.certificate_error, "verify_message", "")
+            raise self.unavailable(f"the certificate of {url} is not trusted ({reason}): check the key ca") from None
+        except aiohttp.ClientResponseError as error:  # its text would include a proxy's password
+            raise self.unavailable(f"the request to {url} failed: {quoted(error.message)}") from None
+        except (aiohttp.ClientError, OSError, ValueError, TooLarge) as error:
+            raise self.unavailable(f"the request to {url} failed: {error}") from None
+        try:
+            if status == 200:
+                return msgspec.json.decode(body, type=model, strict=False)
+            if form is not None and 400 <= status < 500:
+                raise self._rejection_error(msgspec.json.decode(body, type=_Rejection))
+        except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
+            if status == 200:
+                raise self.unavailable(f"the response from {url} is invalid: {error}") from None
+        raise self.unavailable(f"{url} responded with status {status}")
+
+    def _require_secure(self, url: str) -> None:
+        """Plain HTTP is allowed only on loopback, and only for an issuer that uses it itself."""
+        is_local = self.config.issuer.startswith("http://") and url.startswith("http://")
+        if not (url.isprintable() and (url.startswith("https://") or (is_local and not in_the_clear(url)))):
+            raise self.unavailable(f"its discovery document names {quoted(url)}, which is not an https:// URL")
+
+    def _rejection_error(self, rejection: _Rejection) -> SignInFailed | AuthorizationPending:
+        if rejection.error in ("authorization_pending", "slow_down"):
+            return AuthorizationPending(retry_after_s=_DEVICE_INTERVAL_S if rejection.error == "slow_down" else None)
+        is_configuration = rejection.error in ("invalid_client", "unauthorized_client", "invalid_scope")
+        reason = ": ".join(filter(None, (rejection.error, rejection.error_description)))
+        advice = (
+            "check client_id, client_secret_file, scopes and the client's registration"
+            if is_configuration
+            else "sign in again"
+        )
+        return SignInFailed(
+            f"the identity provider {self.config.name} rejected the sign-in with {quoted(reason)}: {advice}"
+        )
+
+    def unavailable(self, reason: str) -> ProviderUnavailable:
+        return ProviderUnavailable(
+            f"the identity provider {self.config.name} is unavailable: {reason}", outcome="not_applied"
+        )

@@ -1,0 +1,58 @@
+"""Reads the files that a provider's configuration names."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+
+import msgspec
+from joserfc.jwk import Key
+
+from raftfs.disk import text_files
+from raftfs.errors import ConfigError
+from raftfs.net.tls import client_context
+from raftfs.server.service.sign_in.verification import import_keys
+
+if TYPE_CHECKING:
+    from raftfs.config import ProviderConfig
+
+T = TypeVar("T")
+
+
+class KeySet(msgspec.Struct):
+    keys: list[Any]
+
+
+class ProviderFiles(NamedTuple):
+    tls: ssl.SSLContext
+    client_secret: str | None
+    keys: list[Key] | None
+
+
+def read_provider_files(config: ProviderConfig) -> ProviderFiles:
+    """Blocks. Raises ConfigError, which names the key of the unusable file."""
+
+    def read(key: str, parse: Callable[[Path], T]) -> T | None:
+        path = getattr(config, key)
+        try:
+            return None if path is None else parse(path)
+        except (OSError, ValueError, msgspec.DecodeError) as error:
+            reason = getattr(error, "strerror", None) or error
+            raise ConfigError(f"cannot use {key} {path} of provider {config.name}: {reason}") from None
+
+    tls = read("ca", client_context) or client_context()
+    return ProviderFiles(tls, read("client_secret_file", _read_secret), read("keys_file", _read_keys))
+
+
+def _read_secret(path: Path) -> str:
+    if not (secret := text_files.read(path).strip()):
+        raise ValueError("it is empty")
+    return secret
+
+
+def _read_keys(path: Path) -> list[Key]:
+    if not (keys := import_keys(msgspec.json.decode(text_files.read(path), type=KeySet).keys)):
+        raise ValueError("it contains no usable public key")
+    return keys

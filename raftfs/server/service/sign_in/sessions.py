@@ -1,0 +1,147 @@
+"""Turns a proof of identity into a session. Nodes remember nothing between the steps of a flow."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from typing import TYPE_CHECKING, Final
+
+from raftfs import limits
+from raftfs.errors import (
+    Forbidden,
+    InvalidJwt,
+    NoBinding,
+    NotFound,
+    PreconditionFailed,
+    ProviderUnavailable,
+    SignInFailed,
+)
+from raftfs.http.rate_limits import RateLimiter
+from raftfs.http.request import ClientInfo
+from raftfs.models.sign_in import AuthorizationCode, SignInRequest
+from raftfs.server.service.authorization import person_id
+from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.options import WriteOptions
+from raftfs.server.service.proposals import Proposer
+from raftfs.server.service.sign_in.claims import Claims, identify_person, matching_bindings, missing_claims
+from raftfs.server.state.commands import Person, SignIn
+from raftfs.server.state.formats import SIGN_IN_SINCE
+
+if TYPE_CHECKING:
+    from raftfs.server.service.sign_in.provider import IdentityProvider
+
+_PROVIDER_SHARE: Final = 0.8  # of a request's time, so that the caller learns why the request failed
+
+
+class SignInService:
+    def __init__(self, context: ServiceContext, proposer: Proposer) -> None:
+        self._context, self._reader, self._proposer = context, context.reader, proposer
+        self._rate_limiter = RateLimiter(limits.TOKENS_MAX)
+        self.providers: dict[str, IdentityProvider] = {}
+        for config in context.config.auth.providers if context.config.auth else ():
+            from raftfs.server.service.sign_in.provider import IdentityProvider
+
+            self.providers[config.name] = IdentityProvider(config, context.clock.monotonic, self._time_ms)
+
+    async def close(self) -> None:
+        for provider in self.providers.values():
+            await provider.close()
+
+    def provider(self, name: str, *, for_people: bool = False) -> IdentityProvider:
+        """Raises NotFound, and SignInFailed if the provider is needed ``for_people`` but is only for workloads."""
+        if (found := self.providers.get(name)) is None:
+            raise NotFound(
+                f"node {self._context.config.id} has no identity provider {name[:100]!r} in [[auth.providers]]; it has "
+                f"{', '.join(self.providers) or 'none'}"
+            )
+        if for_people and found.config.client_id is None:
+            raise SignInFailed(
+                f"the identity provider {name} has no client_id, so it only accepts the JWTs of workloads"
+            )
+        return found
+
+    async def sign_in(self, request: SignInRequest, write: WriteOptions, client: ClientInfo) -> None:
+        """Create the session, unless an earlier attempt of this request did. Record the person in ``client``."""
+        timeout_s, code = self._proposer.timeout_s(write.timeout_s), request.authorization or request.device_code
+        self._proposer.require_data_format(SIGN_IN_SINCE)
+        if code is None:
+            provider, claims = await self._verify_workload(request.provider, request.jwt or "", timeout_s)
+            await self._proposer.read_barrier_as_leader(write)
+        else:
+            provider = self.provider(request.provider or "", for_people=True)
+            # A code works only once, so it is not spent without a quorum, or on a session that exists already.
+            await self._proposer.read_barrier_as_leader(write)
+            if (found := self._reader.token(digest=bytes.fromhex(request.sha256))) is not None and found.is_session:
+                return
+            async with provider_deadline(provider, timeout_s):
+                claims = await self._redeem(provider, code)
+        person = identify_person(provider.config.name, claims)
+        client.name = person_id(person)
+        with suppress(PreconditionFailed):  # a binding changed after it was read
+            return await self._propose(person, claims, request, timeout_s)
+        await self._propose(person, claims, request, timeout_s)
+
+    async def _verify_workload(self, name: str | None, text: str, timeout_s: float) -> tuple[IdentityProvider, Claims]:
+        if not self.providers:
+            raise SignInFailed(f"node {self._context.config.id} has no identity provider in [[auth.providers]]")
+        from raftfs.server.service.sign_in.verification import Jwt, quoted
+
+        jwt = Jwt(text)
+        issuer = jwt.claims.get("iss")
+        found = (
+            [self.provider(name)] if name else [one for one in self.providers.values() if one.config.issuer == issuer]
+        )
+        if not found:
+            known = ", ".join(repr(one.config.issuer) for one in self.providers.values())
+            raise InvalidJwt(f"the JWT's issuer is {quoted(issuer)}, but the configured issuers are {known}")
+        provider = max(found, key=lambda one: (jwt.has_audience(one.config.audiences), bool(one.config.audiences)))
+        if not provider.config.audiences:
+            raise InvalidJwt(f"the identity provider {provider.config.name} has no audiences, so it accepts no JWTs")
+        async with provider_deadline(provider, timeout_s):
+            return provider, await provider.verify(jwt, provider.config.audiences)
+
+    async def _redeem(self, provider: IdentityProvider, code: AuthorizationCode | str) -> Claims:
+        claims, access_token = await provider.redeem(code)
+        if missing_claims(self._reader.bindings(provider.config.name), claims):
+            # A failure must fail the sign-in: one with fewer permissions would revoke the person's keys.
+            return await provider.add_userinfo(claims, access_token)
+        if not identify_person(provider.config.name, claims).name:
+            with suppress(ProviderUnavailable):
+                return await provider.add_userinfo(claims, access_token)
+        return claims
+
+    async def _propose(self, person: Person, claims: Claims, request: SignInRequest, timeout_s: float) -> None:
+        name, is_workload, bindings = person_id(person), request.jwt is not None, self._reader.bindings(person.provider)
+        matched = [one.number for one in matching_bindings(bindings, claims)]
+        command = SignIn(
+            person, matched, bytes.fromhex(request.sha256), request.s3_secret,
+            None if request.expires_s is None else max(1, round(request.expires_s * 1000)), is_workload,
+        )  # fmt: skip
+        # Without a binding, the log gets an entry only if there are personal keys to revoke.
+        if matched or (not is_workload and self._reader.personal_tokens(person, self._time_ms(), is_session=False)):
+            self._rate_limiter.take(
+                name, f"signing in as {name}", limits.SESSIONS_PER_S_MAX, self._context.clock.monotonic()
+            )
+            with suppress(*() if matched else (Forbidden,)):
+                await self._proposer.propose(command, timeout_s=timeout_s)
+        if not matched:
+            shown, missing = f" ({person.name})" if person.name else "", ", ".join(missing_claims(bindings, claims))
+            hint = f" ({person.provider} reported no {missing})" if missing else ""
+            raise NoBinding(
+                f"{name}{shown} was authenticated, but no binding grants any permission{hint}: ask an administrator "
+                "for access"
+            )
+
+    def _time_ms(self) -> int:
+        return self._context.consensus.clocks.time_ms()
+
+
+@asynccontextmanager
+async def provider_deadline(provider: IdentityProvider, timeout_s: float) -> AsyncIterator[None]:
+    """Raise ProviderUnavailable shortly before a request with this timeout would time out."""
+    try:
+        async with asyncio.timeout(timeout_s * _PROVIDER_SHARE):
+            yield
+    except TimeoutError:
+        raise provider.unavailable(f"{provider.config.issuer} did not respond in time") from None

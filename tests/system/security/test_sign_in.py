@@ -1,0 +1,239 @@
+"""Single sign-on through the HTTP API: what a sign-in grants, and what sessions and personal keys may do."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Iterator
+from contextlib import AsyncExitStack
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+import pytest
+
+from raftfs import AsyncClient, Credential, errors, limits
+from raftfs.config import FrontendConfig
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.server.frontend import Frontend
+from raftfs.testing.ports import free_ports
+from tests.support.issuer import DISCOVERY, Issuer
+from tests.system.security.token_requests import AUTH, ROOT
+
+FLOW = {"code_verifier": "v" * 43, "redirect_uri": "http://127.0.0.1/callback", "nonce": "n1"}
+
+
+class Site:
+    """A cluster with the providers "company" and "pods". All clients use the last node."""
+
+    def __init__(self, cluster: InProcessCluster, issuer: Issuer, stack: AsyncExitStack) -> None:
+        self.cluster, self.issuer, self.url, self._stack = cluster, issuer, cluster.urls[-1], stack
+        self.admin, self.anonymous = self.client(ROOT), self.client(None)
+
+    def client(self, token: str | Credential | None) -> AsyncClient:
+        client = AsyncClient(self.url, token=token.secret if isinstance(token, Credential) else token, direct=False)
+        self._stack.push_async_callback(client.close)
+        return client
+
+    async def sign_in(self, **person: Any) -> Credential:
+        self.issuer.person |= person
+        return await self.anonymous.sign_in_with_code("company", self.issuer.authorize(**FLOW), **FLOW)
+
+    async def post(self, body: dict[str, Any], **headers: str) -> aiohttp.ClientResponse:
+        async with aiohttp.request("POST", f"{self.url}/v1/session", json=body, headers=headers) as response:
+            await response.read()
+            return response
+
+    @property
+    def log_index(self) -> int:
+        return self.cluster.nodes["n1"].service.reader.applied_position().index
+
+
+@pytest.fixture
+def issuer() -> Iterator[Issuer]:
+    with Issuer() as issuer:
+        yield issuer
+
+
+@pytest.fixture
+async def site(tmp_path: Path, issuer: Issuer, request: pytest.FixtureRequest) -> AsyncIterator[Site]:
+    providers = [issuer.provider(), issuer.provider("pods", client_id=None, audiences=["files"])]
+    auth = AUTH.model_copy(update={"providers": providers})
+    async with AsyncExitStack() as stack:
+        cluster = InProcessCluster(tmp_path, auth=auth, **getattr(request, "param", {"nodes": 1}))
+        site = Site(await stack.enter_async_context(cluster), issuer, stack)
+        if "version" not in getattr(request, "param", {}):
+            await site.admin.binding_set("staff", "company", "groups", "staff", ["writer:/team"])
+        yield site
+
+
+async def assert_revoked(client: AsyncClient) -> None:
+    with pytest.raises(errors.Unauthorized):
+        await client.stat("/")
+
+
+@pytest.mark.parametrize("site", [{"nodes": 2}], indirect=True)
+@pytest.mark.parametrize("server", ["follower", "frontend"])
+async def test_every_flow_yields_a_session_with_the_bound_permissions(
+    site: Site, server: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level(logging.INFO, "raftfs.audit")
+    async with Frontend(FrontendConfig(listen=f"127.0.0.1:{free_ports(1)[0]}", nodes=[site.url])) as frontend:
+        site.url = frontend.url if server == "frontend" else site.url
+        anonymous = site.anonymous = site.client(None)
+        assert [(one.name, one.client_id) for one in await anonymous.providers()] == [
+            ("company", "raftfs"),
+            ("pods", None),
+        ]
+        assert site.issuer.requests == []
+        details = await anonymous.provider("company")
+        assert (details.authorization_endpoint, details.device_flow) == (f"{site.issuer.url}/authorize", True)
+        site.issuer.device_errors = ["authorization_pending"]
+        sessions = [
+            await site.sign_in(),
+            await anonymous.sign_in_with_device("company", await anonymous.device_authorization("company")),
+            await anonymous.sign_in_with_jwt(site.issuer.jwt()),
+        ]
+        for session in sessions:
+            client = site.client(session)
+            await client.write("/team/a", b"x", parents=True)
+            with pytest.raises(errors.Forbidden, match="company:u1 has writer:/team"):
+                await client.write("/other", b"x")
+            me = await client.whoami()
+            assert (me.name, me.kind, me.person, me.display_name) == (session.name, "session", "company:u1", "editor")
+            assert me.expires_ms == session.created_ms + limits.SESSION_S_DEFAULT * 1000
+            await client.sign_out()
+            await assert_revoked(client)
+    lines = [record.audit for record in caplog.records if record.name == "raftfs.audit"]  # type: ignore[attr-defined]
+    created = [(one["caller"], one["subject"]) for one in lines if one["route"] == "session" and one["status"] == 201]
+    written = [(one["caller"], one["token"]) for one in lines if one["route"] == "files" and one["status"] < 300]
+    assert created == written == [("company:u1", session.name) for session in sessions]
+
+
+async def test_issuer_and_audience_select_the_provider_of_a_jwt(site: Site) -> None:
+    await site.admin.binding_set("ci", "pods", "kubernetes.io.namespace", "ci", ["reader:/builds"])
+    claims: dict[str, Any] = {"sub": "repo:a/b:ref:refs/heads/main", "kubernetes.io": {"namespace": "ci"}}
+    session = await site.anonymous.sign_in_with_jwt(site.issuer.jwt(aud=["files"], **claims), expires_s=900)
+    assert (session.person, session.expires_ms) == (f"pods:{claims['sub']}", session.created_ms + 900_000)
+    assert [grant.prefix for grant in session.grants] == ["/builds"]  # the group staff is bound only at company
+    with pytest.raises(errors.Forbidden, match="cannot create personal keys"):
+        await site.client(session).key_create("forever")
+    with pytest.raises(errors.InvalidJwt, match="but the configured issuers are"):
+        await site.anonymous.sign_in_with_jwt(site.issuer.jwt(iss="https://other.invalid"))
+    with pytest.raises(errors.SignInFailed, match="no client_id"):
+        await site.anonymous.device_authorization("pods")
+    with pytest.raises(errors.NotFound, match="it has company, pods"):
+        await site.anonymous.provider("compnay")
+    await site.admin.person_revoke(f"pods:{claims['sub']}")
+    await assert_revoked(site.client(session))
+
+
+async def test_rejected_sign_ins_add_nothing_to_the_log(site: Site) -> None:
+    before, valid = site.log_index, {"jwt": site.issuer.jwt(), "sha256": "a" * 64}
+    with pytest.raises(errors.NoBinding, match=r"company:u1 \(editor\) .*company reported no groups"):
+        await site.anonymous.sign_in_with_jwt(site.issuer.jwt(groups=None))
+    with pytest.raises(errors.NoBinding):
+        await site.sign_in(groups=["staff; admins", "Staff"])
+    with pytest.raises(errors.JwtExpired):
+        await site.anonymous.sign_in_with_jwt(site.issuer.jwt(exp=1))
+    with pytest.raises(errors.SignInFailed, match="invalid_grant"):
+        await site.anonymous.sign_in_with_code("company", "guessed", **FLOW)
+    assert (await site.post(valid, **{"Raftfs-Lease": "/lease=1"})).status == 400
+    assert (await site.post(valid, Origin="https://other.invalid")).status == 403
+    assert site.log_index == before
+
+
+async def test_retry_with_a_spent_code_returns_the_same_session(site: Site) -> None:
+    body = {"provider": "company", "authorization": {"code": site.issuer.authorize(**FLOW), **FLOW}, "sha256": "a" * 64}
+    first, second = await site.post(body), await site.post(body)
+    assert (first.status, second.status, await first.json()) == (201, 201, await second.json())
+    assert (await site.post(body | {"sha256": "b" * 64})).status == 401
+
+
+async def test_device_flow_reports_slow_down_and_denial(site: Site) -> None:
+    device = await site.anonymous.device_authorization("company")
+    site.issuer.device_errors = ["slow_down", "access_denied"]
+    response = await site.post({"provider": "company", "device_code": device.device_code, "sha256": "a" * 64})
+    assert (response.headers["Raftfs-Error"], response.headers["Retry-After"]) == ("authorization_pending", "5")
+    with pytest.raises(errors.SignInFailed, match="access_denied"):
+        await site.anonymous.sign_in_with_device("company", device)
+
+
+async def test_failing_userinfo_fails_the_sign_in_and_spares_the_keys(site: Site) -> None:
+    site.issuer.person, site.issuer.userinfo = {"sub": "u1"}, {"groups": "staff", "email": "editor\n@example.org"}
+    session = await site.sign_in()
+    assert session.display_name == "editor@example.org"
+    key = site.client(await site.client(session).key_create("laptop"))
+    site.issuer.replies["/userinfo"] = 500, {}
+    with pytest.raises(errors.ProviderUnavailable, match="status 500"):
+        await site.sign_in()
+    await key.stat("/")
+    site.issuer.replies["/userinfo"] = 200, {"sub": "u1", "groups": []}  # the person has left the group
+    with pytest.raises(errors.NoBinding):
+        await site.sign_in()
+    await assert_revoked(key)
+
+
+async def test_personal_keys_belong_to_their_person(site: Site) -> None:
+    owner, other = site.client(await site.sign_in()), site.client(await site.sign_in(sub="u2"))
+    created = await owner.key_create("my-laptop", ["reader:/team/docs/"])
+    key = site.client(created)
+    assert (created.kind, created.label, created.person) == ("personal_key", "my-laptop", "company:u1")
+    assert ([one.name for one in await owner.key_list()], await other.key_list()) == ([created.name], [])
+    assert [one.kind for one in await site.admin.person_tokens("company:u1")] == ["personal_key", "session"]
+    assert (len(await site.admin.person_tokens()), await site.admin.token_list()) == (3, [])
+    for forbidden in (
+        owner.key_create("wider", ["writer:/"]), key.key_create("child"), key.key_list(), key.sign_out(),
+        other.token_revoke(created.name), key.token_revoke((await owner.whoami()).name or ""),
+    ):  # fmt: skip
+        with pytest.raises(errors.Forbidden):
+            await forbidden
+    with pytest.raises(errors.InvalidRequest, match="invalid label 'my laptop'"):
+        await owner.key_create("my laptop")
+    with pytest.raises(errors.NotFound):
+        await other.key_revoke(created.name)
+    await key.stat("/")
+    await owner.key_revoke(created.name)
+    await assert_revoked(key)
+
+
+async def test_administrators_end_sessions_and_keys_at_once(site: Site) -> None:
+    await site.admin.binding_set("root", "company", "sub", "u1", ["admin:/"])
+    leaving, staying = site.client(await site.sign_in()), site.client(await site.sign_in(sub="u2"))
+    key = site.client(await leaving.key_create("laptop"))
+    await leaving.mkdir("/team")
+    await leaving.share("/team")
+    await leaving.token_create("made", ["reader:/"])
+    assert [one.maker for one in await site.admin.shares()] == ["company:u1"]
+    assert [one.created_by for one in await site.admin.token_list()] == ["company:u1"]
+    with pytest.raises(errors.InvalidRequest, match="PROVIDER:SUB"):
+        await site.admin.person_revoke("editor")
+    await site.admin.person_revoke("company:u1", shares=True, tokens=True)
+    assert (await site.admin.shares(), await site.admin.token_list()) == ([], [])
+    await assert_revoked(leaving)
+    await assert_revoked(key)
+    await site.admin.binding_set("staff", "company", "groups", "staff", ["writer:/team"])  # unchanged
+    await staying.stat("/")
+    await site.admin.binding_delete("staff")
+    await assert_revoked(staying)
+    with pytest.raises(errors.InvalidRequest, match="cannot use the claim email"):
+        await site.admin.binding_set("mail", "company", "email", "editor@example.org", ["reader:/"])
+    assert [one.name for one in await site.admin.binding_list()] == ["root"]
+
+
+async def test_tokens_work_while_the_provider_hangs(site: Site) -> None:
+    site.issuer.responding.clear()
+    results = await asyncio.gather(
+        *(site.post({"jwt": site.issuer.jwt(), "sha256": "a" * 64}, **{"Raftfs-Timeout": "0.3"}) for _ in range(5))
+    )
+    assert {one.headers["Raftfs-Error"] for one in results} == {"provider_unavailable"}
+    await site.admin.write("/a", b"x")
+    assert site.issuer.requests.count(DISCOVERY) <= 2  # a second one only if the first has timed out meanwhile
+
+
+@pytest.mark.parametrize("site", [{"nodes": 1, "version": 4}], indirect=True)
+async def test_format_4_rejects_sign_ins_without_spending_the_code(site: Site) -> None:
+    for call in (site.sign_in(), site.admin.binding_set("staff", "company", "groups", "staff", ["reader:/"])):
+        with pytest.raises(errors.UpgradeUnfinished):
+            await call
+    assert (site.issuer.requests, await site.admin.binding_list(), await site.admin.person_tokens()) == ([], [], [])
