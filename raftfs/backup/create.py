@@ -23,6 +23,7 @@ from raftfs.backup.configuration import ConfigurationRecorder
 from raftfs.backup.lineage import find_base_backup, newest_header_per_history
 from raftfs.backup.manifest import BackupChunk, DirectoryLine, FileLine, HeaderLine, Info, ManifestWriter
 from raftfs.backup.pin import pinned_revision
+from raftfs.backup.report import report_backup
 from raftfs.backup.store import BackupDirectory, translate_disk_full_error
 from raftfs.backup.tar import TarWriter
 from raftfs.client import AsyncClient
@@ -71,7 +72,7 @@ async def create(
     unrelated files, StorageFull, CorruptData if downloaded data does not match its digest, Diverged if the store is
     rolled back or replaced during the backup, OSError, and any error from reading the cluster.
     """
-    cluster_id = (await client.cluster_status()).cluster_id
+    started_s, cluster_id = time.monotonic(), (await client.cluster_status()).cluster_id
     target = await asyncio.to_thread(BackupDirectory.open_or_create, directory, cluster_id)
     with closing(target), closing(await asyncio.to_thread(BundledChunkCatalog, target)) as catalog:
         earlier = await asyncio.to_thread(newest_header_per_history, target)
@@ -80,7 +81,8 @@ async def create(
         with translate_disk_full_error(directory), open_private(target.unfinished_manifest, "w+b") as file:
             done = await _BackupRun(client, target, catalog, report, concurrency).run(cluster_id, file, earlier)
             await asyncio.to_thread(target.finish, file, done.backup.name)
-        return done
+    await report_backup(client, done.backup, directory, started_s)
+    return done
 
 
 async def create_tar(
@@ -96,6 +98,15 @@ async def create_tar(
     ``where`` is the name of the stream in error messages. An interrupted tar stream has no manifest and cannot be
     restored. The other arguments and errors are the same as for ``create``.
     """
+    started_s = time.monotonic()
+    done = await _write_tar(client, stream, where, report, concurrency)
+    await report_backup(client, done.backup, "a tar stream", started_s)
+    return done
+
+
+async def _write_tar(
+    client: AsyncClient, stream: IO[bytes], where: str, report: ProgressCallback | None, concurrency: int
+) -> Created:
     cluster_id = (await client.cluster_status()).cluster_id
     target = await asyncio.to_thread(TarWriter, stream, cluster_id, Path(where))
     with closing(target), closing(BundledChunkCatalog()) as catalog:
@@ -115,16 +126,17 @@ async def create_tar_file(
     is complete and durable. Also raises AlreadyExists if ``path`` exists."""
     if path.exists():
         raise AlreadyExists(f"{path} already exists, and a tar file can hold only one backup", outcome="not_applied")
-    temporary = path.with_name(path.name + ".part")
+    started_s, temporary = time.monotonic(), path.with_name(path.name + ".part")
     try:
         with translate_disk_full_error(path), open_private(temporary, "wb") as stream:
-            done = await create_tar(client, stream, where=str(path), report=report, concurrency=concurrency)
+            done = await _write_tar(client, stream, str(path), report, concurrency)
             fsync.sync_data(stream.fileno(), temporary)
         temporary.rename(path)
         fsync.sync_directory(path.absolute().parent)
     except BaseException:
         temporary.unlink(missing_ok=True)
         raise
+    await report_backup(client, done.backup, path, started_s)
     return done
 
 

@@ -101,6 +101,7 @@ ROUTES: Final = {
     "delegations/return": Route("/v1/delegations/return", _POST_PATHS),
     "follow": Route("/v1/follow", {"GET": RequiredAccess.RIGHTS}),
     "follow/lag": Route("/v1/follow/lag", _POST_PATHS),
+    "backups": Route("/v1/backups", {"GET": RequiredAccess.ADMIN, "POST": RequiredAccess.PATHS}),
     "whoami": Route("/v1/whoami", _READ_AUTHENTICATED),
     "cluster": Route("/v1/cluster", _READ_AUTHENTICATED),
     # Public, because forwarders look up the leader without a token of their own.
@@ -110,6 +111,7 @@ ROUTES: Final = {
     "cluster/placement": Route("/v1/cluster/placement", {**_READ_AUTHENTICATED, "POST": RequiredAccess.ADMIN}),
     "cluster/replace": Route("/v1/cluster/members/{id}/replace", {"POST": RequiredAccess.ADMIN}),
     "cluster/move": Route("/v1/cluster/members/{id}/move", {"POST": RequiredAccess.ADMIN}),
+    "cluster/doctor": Route("/v1/cluster/doctor", _by_path("GET")),  # not ADMIN, which needs a quorum
     "cluster/scrub": Route("/v1/cluster/scrub", {**_READ_ANY_GRANT, "POST": RequiredAccess.ADMIN}),
     "cluster/settings": Route("/v1/cluster/settings", {**_READ_ANY_GRANT, "PATCH": RequiredAccess.PATHS}),
     "cluster/cors": Route("/v1/cluster/cors", {"GET": RequiredAccess.RIGHTS, "PUT": RequiredAccess.PATHS}),

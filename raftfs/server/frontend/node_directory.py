@@ -98,19 +98,19 @@ class NodeDirectory:
                 RESOLVER.prefetch(URL(url).host or "")  # a failover must not wait for DNS
         return url
 
-    def _is_allowed_url(self, url: str) -> bool:
+    def is_allowed_url(self, url: str) -> bool:
         return url.startswith(("http://", "https://")) and not (self._requires_tls and in_the_clear(url))
 
     def known_leader(self) -> str | None:
         """Return the URL of the last known leader, or None if there is none or it is this node."""
         if self._local_leader is not None and (known := self._local_leader()) is not None:
             url = known.rstrip("/")
-            if url != self._own_url and self._is_allowed_url(url) and not self._is_in_backoff(url):
+            if url != self._own_url and self.is_allowed_url(url) and not self._is_in_backoff(url):
                 return self._add_node(url)
         return self._leader
 
     def note_leader_hint(self, url: str) -> None:
-        if not self._is_allowed_url(url) or (url := url.rstrip("/")) == self._own_url:
+        if not self.is_allowed_url(url) or (url := url.rstrip("/")) == self._own_url:
             return
         self._leader = self._add_node(url)
 
@@ -209,7 +209,7 @@ class NodeDirectory:
                         silent.add(tasks[task])
                         continue
                     self._newest_term = max(self._newest_term, response.term)
-                    if response.leader is not None and self._is_allowed_url(response.leader.url):
+                    if response.leader is not None and self.is_allowed_url(response.leader.url):
                         url = response.leader.url.rstrip("/")
                         into = claims if response.leader.id == response.node else hearsay
                         into[url] = max(response.term, into.get(url, -1))
@@ -268,6 +268,6 @@ class NodeDirectory:
             return None
         self._nodes[url].latency_s = min(time.monotonic() - started_s, _LATENCY_S_MAX)
         for member in response.members:
-            if self._is_allowed_url(member.url):
+            if self.is_allowed_url(member.url):
                 self._add_node(member.url)
         return response

@@ -433,7 +433,7 @@ class AccessControl:
                 yield "writer", paths.ROOT if shared is None else shared.path, "at the shared path"
             case commands.SnapshotCreate() | commands.SnapshotDelete() if self._targets_backup_snapshot(command):
                 yield "reader", paths.ROOT
-            case commands.ReportReplicationLag():
+            case commands.ReportReplicationLag() | commands.ReportBackup():
                 yield "reader", paths.ROOT
             case commands.TokenCreate():
                 yield from _permissions_to_grant(command.grants)

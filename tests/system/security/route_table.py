@@ -78,6 +78,7 @@ _UPLOAD = [("PUT", "/v1/uploads?path=/team/w/<n>&upload=<n>", b"x")]
 _GRANT = {"name": "t<n>", "sha256": "<n><n>", "grants": [{"role": "reader", "prefix": "/team"}]}
 _BINDING = {"provider": "a", "claim": "groups", "value": "staff", "grants": _GRANT["grants"]}
 _SHARE = {"path": "/team/f", "sha256": "<r><n>"}
+_BACKUP = {"destination": "zqBackupHost", "revision": 1, "files": 1, "bytes": 1, "duration_ms": 1}
 _CLAIM = {"lease": "/team/lease", "token": "<lease>"}
 _DELEGATION = {"path": "/team/w/<n>", "number": 1, **_CLAIM}
 _NEW_LEASE = {"name": "/team/w/<n>", "holder": "x"}
@@ -313,6 +314,9 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ("delegations/return", "POST"): [Row("/v1/delegations/return", WRITE, 204, _DELEGATION)],
     ("follow", "GET"): [Row("/v1/follow", any_grant)],
     ("follow/lag", "POST"): [Row("/v1/follow/lag", READ_ALL, 204, {"source": "a", "target": "b"})],
+    ("backups", "GET"): [Row("/v1/backups", ADMIN)],
+    ("backups", "POST"): [Row("/v1/backups", READ_ALL, 204, _BACKUP)],
+    ("cluster/doctor", "GET"): [Row("/v1/cluster/doctor", ADMIN)],
     ("whoami", "GET"): [Row("/v1/whoami", authenticated)],
     ("cluster", "GET"): [Row("/v1/cluster", authenticated)],
     ("cluster/leader", "GET"): [Row("/v1/cluster/leader", anyone)],

@@ -35,7 +35,7 @@ class LifecycleRoutes(RouteGroup):
         responses={200: ResponseSpec("One page of directories, sorted by path.", models.LifecycleList)},
     )  # fmt: skip
     async def list(self, request: Request) -> Response:
-        get = partial(_read_page, request.query.get("after") or "", self._now_ms())
+        get = partial(read_lifecycle_page, request.query.get("after") or "", self._now_ms())
         return json_response((await self.service.files.query(None, parse_read_options(request), get))[0])
 
     @operation(
@@ -105,7 +105,7 @@ def _read_lifecycle(path: str, now_ms: int, reader: Reader) -> models.Lifecycle:
     )  # fmt: skip
 
 
-def _read_page(after: str, now_ms: int, reader: Reader) -> models.LifecycleList:
+def read_lifecycle_page(after: str, now_ms: int, reader: Reader) -> models.LifecycleList:
     found, rules = list[models.Lifecycle](), 0
     for path in reader.run_query(list_lifecycle_paths, after):
         if has_role("reader", path):

@@ -1,0 +1,88 @@
+"""``/v1/cluster/doctor``: runs the checks of ``raftfs doctor`` on a node, for browsers, which can reach only one."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import asdict
+from functools import partial
+
+from pydantic import ValidationError
+
+from raftfs import limits
+from raftfs.diagnosis import diagnose_cluster
+from raftfs.errors import RaftfsError, Unavailable
+from raftfs.http import Request, Response, json_response
+from raftfs.models import ClusterStatus
+from raftfs.models.lifecycle import Lifecycle
+from raftfs.models.monitoring import HealthReport
+from raftfs.outgoing.sessions import ATTEMPT_ERRORS
+from raftfs.paths import ROOT
+from raftfs.server.api.files.lifecycle import read_lifecycle_page
+from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
+from raftfs.server.frontend import Forwarder
+from raftfs.server.frontend.upstream import forward_headers, read_small_body
+from raftfs.server.service import ReadOptions
+from raftfs.server.service.authorization import require_role
+from raftfs.server.service.service import Service
+
+
+class DoctorRoute(RouteGroup):
+    def __init__(self, service: Service, forwarder: Forwarder) -> None:
+        super().__init__(service)
+        self._forwarder = forwarder
+
+    @operation(
+        "GET /v1/cluster/doctor", "Check the health of every member, like `raftfs doctor`.",
+        text="Requires the `admin` role on `/`, and works without a quorum. The responding node queries the other "
+        "members at their URLs, with your credentials. It checks transient problems again, which takes a few seconds.",
+        responses={200: ResponseSpec("The problems that were found.", HealthReport)},
+    )  # fmt: skip
+    async def doctor(self, request: Request) -> Response:
+        require_role("admin", ROOT)
+        queries = _NodeQueries(self.service, self._forwarder, request)
+        found = await diagnose_cluster(queries, repeat_s=request.remaining_s() / 2)
+        return json_response({"node": self.service.cluster.node_id, "findings": list(map(asdict, found.findings))})
+
+
+class _NodeQueries:
+    endpoints: Sequence[str] = ()
+
+    def __init__(self, service: Service, forwarder: Forwarder, request: Request) -> None:
+        self._service, self._forwarder, self._request = service, forwarder, request
+
+    async def status(self) -> ClusterStatus:
+        return await self._service.cluster.status()
+
+    async def status_at(self, url: str) -> ClusterStatus:
+        cluster = self._service.cluster
+        if any((one.id, one.url) == (cluster.node_id, url) for one in cluster.members):
+            return await self.status()  # behind NAT, a node may be unable to reach its own URL
+        if not self._forwarder.directory.is_allowed_url(url):
+            raise Unavailable("this node sends no credentials to another host without TLS")
+        headers = forward_headers(self._request, timeout_s=limits.DOCTOR_ASK_S_MAX, requires_auth=False)
+        try:
+            async with asyncio.timeout(limits.DOCTOR_ASK_S_MAX):
+                response = await self._forwarder.upstream.send(url.rstrip("/"), "GET", "/v1/cluster", headers, None)
+                async with response:
+                    body = await read_small_body(response)
+        except ATTEMPT_ERRORS as error:
+            raise Unavailable(str(error) or f"no response within {limits.DOCTOR_ASK_S_MAX:g} s") from None
+        try:
+            return ClusterStatus.model_validate_json(body)
+        except ValidationError:
+            raise RaftfsError(f"the response (HTTP {response.status}) is not a cluster status") from None
+
+    async def diverged_standbys(self) -> list[tuple[str, str]]:
+        return [(one.source, one.target) for one in self._service.reader.lag_reports() if one.lag.is_diverged]
+
+    async def lifecycles(self) -> Sequence[Lifecycle]:
+        found, after = list[Lifecycle](), ""
+        now_ms = self._service.context.consensus.clocks.time_ms()
+        options = ReadOptions(timeout_s=limits.DOCTOR_ASK_S_MAX)
+        while True:
+            page, _ = await self._service.files.query(None, options, partial(read_lifecycle_page, after, now_ms))
+            found += page.directories
+            if page.next is None:
+                return found
+            after = page.next

@@ -1,0 +1,36 @@
+"""A complete backup is reported to its cluster."""
+
+from __future__ import annotations
+
+import io
+import socket
+from pathlib import Path
+
+import aiohttp
+import pytest
+
+from raftfs import backup
+from raftfs.client import AsyncClient
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+
+
+async def test_each_kind_of_backup_is_reported_once_it_is_complete(client: AsyncClient, tmp_path: Path) -> None:
+    await backup.create(client, tmp_path / "nightly")
+    await client.write("/f", b"12345")
+    done = await backup.create(client, tmp_path / "nightly")
+    await backup.create_tar_file(client, tmp_path / "not UTF-8 \udcff.tar")
+    await backup.create_tar(client, io.BytesIO())
+    with pytest.raises(OSError, match="No such file"):
+        await backup.create_tar_file(client, tmp_path / "missing" / "failed.tar")
+    async with aiohttp.request("GET", f"{client.options.endpoints[0]}/v1/backups") as response:
+        found = (await response.json())["backups"]
+    places = (tmp_path / "nightly", tmp_path / "not UTF-8 .tar", "a tar stream")
+    assert {one["destination"]: (one["revision"], one["files"], one["bytes"]) for one in found} == {
+        f"{socket.gethostname()}: {place}": (done.backup.revision, 1, 5) for place in places
+    }
+
+
+async def test_backup_of_an_older_format_succeeds_silently(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    async with InProcessCluster(tmp_path / "old", nodes=1, version=4) as old, AsyncClient(old.urls[0]) as client:
+        await backup.create(client, tmp_path / "nightly")
+    assert "dashboard" not in caplog.text
