@@ -165,7 +165,7 @@ def test_locked_snapshot_has_no_delete_button(browser: Browser) -> None:
     with LocalCluster(1) as own, own.client() as client:  # the snapshot would stay in a shared cluster
         client.snapshot_create("kept", expires_s=600, locked=True)
         browser.open(f"{own.url}/#snapshots")
-        browser.find(".table tr:not(:has(button))", "Manual, locked")
+        browser.find('.table tr:not(:has([aria-label^="Delete"]))', "Manual, locked")
         browser.open("about:blank")
 
 
@@ -243,12 +243,12 @@ def test_source_and_standby_both_show_the_replication_lag(
         words = ["follow", "--from", cluster.url, "--token", f"@{cluster.token}", "--to", target.url, "--rate", "1"]
         with subprocess.Popen([*raftfs_command(), *words, "/followed"], env=raftfs_environment()) as replicator:
             try:
-                browser.open(f"{target.url}/#cluster")
+                browser.open(f"{target.url}/#replication")
                 browser.find("#following", "Read-only standby of")
                 browser.find("#marker", "the initial copy is not complete")
                 assert names in browser.find("#sites li", "9 MiB").text
                 assert axe_violations(browser) == []
-                log_in(browser, cluster, "cluster")
+                log_in(browser, cluster, "replication")
                 assert names in browser.find("#sites li", "9 MiB").text
                 assert not browser.find_all("#following:not([hidden])")
             finally:

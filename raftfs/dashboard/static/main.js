@@ -26,7 +26,7 @@ import {quantile, Rates} from "./cluster/rates.js";
 import {homeDirectory, hasRoleAnywhere} from "./api/permissions.js";
 import {openShares, sharesView} from "./admin/shares.js";
 import {addShareAction} from "./admin/share_dialog.js";
-import {clearReplication, showReplication} from "./cluster/replication.js";
+import {showStandbyState} from "./cluster/replication.js";
 import {offerToResumeUploads, startUploads} from "./uploads/controller.js";
 import {addView, pathUrl, startViews} from "./common/views.js";
 
@@ -38,7 +38,7 @@ const readLatencyChart = new Chart(charts, "Read latency", ["p50", "p99"], forma
 const writeLatencyChart = new Chart(charts, "Write latency", ["p50", "p99"], formatDuration);
 
 onStatus(showMembers);
-onStatus(showReplication);
+onStatus(showStandbyState);
 onStatus(status => {
   const now = rates.since(status.members, performance.now());
   if (!now) return;
@@ -49,7 +49,6 @@ onStatus(status => {
 });
 onStatusFailure(() => {
   clearMembers();
-  clearReplication();
   for (const chart of [requestChart, throughputChart, readLatencyChart, writeLatencyChart]) chart.push(null, null);
 });
 

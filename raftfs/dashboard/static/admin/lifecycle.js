@@ -51,7 +51,7 @@ const askNewRule = () => askDirectory("Choose a folder for the rule", "Next", ho
   askRule(path, null, reload);
 });
 
-const newButton = make("button", {class: "main", onclick: askNewRule}, "New");
+const newButton = make("button", {class: "main", onclick: askNewRule}, "New rule");
 
 export const lifecycleView =
   tableView("lifecycle", "Lifecycle rules", newButton, ["Folder", "Name", "Rule", "Last pass", ""], body,

@@ -5,24 +5,13 @@ import {make, nameElement} from "../common/dom.js";
 import {showForm} from "../common/form_dialog.js";
 import {notify} from "../common/notifications.js";
 import {labelled} from "../common/tables.js";
-import {AGE_UNITS, ageUnit, describeActions, describeFilter, describeTotals, lifecycleUrl, replaceRule} from "./lifecycle_rules.js";
+import {ageField} from "./age_field.js";
+import {describeActions, describeFilter, describeTotals, lifecycleUrl, replaceRule} from "./lifecycle_rules.js";
 
 const PREVIEW_DELAY_MS = 300;
 const PREVIEW_PAGES_MAX = 100;
 const EXAMPLES_MAX = 3;
 const COUNTERS = ["files", "file_bytes", "versions", "version_bytes"];
-
-/** Create the fields for an age. `seconds()` returns null if the number is empty. */
-function ageField(label, placeholder, seconds) {
-  const [, initial] = ageUnit(seconds ?? 0);
-  const number = make("input", {type: "number", min: 1, placeholder, value: seconds ? seconds / initial : null});
-  const unit = make("select", {"aria-label": `${label} (unit)`},
-    AGE_UNITS.map(([name, length]) => make("option", {value: length, selected: length === initial}, `${name}s`)));
-  return {
-    element: make("div", {class: "age"}, labelled(label, number), unit),
-    seconds: () => number.value ? Math.round(number.value * unit.value) : null,
-  };
-}
 
 function describePreview(total, isComplete) {
   if (total.files || total.versions) return `This rule would delete ${isComplete ? "" : "at least "}${describeTotals(total)} now.`;
@@ -80,8 +69,8 @@ function otherSettings(rule) {
 export function askRule(path, before, changed) {
   const text = attributes => make("input", {autocomplete: "off", spellcheck: "false", ...attributes});
   const id = text({required: true, maxlength: 255, value: before?.id}), prefix = text({placeholder: "all files", value: before?.prefix});
-  const expire = ageField("Delete files after", "never", before?.expire_s);
-  const noncurrent = ageField("Permanently delete old versions after", "default", before?.noncurrent_s);
+  const expire = ageField("Delete files after", before?.expire_s, {placeholder: "never"});
+  const noncurrent = ageField("Permanently delete old versions after", before?.noncurrent_s, {placeholder: "default"});
   const enabled = make("input", {type: "checkbox", checked: before?.enabled ?? true});
   const settings = () => ({...before, prefix: prefix.value, expire_s: expire.seconds(), noncurrent_s: noncurrent.seconds()});
   const previewed = () => ({...settings(), id: "preview", enabled: true});

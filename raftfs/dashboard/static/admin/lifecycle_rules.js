@@ -10,9 +10,9 @@ export const lifecycleUrl = path => `v1/lifecycle${encodePath(path)}`;
 /** Return the largest entry of AGE_UNITS that expresses an age exactly. */
 export const ageUnit = seconds => AGE_UNITS.find(([, length]) => seconds % length === 0);
 
-const formatQuantity = (value, noun) => `${formatCount(value)} ${noun}${value === 1 ? "" : "s"}`;
+export const formatQuantity = (value, noun) => `${formatCount(value)} ${noun}${value === 1 ? "" : "s"}`;
 
-function formatAge(seconds) {
+export function formatAge(seconds) {
   const [unit, length] = ageUnit(seconds);
   return formatQuantity(seconds / length, unit);
 }

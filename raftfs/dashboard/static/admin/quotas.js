@@ -59,7 +59,7 @@ const askNewQuota = () => askDirectory("Choose a folder for the quota", "Next", 
   askQuota(path, quota, reload);
 });
 
-const newButton = make("button", {class: "main", onclick: askNewQuota}, "New");
+const newButton = make("button", {class: "main", onclick: askNewQuota}, "New quota");
 
 export const quotasView =
   tableView("quotas", "Quotas", newButton, ["Folder", "Files", "Size", ""], body,

@@ -8,15 +8,18 @@ import {showForm} from "../common/form_dialog.js";
 import {notify} from "../common/notifications.js";
 import {hasRole} from "../api/permissions.js";
 import {fillTable, labelled, expiryField, loadTable, tableView} from "../common/tables.js";
+import {lockWarning, schedulePage} from "./snapshot_schedule.js";
 
 const body = make("tbody");
 
 function makeRow({name, revision, created_ms, expires_ms, locked, scheduled}) {
-  const canDelete = hasRole("admin", "/") && !locked;
+  const lockLabel = locked ? "Extend lock" : "Lock";
   return make("tr", {}, make("th", {scope: "row"}, name), make("td", {}, formatCount(revision)), make("td", {}, formatTime(created_ms)),
     make("td", {}, expires_ms === null ? "never" : formatTime(expires_ms)),
     make("td", {}, (scheduled ? "Scheduled" : "Manual") + (locked ? ", locked" : "")),
-    make("td", {}, canDelete ? make("button", {"aria-label": `Delete ${name}`, onclick: () => askToDelete(name)}, "Delete") : null));
+    make("td", {}, hasRole("admin", "/") ? make("div", {class: "buttons"},
+      make("button", {"aria-label": `${lockLabel} ${name}`, onclick: () => askToLock(name, revision, lockLabel)}, lockLabel),
+      locked ? null : make("button", {"aria-label": `Delete ${name}`, onclick: () => askToDelete(name)}, "Delete")) : null));
 }
 
 const reload = () =>
@@ -30,16 +33,30 @@ function askToDelete(name) {
   }, make("p", {}, "File versions that are retained only by this snapshot will also be deleted. This cannot be undone."));
 }
 
+async function save(snapshot) {
+  await postJson("v1/snapshots", snapshot);
+  await reload();
+}
+
+const confirmLock = snapshot => showForm(`Lock the snapshot ${snapshot.name}?`, "Lock snapshot", () => save({...snapshot, locked: true}),
+  lockWarning("this snapshot", snapshot.expires_s));
+
+function askToLock(name, revision, label) {
+  const {field, seconds} = expiryField();
+  Object.assign(field, {required: true, placeholder: ""});
+  showForm(`${label}: ${name}`, "Next", () => confirmLock({name, revision, expires_s: seconds()}),
+    labelled("Locked for (days from now)", field), make("p", {class: "soft"}, "The snapshot expires when its lock ends."));
+}
+
 function askNewSnapshot() {
   const name = make("input", {required: true, autocomplete: "off"}), {field, seconds} = expiryField();
-  showForm("Create a snapshot of all files", "Create", async () => {
-    await postJson("v1/snapshots", {name: name.value, expires_s: seconds()});
-    await reload();
-  }, labelled("Name", name), labelled("Expires after (days)", field));
+  const locked = make("input", {type: "checkbox", onchange() { field.required = locked.checked; }});
+  showForm("Create a snapshot of all files", "Create", () => (locked.checked ? confirmLock : save)({name: name.value, expires_s: seconds()}),
+    labelled("Name", name), labelled("Expires after (days)", field), make("label", {class: "fields"}, locked, "Lock it until it expires"));
   name.focus();
 }
 
-const newButton = make("button", {class: "main", onclick: askNewSnapshot}, "New");
+const newButton = make("button", {class: "main", onclick: askNewSnapshot}, "New snapshot");
 
 export const snapshotsView = tableView("snapshots", "Snapshots", newButton, ["Name", "Revision", "Created", "Expires", "Type", ""], body,
   emptyState("snapshot", "No snapshots yet",
@@ -48,5 +65,9 @@ export const snapshotsView = tableView("snapshots", "Snapshots", newButton, ["Na
 
 export function openSnapshots() {
   newButton.hidden = !hasRole("admin", "/");
+  if (hasRole("admin", "/")) {
+    snapshotsView.prepend(schedulePage.element);
+    schedulePage.open();
+  }
   return reload();
 }

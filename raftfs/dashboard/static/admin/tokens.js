@@ -3,7 +3,7 @@
 import {postJson, getJson, request} from "../api/client.js";
 import {copyField} from "../common/copy_field.js";
 import {make} from "../common/dom.js";
-import {formatCount, formatTime} from "../common/format.js";
+import {formatCount, formatTime, formatTimeAgo} from "../common/format.js";
 import {emptyState} from "../common/empty_state.js";
 import {showForm} from "../common/form_dialog.js";
 import {notify} from "../common/notifications.js";
@@ -22,10 +22,12 @@ const warning = make("div");
 
 const formatGrants = grants => grants.map(grant => `${grant.role}:${grant.prefix}`).join(" ") || "cluster status only";
 
+const formatLastUse = ms => ms ? formatTimeAgo(ms) : "no use recorded";
+
 function makeRow(credential) {
   const kind = credential.s3 ? "s3" : credential.type;
   return make("tr", {}, make("th", {scope: "row"}, credential.name), make("td", {}, KIND_LABELS[kind]), make("td", {}, formatGrants(credential.grants)),
-    make("td", {}, credential.expires_ms === null ? "never" : formatTime(credential.expires_ms)),
+    make("td", {}, formatLastUse(credential.last_used_ms)), make("td", {}, credential.expires_ms === null ? "never" : formatTime(credential.expires_ms)),
     make("td", {}, make("button", {"aria-label": `Revoke ${credential.name}`, onclick: () => askToRevoke(credential.name, kind)}, "Revoke")));
 }
 
@@ -86,8 +88,8 @@ function askNewCredential() {
   name.focus();
 }
 
-export const tokensView = tableView("tokens", "Access tokens", make("button", {class: "main", onclick: askNewCredential}, "New"),
-  ["Name", "Type", "Permissions", "Expires", ""], body,
+export const tokensView = tableView("tokens", "Access tokens", make("button", {class: "main", onclick: askNewCredential}, "New token"),
+  ["Name", "Type", "Permissions", "Last used", "Expires", ""], body,
   emptyState("key", "No tokens yet",
     "An access token gives a person or a program permissions on the paths that you choose, until it expires or you revoke it.",
     make("button", {onclick: askNewCredential}, "Create token")));

@@ -23,7 +23,7 @@ function memberHealth(member) {
   return ["good", "healthy"];
 }
 
-function diskUsage(member) {
+export function diskUsage(member) {
   if (member.free_bytes === null || !member.total_bytes) return null;
   const used = member.total_bytes - member.free_bytes;
   const text = `${formatBytes(member.free_bytes)} free of ${formatBytes(member.total_bytes)}`;

@@ -1,7 +1,9 @@
-// Asynchronous replication: whether this cluster is a standby, and the lag of each standby.
+// Asynchronous replication: whether this cluster is a standby, the lag of each standby, and the files that were skipped.
 
-import {ApiError, getJson} from "../api/client.js";
-import {byId, make} from "../common/dom.js";
+import {fetchNow, LivePage, note, panel, table} from "../admin/live_page.js";
+import {ApiError} from "../api/client.js";
+import {byId, make, nameElement} from "../common/dom.js";
+import {emptyState} from "../common/empty_state.js";
 import {formatBytes, formatCount, formatTime, formatSeconds} from "../common/format.js";
 
 const POLL_INTERVAL_MS = 3000;
@@ -14,7 +16,7 @@ let lastPollMs = -Infinity;
 function standbyHealth({lag, age_s: age}) {
   if (lag.is_diverged) return ["bad", "stopped: the source has lost changes that were already replicated"];
   if (age > REPORT_TIMEOUT_S) return ["bad", `no replicator has reported for ${formatSeconds(age)}`];
-  if (lag.failed_files) return ["bad", `${formatCount(lag.failed_files)} ${lag.failed_files === 1 ? "file is" : "files are"} not replicated: see raftfs follow --status`];
+  if (lag.failed_files) return ["bad", `${formatCount(lag.failed_files)} ${lag.failed_files === 1 ? "file is" : "files are"} not replicated: see the standby's dashboard or raftfs follow --status`];
   if (!lag.revisions) return ["good", "up to date"];
   const backlog = `${formatCount(lag.revisions)} ${lag.revisions === 1 ? "revision" : "revisions"}, ${formatBytes(lag.bytes)}`;
   return [lag.seconds > LAG_WARNING_S ? "warn" : "good", `${formatSeconds(lag.seconds)} behind: ${backlog}`];
@@ -26,31 +28,40 @@ function standbyRow(report) {
 }
 
 function standbyMarkerText(marker) {
-  if (!marker) return "";
   const role = marker.is_promoted ? `Promoted; formerly a standby of ${marker.source}`
     : `Standby: replicates ${marker.paths.join(", ")} from ${marker.source}`;
   if (marker.revision !== null) return `${role}, up to revision ${marker.revision}${marker.time_ms ? ` (${formatTime(marker.time_ms)})` : ""}`;
   return `${role}; ${marker.is_returning ? "its own unreplicated changes have not been merged yet" : "the initial copy is not complete"}`;
 }
 
-/** Hide the last known replication lag, which may be out of date. */
-export function clearReplication() {
-  byId("sites-panel").hidden = true;
+function failuresPanel(failures) {
+  return panel("Files that are not replicated", null,
+    table(["Path", "Files", "Reason"], failures.map(({path, files, reason}) => [nameElement(path), formatCount(files), reason])),
+    note("These files are missing or outdated on this standby. The replicator retries them automatically."));
 }
 
-/** Fetch and show the replication status, at most once per POLL_INTERVAL_MS. */
-export async function showReplication() {
+export const replicationPage = new LivePage("Replication", async () => {
+  const {marker, lags, failures} = await fetchNow("v1/follow");
+  if (!marker && !lags.length) {
+    return panel("Replication", null, emptyState("share", "No standby cluster",
+      [make("code", {}, "raftfs follow"), " replicates this cluster asynchronously to another cluster or an S3 bucket, for disaster recovery."]));
+  }
+  return [
+    panel("Replication", null, marker && make("p", {id: "marker", class: "note"}, standbyMarkerText(marker)),
+      lags.length ? make("ul", {id: "sites", class: "sites"}, lags.map(standbyRow)) : note("No replicator is reporting to this cluster.")),
+    failures?.length ? failuresPanel(failures) : null,
+  ];
+});
+
+/** Show in the page header whether this cluster is a read-only standby. Asks at most once per POLL_INTERVAL_MS. */
+export async function showStandbyState() {
   if (performance.now() < lastPollMs + POLL_INTERVAL_MS) return;
   lastPollMs = performance.now();
   try {
-    const {marker, lags, is_read_only: isReadOnly} = await getJson("v1/follow", {retryMs: 0});
-    byId("sites-panel").hidden = !marker && !lags.length;
-    byId("marker").textContent = standbyMarkerText(marker);
-    byId("sites").replaceChildren(...lags.map(standbyRow));
+    const {marker, is_read_only: isReadOnly} = await fetchNow("v1/follow", POLL_INTERVAL_MS / 1000);
     byId("following").hidden = !isReadOnly;
-    byId("following").textContent = isReadOnly ? `Read-only standby of ${marker.source}` : "";
+    byId("following").textContent = isReadOnly ? `Read-only standby${marker ? ` of ${marker.source}` : ""}` : "";
   } catch (error) {
     if (!(error instanceof ApiError)) throw error; // the page header already reports an unavailable cluster
-    clearReplication();
   }
 }

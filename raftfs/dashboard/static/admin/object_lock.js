@@ -1,0 +1,69 @@
+// The folders with object lock, and their default retention.
+
+import {encodePath, getJson, request} from "../api/client.js";
+import {join} from "../api/paths.js";
+import {hasRole, homeDirectory} from "../api/permissions.js";
+import {askDirectory} from "../common/directory_picker.js";
+import {make, nameElement} from "../common/dom.js";
+import {emptyState} from "../common/empty_state.js";
+import {showForm} from "../common/form_dialog.js";
+import {notify, tryOrNotify} from "../common/notifications.js";
+import {labelled} from "../common/tables.js";
+import {pathUrl} from "../common/views.js";
+import {formatQuantity} from "./lifecycle_rules.js";
+import {fetchNow, LivePage, panel, table} from "./live_page.js";
+
+const MODES = {"": "None", governance: "Governance", compliance: "Compliance"};
+
+const formatPeriod = ({days, years}) => days ? formatQuantity(days, "day") : formatQuantity(years, "year");
+
+const describeRetention = retention => retention.mode ? `${MODES[retention.mode]} for ${formatPeriod(retention)}` : "None";
+
+async function save(path, retention) {
+  await request("PUT", `v1/object-lock${encodePath(path)}`, {json: retention});
+  notify(`Saved the object lock settings of ${path}`);
+  objectLockPage.reload();
+}
+
+/** Return a sentence for each effect that cannot be undone. */
+const describePermanentEffects = (isNew, retention) => [
+  isNew && "Object lock stays enabled until the folder is deleted.",
+  retention.mode === "compliance" && `Nobody can permanently delete a new version for ${formatPeriod(retention)}, not even with a root token. ` +
+    "Until then, its disk space cannot be freed.",
+].filter(Boolean);
+
+async function askRetention(path) {
+  if (path === "/") throw new Error("Object lock cannot be enabled for the root. Choose a folder below it.");
+  if (!hasRole("admin", path)) throw new Error(`Only an administrator of ${path} can enable object lock for it.`);
+  const [before] = (await getJson(`v1/object-lock?path=${encodeURIComponent(path)}`)).directories;
+  if (before && before.path !== path) throw new Error(`The object lock of ${before.path} already covers this folder.`);
+  const count = make("input", {type: "number", min: 1, required: true, value: before?.days ?? before?.years ?? 30});
+  const unit = make("select", {"aria-label": "Period (unit)"}, make("option", {}, "days"), make("option", {selected: Boolean(before?.years)}, "years"));
+  const period = make("div", {class: "age"}, labelled("Period", count), unit);
+  const showPeriod = () => { period.hidden = count.disabled = !mode.value; };
+  const mode = make("select", {onchange: showPeriod},
+    Object.entries(MODES).map(([value, label]) => make("option", {value, selected: value === before?.mode}, label)));
+  showPeriod();
+  showForm(`Object lock for ${path}`, "Save", () => {
+    const retention = mode.value ? {mode: mode.value, [unit.value]: Number(count.value)} : {};
+    const effects = describePermanentEffects(!before, retention), action = before ? "Use compliance mode" : "Enable object lock";
+    if (!effects.length) return save(path, retention);
+    showForm(`${action} for ${path}?`, action, () => save(path, retention),
+      make("p", {}, `Default retention: ${describeRetention(retention)}`), ...effects.map(text => make("p", {class: "warn"}, text)));
+  }, labelled("Default retention", mode), period,
+  make("p", {class: "soft"}, "The default applies to versions that are written from now on. An administrator of the folder can " +
+    "bypass governance mode; nobody can bypass compliance mode."));
+}
+
+const askFolder = () => askDirectory("Choose a folder for object lock", "Next", homeDirectory(), typed => askRetention(join("/", typed)));
+
+const folderRow = ({path, ...retention}) => [make("a", {href: pathUrl(path)}, nameElement(path)), describeRetention(retention),
+  hasRole("admin", path) ? make("button", {"aria-label": `Edit the default retention of ${path}`,
+    onclick: () => tryOrNotify("Could not load the default retention", () => askRetention(path))}, "Edit") : null];
+
+export const objectLockPage = new LivePage("Object lock", async () => {
+  const {directories} = await fetchNow("v1/object-lock");
+  return panel("Object lock", make("button", {class: "main", onclick: askFolder}, "Enable for a folder"),
+    directories.length ? table(["Folder", "Default retention"], directories.map(folderRow))
+      : emptyState("key", "No folder has object lock", "Object lock protects the versions of files from permanent deletion until their retention ends."));
+});

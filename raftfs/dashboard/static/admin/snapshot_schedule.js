@@ -1,0 +1,41 @@
+// The schedule by which the cluster creates snapshots.
+
+import {getJson, request} from "../api/client.js";
+import {make} from "../common/dom.js";
+import {showForm} from "../common/form_dialog.js";
+import {notify, tryOrNotify} from "../common/notifications.js";
+import {ageField} from "./age_field.js";
+import {SETTINGS_URL} from "./history_settings.js";
+import {formatAge} from "./lifecycle_rules.js";
+import {fetchNow, figures, LivePage, note, panel} from "./live_page.js";
+
+const TITLE = "Snapshot schedule";
+
+export const lockWarning = (what, seconds) => make("p", {class: "warn"},
+  `Nobody can delete ${what} for ${formatAge(seconds)}, not even with a root token. Until then, the disk space of its files cannot be freed.`);
+
+async function save(schedule) {
+  await request("PATCH", SETTINGS_URL, {json: schedule});
+  notify(schedule.snapshot_every_s ? "Saved the snapshot schedule" : "Turned off the snapshot schedule");
+  schedulePage.reload();
+}
+
+async function askSchedule() {
+  const before = await getJson(SETTINGS_URL);
+  const every = ageField("Create a snapshot every", before.snapshot_every_s || null, {placeholder: "never"});
+  const keep = ageField("Keep each snapshot for", before.snapshot_keep_s, {required: true});
+  const locked = make("input", {type: "checkbox", checked: Boolean(before.snapshot_locked)});
+  showForm(TITLE, "Save", () => {
+    const schedule = {snapshot_every_s: every.seconds() ?? 0, snapshot_keep_s: keep.seconds(), snapshot_locked: Number(locked.checked)};
+    if (!schedule.snapshot_every_s || !locked.checked) return save(schedule);
+    showForm("Lock all scheduled snapshots?", "Save and lock", () => save(schedule), lockWarning("a scheduled snapshot", schedule.snapshot_keep_s));
+  }, every.element, keep.element, make("label", {class: "fields"}, locked, "Lock each snapshot until it expires"),
+  make("p", {class: "soft"}, "Changes affect only later snapshots."));
+}
+
+export const schedulePage = new LivePage(TITLE, async () => {
+  const {snapshot_every_s: every = null, snapshot_keep_s: keep, snapshot_locked: locked} = await fetchNow(SETTINGS_URL);
+  if (every === null) return panel(TITLE, null, note("Schedules are not available until the upgrade of the cluster has finished."));
+  return panel(TITLE, make("button", {onclick: () => tryOrNotify("Could not load the schedule", askSchedule)}, "Change schedule"),
+    every ? figures(["Interval", formatAge(every)], ["Kept for", formatAge(keep)], ["Locked", locked ? "yes" : "no"]) : note("No snapshots are scheduled."));
+});
