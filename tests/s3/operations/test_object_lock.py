@@ -225,9 +225,9 @@ def test_compliance_retention_can_only_be_extended(s3: Any, locked: str) -> None
 
 
 def test_an_ended_retention_blocks_neither_deletion_nor_the_completion_of_an_upload(s3: Any, locked: str) -> None:
-    upload, period = {"Bucket": locked, "Key": "parts"}, timedelta(seconds=0.3)
+    upload, period = {"Bucket": locked, "Key": "parts"}, timedelta(seconds=1)
     while True:
-        until = datetime.now(UTC) + (period := 2 * period)
+        until = (datetime.now(UTC) + (period := 2 * period)).replace(microsecond=0)  # botocore may drop the fraction
         lock = {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": until}
         try:
             upload_id, version = (
