@@ -19,9 +19,10 @@ def _error_codes(*classes: type[RaftfsError]) -> frozenset[str]:
 RETRIED_BY_CLIENTS: Final = _error_codes(errors.Unavailable, errors.DeadlineExceeded, errors.UnknownOutcome)
 """The error codes after which a client retries, once ``Retry-After`` has passed."""
 
-RETRIED_FOR_UPLOADS: Final = RETRIED_BY_CLIENTS | _error_codes(errors.IncompleteBody, errors.Conflict)
-"""The error codes after which a named upload is retried. A delayed earlier attempt may add its bytes first (Conflict)
-or interrupt the current attempt (IncompleteBody)."""
+RETRIED_WHEN_RESUMING: Final = frozenset({errors.IncompleteBody.code, errors.Conflict.code})
+"""A delayed earlier attempt at a named upload may add its bytes first (Conflict) or interrupt the current attempt
+(IncompleteBody)."""
+RETRIED_FOR_UPLOADS: Final = RETRIED_BY_CLIENTS | RETRIED_WHEN_RESUMING
 
 RETRIED_BY_FRONTENDS: Final = frozenset(
     error.code for error in (errors.NotLeader, errors.Unavailable, errors.UnknownOutcome)

@@ -38,6 +38,8 @@ class ResumablePut(NamedUpload):
         self._last_progress = 0  # at the last call of ``has_progressed_since_last_call``
         self._is_legacy_leader = False  # the leader runs an older release, so parts go to /v1/uploads
         self._part_bytes = 0  # size of the current part, included in ``total_part_bytes``
+        self.is_resuming = False
+        """True if an earlier attempt has sent bytes, which may still be on their way to a leader."""
 
     def __repr__(self) -> str:
         return f"<ResumablePut {self.name}, {len(self._buffer)} bytes from {self.offset} on>"
@@ -63,7 +65,8 @@ class ResumablePut(NamedUpload):
 
     async def send(self, leader: str, headers: CIMultiDict[str]) -> aiohttp.ClientResponse:
         """Send the bytes from ``offset`` on; return the final or first error response. Raises ATTEMPT_ERRORS."""
-        if self._request.body.delivered_bytes:
+        self.is_resuming = self._request.body.delivered_bytes > 0
+        if self.is_resuming:
             # The node responds once it has finished processing the bytes of the previous attempt.
             async with await self._send_upload_request(leader, "HEAD") as response:
                 if response.status >= 500:

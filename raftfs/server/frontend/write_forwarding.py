@@ -18,6 +18,7 @@ from raftfs.net.tokens import make_key
 from raftfs.outgoing.liveness import LivenessWatch, ProbeResult
 from raftfs.outgoing.retry_rule import (
     RETRIED_BY_FRONTENDS,
+    RETRIED_WHEN_RESUMING,
     RETRIED_WITH_ACK_ALL,
     AttemptClassification,
     RetryDecision,
@@ -189,6 +190,8 @@ class ForwardedWrite:
         # With ack=all, the client must learn that a member is missing, so that error is not retried.
         ack_all = outcome == "applied" or self._request.query_contains("ack=all")
         repeated = RETRIED_WITH_ACK_ALL if ack_all else RETRIED_BY_FRONTENDS
+        if self._resumable is not None and self._resumable.is_resuming:
+            repeated |= RETRIED_WHEN_RESUMING
         return classify_response(status, code, outcome, retried=repeated, has_key=self._request.route != "upload")
 
     async def _try_write_on_leader(self, leader: str) -> Response | None:

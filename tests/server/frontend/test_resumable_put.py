@@ -99,6 +99,30 @@ async def test_lost_response_to_the_last_part_is_recovered_by_a_retry(
         assert len({exchange.headers["idempotency-key"] for exchange in node.requests}) == 1
 
 
+@pytest.mark.parametrize(("status", "code"), [(409, "conflict"), (400, "incomplete_body")])
+async def test_put_resumes_again_if_the_abandoned_attempt_reaches_the_leader_late(
+    open_frontend: OpenFrontend, http: aiohttp.ClientSession, status: int, code: str
+) -> None:
+    got = []
+
+    async def script(exchange: Exchange) -> None:
+        if len(node.requests) == 1:
+            await exchange.send_continue()
+            await exchange.reader.readexactly(5_000_000)
+            exchange.abort()
+        elif len(node.requests) == 2:
+            node.durable_bytes = 4_500_000
+            await exchange.respond(status, b"{}", Raftfs_Error=code, Raftfs_Outcome="not_applied")
+        else:
+            got.append(await exchange.read_body())
+            await exchange.respond(201)
+
+    async with ScriptedNode(script) as node, open_frontend([node.url]) as frontend:
+        async with http.put(f"{frontend.url}/v1/files/a", data=io.BytesIO(DATA)) as response:
+            assert response.status == 201, await response.text()
+        assert got == [DATA[4_500_000:]]
+
+
 async def test_upload_with_a_client_supplied_offset_is_not_resumed_by_the_frontend(
     open_frontend: OpenFrontend, http: aiohttp.ClientSession
 ) -> None:
