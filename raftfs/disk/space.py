@@ -233,6 +233,16 @@ class Space:
         while self._try_grow_reserve():
             pass
 
+    @property
+    def may_fill_up_soon(self) -> bool:
+        """True if the log and the state could reach the reserve before the next periodic ``measure``."""
+        return self.free_bytes < self.reserve_bytes + limits.SPACE_NEARLY_FULL_BYTES
+
+    def refresh(self) -> None:
+        """Measure the free space again, without writing anything."""
+        with self._lock:
+            self._refresh_usage_and_full_flag()
+
     def note_space_freed(self) -> None:
         """Record that space was freed for pending chunks, and accept writes again as soon as one chunk fits. A small
         disk may never have the usual minimum, ``ROOM_BYTES_MIN``, free."""

@@ -186,7 +186,7 @@ class FakeLog:
 
     Members in ``slow`` are connected but receive no entries. The next ``responses_to_drop`` proposals are applied but
     reported as having an unknown outcome. While ``uncommitted`` is a list, proposals go there and time out.
-    ``barriers`` counts the read barriers.
+    ``barriers`` counts the read barriers. Members behind ``compacted_index`` are reported as needing a state snapshot.
     """
 
     def __init__(
@@ -197,7 +197,7 @@ class FakeLog:
         self.leader: str | None = leader
         self.term = 1
         self.entries: list[tuple[int, bytes]] = []
-        self.responses_to_drop = self.barriers = 0
+        self.responses_to_drop = self.barriers = self.compacted_index = 0
         self.uncommitted: list[bytes] | None = None
         self.slow: set[str] = set()
         self.configuration = configuration or Configuration.from_ids(network.members)
@@ -360,6 +360,12 @@ class FakeConsensus:
         leader = self._log.leader
         network = self._log.network
         return leader is not None and network.can_reach(self._me, leader) and network.has_majority(leader)
+
+    def log_bytes_after(self, index: int) -> int:
+        return sum(len(command) for _, command in self._log.entries[index:])
+
+    def is_compacted(self, index: int) -> bool:
+        return index < self._log.compacted_index
 
     def status(self) -> ConsensusStatus:
         peers = {

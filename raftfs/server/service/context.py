@@ -69,6 +69,12 @@ class ConsensusPort(Protocol):
     def durable_log_segments(self) -> list[tuple[Path, int | None]]:
         """The segment files of the durable log; see ``Journal.durable_segment_files``."""
 
+    def log_bytes_after(self, index: int) -> int:
+        """Return the approximate size of the log entries after ``index``."""
+
+    def is_compacted(self, index: int) -> bool:
+        """Return True if a member whose log ends at ``index`` needs a state snapshot."""
+
     def schedule_segment_deletion(self, path: Path) -> None:
         """Delete a corrupt log segment as soon as all its entries are in the durable state."""
 

@@ -222,6 +222,71 @@ async def test_old_versions_are_restored_on_full_disks_until_half_of_the_reserve
             await propose(revert)
 
 
+async def test_member_that_needs_a_state_snapshot_does_not_stand_in_for_a_full_one(tmp_path: Path) -> None:
+    """Otherwise the full member has to acknowledge each write, and uses up the reserve that deletions need."""
+    async with fake_cluster(tmp_path) as three:
+        three.log.slow.add("n3")
+        await three.put("/f", b"small")
+        make_disks_full(three, "n2")
+        await poll_free_space(three)
+        await three.put("/g", b"n3 can still catch up from the log")
+        three.log.compacted_index = len(three.log.entries)
+        await poll_free_space(three)
+        with pytest.raises(errors.StorageFull, match="n2 are full, and n3 cannot catch up without a state snapshot"):
+            await three.put("/h", b"small")
+        three.log.catch_up("n3")
+        await poll_free_space(three)
+        await three.put("/h", b"small")
+
+
+async def test_small_files_wait_while_only_a_silent_member_can_stand_in_for_a_full_one(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path) as three:
+        make_disks_full(three, "n2")
+        three.network.down.add("n3")
+        await poll_free_space(three)
+        with pytest.raises(errors.Overloaded, match="report their free space"):
+            await three.put("/f", b"small")
+        three.network.down.clear()
+        await poll_free_space(three)
+        await three.put("/f", b"small")
+
+
+async def test_space_that_a_lagging_member_needs_to_catch_up_does_not_count_as_free(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path) as three:
+        three.spaces["n3"].reserve_bytes = 2**20
+        three.volumes["n3"].free_bytes = 2**20 + limits.CHUNK_BYTES
+        three.spaces["n3"].measure()
+        make_disks_full(three, "n2")
+        await poll_free_space(three)
+        three.log.slow.add("n3")
+        for number in range(100):
+            await three.put(f"/{number}", os.urandom(30_000))
+        await poll_free_space(three)
+        assert not three.spaces["n3"].full
+        with pytest.raises(errors.StorageFull, match="n2, n3 are full"):
+            await three.put("/more", b"small")
+
+
+async def test_small_files_wait_for_a_slow_poll_before_they_can_exhaust_a_reserve(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path) as three:
+        for name in ("n2", "n3"):
+            three.spaces[name].reserve_bytes = 2**20
+            three.volumes[name].free_bytes, three.volumes[name].total_bytes = 6 * 2**20, 20 * 2**20
+            three.spaces[name].measure()
+        await poll_free_space(three)
+        three.network.block("n3", "status")
+        write, accepted_bytes = CommitFile("/f", size=30_000, data=bytes(30_000)), 0
+        with pytest.raises(errors.Overloaded, match="report their free space"):  # noqa: PT012
+            while accepted_bytes < 6 * 2**20:
+                three.leader.capacity.require_space_for(write)
+                accepted_bytes += write.size
+        assert 2 * 2**20 < accepted_bytes < 3 * 2**20, "each byte is stored in the log and in the state"
+        await three.leader.proposer.propose(MakeDirectory("/d"))
+        three.network.unblock("n3", "status")
+        await poll_free_space(three)
+        await three.put("/f", bytes(30_000))
+
+
 @pytest.mark.parametrize("placed", [False, True])
 async def test_full_member_uses_half_its_reserve_for_small_files_while_another_is_down(
     tmp_path: Path, placed: bool

@@ -5,15 +5,18 @@ Requires permission to mount a small tmpfs; otherwise the tests are skipped with
 
 from __future__ import annotations
 
+import itertools
 import json
 import random
 import subprocess
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
 
+from raftfs.client import AsyncClient
+from raftfs.errors import StorageFull
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.support.clusters import run_cluster, verify_converged, wait_until
@@ -135,3 +138,28 @@ def test_cluster_degrades_and_recovers_as_one_two_and_all_disks_fill_up(disks: P
         assert full_members(cluster) == set()
         del pids[third]
         assert pids == {node: cluster.pid(node) for node in pids}, "no other node was started again"
+
+
+@pytest.mark.deep
+async def test_deletion_works_after_disks_filled_up_while_a_member_needed_a_state_snapshot(tmp_path: Path) -> None:
+    """n2 has space, but the leader has none for its snapshot. So every write needs one of the two small members."""
+    with ExitStack() as stack:
+        for node, size_mib in {"n1": 170, "n2": 170, "n3": 110, "n4": 110, "n5": 170}.items():
+            (directory := tmp_path / node / "data").mkdir(parents=True)
+            stack.enter_context(small_disk(directory, size_mib * MIB))
+        cluster = stack.enter_context(LocalCluster(nodes=5, dir=tmp_path))
+        async with AsyncClient([cluster.node_urls["n1"]]) as fs:
+            await fs.cluster_transfer("n1")
+            cluster.pause("n2")
+            with suppress(StorageFull):
+                for batch in itertools.count():
+                    if batch == 160:
+                        cluster.resume("n2")
+                    async with fs.transaction() as transaction:
+                        for number in range(16):
+                            transaction.write(f"/{batch}/{number}", random.randbytes(32_000), parents=True)
+            assert "could not fetch a state snapshot" in cluster.log_path("n2").read_text()
+            assert not [node for node in ("n3", "n4") if "no disk space left" in cluster.log_path(node).read_text()]
+            await fs.cluster_configure({"history_age_s": 0})
+            await fs.remove("/0", recursive=True)
+            assert not await fs.exists("/0")

@@ -106,6 +106,7 @@ class Journal:
         """index of the last entry; 0 if the log is empty"""
         self._offsets = array("I")  # for each entry, the offset of its record in its segment
         self._segment_starts: list[int] = []  # the index of the first entry in each segment of ``_segments``
+        self._segment_ends: list[int] = []  # likewise, roughly the offset where its last entry ends
         self._segments: list[int] = []  # numbers of the segments that hold entries, ascending
         self._term_starts: list[int] = []  # the index of the first entry with each term of ``_terms``
         self._terms: list[int] = []  # ascending
@@ -196,6 +197,14 @@ class Journal:
             path = segments.segment_path(self._directory, number)
             raise CorruptData(f"{path}: the record at offset {offset} (index {index}) is corrupt")
         return bytes(record.data)
+
+    def bytes_after(self, index: int) -> int:
+        """Return the approximate size of the retained entries after ``index``."""
+        first = max(index + 1, self._first_index)
+        if first > self.last_index:
+            return 0
+        at = bisect_right(self._segment_starts, first) - 1
+        return sum(self._segment_ends[at:]) - self._offsets[first - self._first_index]
 
     def pysyncobj_entry(self, index: int) -> PySyncObjEntry:
         return LazyEntryData(self, index), index, self.term(index)
@@ -293,6 +302,7 @@ class Journal:
         del self._offsets[: self._segment_starts[at] - self._first_index]
         self._first_index = self._segment_starts[at]
         del self._segment_starts[:at]
+        del self._segment_ends[:at]
         del self._segments[:at]
         run = bisect_right(self._term_starts, self._first_index) - 1
         del self._term_starts[:run]
@@ -449,7 +459,9 @@ class Journal:
         self._offsets.append(offset)
         if not self._segments or self._segments[-1] != segment:
             self._segment_starts.append(index)
+            self._segment_ends.append(0)
             self._segments.append(segment)
+        self._segment_ends[-1] = offset + len(data)
         if data[0] == CONFIGURATION_TYPE:
             self._configurations.append((index, bytes(data)))
         if not self._terms or self._terms[-1] != term:
@@ -464,6 +476,7 @@ class Journal:
         self.last_index = self._first_index + len(self._offsets) - 1
         while self._segment_starts and self._segment_starts[-1] >= index:
             self._segment_starts.pop()
+            self._segment_ends.pop()
             self._segments.pop()
         while self._configurations and self._configurations[-1][0] >= index:
             self._configurations.pop()

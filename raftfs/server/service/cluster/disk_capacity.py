@@ -15,6 +15,9 @@ import logging
 import math
 from collections import Counter
 from collections.abc import Callable, Set
+from typing import Final
+
+from msgspec.structs import replace
 
 from raftfs import limits
 from raftfs.disk.space import FULL_DISK_ADVICE
@@ -41,6 +44,8 @@ ALLOWED_WHEN_FULL = (
     commands.SetBinding, commands.DeleteBinding, commands.SignIn, commands.CreatePersonalKey, commands.RevokePerson,
 )  # fmt: skip
 """These commands free space, are needed by clients to free space safely, or reference data that is already stored."""
+
+_COPIES_PER_MEMBER: Final = 2  # an entry's bytes are stored in the log and in the state
 
 _WithoutFileData = commands.Undelete | commands.Remove | commands.MakeDirectory | commands.SetMetadata
 
@@ -93,7 +98,11 @@ class FullDiskPolicy:
         self._full_peers: set[str] = set()
         self._low_reserve_peers: set[str] = set()
         self._critical_reserve_peers: set[str] = set()
-        self._bytes_until_poll = math.inf  # inline bytes that trigger a poll before the next round
+        self._peers_needing_snapshot: set[str] = set()  # they cannot acknowledge entries, whatever space they have
+        # The inline bytes accepted so far, and the totals at which the next poll starts and writes wait for its result.
+        self._accepted_bytes = 0
+        self._poll_at_bytes = (self._space.total_bytes or math.inf) / limits.SPACE_POLL_DISK_PARTS
+        self._pause_at_bytes = self._poll_at_bytes + max(self._poll_at_bytes, self._space.reserve_bytes / 4)
         self._missed_polls = Counter[str]()  # peer → consecutive polls without a response
         self._next_transfer_s = 0.0  # monotonic time before which no leadership transfer is retried
 
@@ -106,23 +115,32 @@ class FullDiskPolicy:
 
     def require_space_for(self, command: Command) -> None:
         """Raise the error of ``disk_full_write_error`` or ``_require_reserve_for_deletion`` if full disks prevent this
-        command."""
+        command, or Overloaded if the members' free space must be measured again first."""
         if self._full_peers or self._space.full:
             needs_space = needs_free_space(command) and not self._may_use_reserve(command)
             if needs_space and (error := self.disk_full_write_error(chunks=isinstance(command, commands.UploadBegin))):
                 raise error
             if _is_deletion(command):
                 self._require_reserve_for_deletion()
-        self._bytes_until_poll -= _inline_bytes(command)
-        if self._bytes_until_poll < 0:  # within one round, small files could exhaust the reserve of a small disk
-            self._bytes_until_poll = math.inf
+        if size := _inline_bytes(command):
+            self._account_for_inline_bytes(size)
+
+    def _account_for_inline_bytes(self, size: int) -> None:
+        """Poll ahead of the next round, within which small files could exhaust the reserve of a small disk."""
+        is_paused = self._accepted_bytes > self._pause_at_bytes
+        self._accepted_bytes += 0 if is_paused else size
+        if self._accepted_bytes > self._poll_at_bytes:
+            self._poll_at_bytes = math.inf
             self._background.spawn(self._poll_peer_disks(), "free space")
+        if is_paused:
+            detail = "a disk is nearly full, and the leader is waiting for the members to report their free space"
+            raise Overloaded(detail, outcome="not_applied", retry_after_s=limits.RETRY_PAUSE_S_MAX)
 
     def _may_use_reserve(self, command: Command) -> bool:
         if _is_needed_to_promote_standby(command):
             return not self._full_voters_blocking_quorum()
         voters = self._consensus.configuration.voters
-        with_reserve = voters.difference(self._low_reserve_members(), self._unreachable_peers())
+        with_reserve = voters.difference(self._low_reserve_members(), self._peers_without_log())
         return _is_restore(command) and len(with_reserve) > len(voters) // 2
 
     def _require_reserve_for_deletion(self) -> None:
@@ -146,10 +164,14 @@ class FullDiskPolicy:
         me, voters = self._cluster.node_id, self._consensus.configuration.voters
         peers = self._critical_reserve_peers
         critical = (peers | {me} if self._space.is_reserve_critical else peers) & voters
-        return set() if len(voters - critical - self._unreachable_peers()) > len(voters) // 2 else critical
+        return set() if len(voters - critical - self._peers_without_log()) > len(voters) // 2 else critical
 
     def _unreachable_peers(self) -> set[str]:
         return {name for name, times in self._missed_polls.items() if times >= limits.SPACE_SILENCES_MAX}
+
+    def _peers_without_log(self) -> set[str]:
+        """Return the peers that cannot store new log entries for a reason other than a full disk."""
+        return self._unreachable_peers() | self._peers_needing_snapshot
 
     def disk_full_write_error(self, *, chunks: bool = True) -> RaftfsError | None:
         """Return the error (not applied) with which this leader rejects a write now, or None. ``chunks``: the write
@@ -161,12 +183,14 @@ class FullDiskPolicy:
             return None
         unreachable, table, majority = self._unreachable_peers(), self._reader.placement(), len(voters) // 2 + 1
         may_use_reserve = bool(table.slots) or len(voters - full) >= majority
-        for_log = voters.difference(self._low_reserve_members() if may_use_reserve else full, unreachable)
+        for_log = voters.difference(self._low_reserve_members() if may_use_reserve else full, self._peers_without_log())
         for_chunks = voters.difference(full, unreachable, table.draining)
         if len(for_log) < majority or (chunks and len(for_chunks) < (table.write_quorum or majority)):
             where = self._space.describe() if full == {me} else f"the disks of {', '.join(sorted(full))} are full"
             where = where.removesuffix(f". {FULL_DISK_ADVICE}")
             note = f", and {', '.join(sorted(unreachable - full))} cannot be reached" if unreachable - full else ""
+            if behind := self._peers_needing_snapshot - unreachable - full:
+                note += f", and {', '.join(sorted(behind))} cannot catch up without a state snapshot"
             return StorageFull(f"{where}{note}. {FULL_DISK_ADVICE}", outcome="not_applied")
         if me not in self._members_too_full_to_lead(table):
             return None
@@ -198,9 +222,10 @@ class FullDiskPolicy:
 
     async def _poll_peer_disks(self) -> dict[str, NodeStatus | None]:
         """Query the peers' disk status. A peer that does not respond keeps its last known status."""
-        statuses = await self._cluster.query_statuses()
-        smallest = min(status.total_bytes or math.inf for status in statuses.values() if status is not None)
-        self._bytes_until_poll = smallest / limits.SPACE_POLL_DISK_PARTS
+        accepted_bytes = self._accepted_bytes
+        reported = await self._cluster.query_statuses()
+        statuses = {name: status and self._project_after_backlog(status) for name, status in reported.items()}
+        self._schedule_next_poll(accepted_bytes, {name: one for name, one in statuses.items() if one is not None})
         del statuses[self._cluster.node_id]
 
         def matching_peers(before: set[str], applies: Callable[[NodeStatus], bool]) -> set[str]:
@@ -213,7 +238,38 @@ class FullDiskPolicy:
         self._critical_reserve_peers = matching_peers(
             self._critical_reserve_peers, lambda status: status.reserve_critical
         )
+        peers = self._consensus.status().peers
+        self._peers_needing_snapshot = {
+            name
+            for name, status in statuses.items()
+            if status is not None
+            and name in peers
+            and self._consensus.is_compacted(max(status.applied_index, peers[name].match_index or 0))
+        }
         return statuses
+
+    def _project_after_backlog(self, status: NodeStatus) -> NodeStatus:
+        """Return the status that a member will have once it has applied the leader's whole log. A lagging member still
+        reports the space that those entries will take."""
+        if status.free_bytes is None:
+            return status
+        free_bytes = status.free_bytes - _COPIES_PER_MEMBER * self._consensus.log_bytes_after(status.applied_index)
+        if free_bytes < min(status.free_bytes, _reserve_bytes(status) // 2):
+            return replace(status, free_bytes=free_bytes, full=True, reserve_low=True)
+        return replace(status, free_bytes=free_bytes)
+
+    def _schedule_next_poll(self, accepted_bytes: int, statuses: dict[str, NodeStatus]) -> None:
+        """Set the limits that follow from a poll that started at ``accepted_bytes``. A poll takes as long as its
+        slowest response; meanwhile, writes must not take a member far below half of its reserve."""
+        interval = min(one.total_bytes or math.inf for one in statuses.values()) / limits.SPACE_POLL_DISK_PARTS
+        self._poll_at_bytes = accepted_bytes + interval
+        voters = self._consensus.configuration.voters
+        responding = [one for name, one in statuses.items() if name in voters]
+        spare = [(one.free_bytes or 0) - _reserve_bytes(one) // 2 for one in responding if not _is_reserve_low(one)]
+        if len(spare) < len(responding) and len(spare) <= len(voters) // 2:
+            self._pause_at_bytes = -math.inf  # unless a silent member returns, each write takes a low reserve
+        else:
+            self._pause_at_bytes = accepted_bytes + max(2 * interval, min(spare, default=0) / _COPIES_PER_MEMBER)
 
     async def _transfer_leadership_if_possible(
         self, statuses: dict[str, NodeStatus | None], too_full: Set[str]
@@ -237,9 +293,14 @@ class FullDiskPolicy:
 
 
 def _is_reserve_low(status: NodeStatus) -> bool:
-    """Return True if a full disk has less than half of its reserve left. Older releases do not report this, so assume
-    the default reserve for them."""
+    """Return True if a full disk has less than half of its reserve left."""
     if status.reserve_low is not None:
         return status.reserve_low
-    reserve = min((status.total_bytes or 0) * limits.RESERVE_DISK_PERCENTS // 100, limits.RESERVE_BYTES_MAX)
-    return status.full and (status.free_bytes or 0) < reserve // 2
+    return status.full and (status.free_bytes or 0) < _reserve_bytes(status) // 2
+
+
+def _reserve_bytes(status: NodeStatus) -> int:
+    """Return the size of a member's reserve. Older releases do not report it, so assume the default for them."""
+    if status.reserve_bytes is not None:
+        return status.reserve_bytes
+    return min((status.total_bytes or 0) * limits.RESERVE_DISK_PERCENTS // 100, limits.RESERVE_BYTES_MAX)

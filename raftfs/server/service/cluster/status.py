@@ -56,6 +56,7 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     reserve_critical: bool = False  # see Space.is_reserve_critical
     cannot_connect: dict[str, str] | None = None  # member → reason why the connection to it fails
     undecided_chunks: tuple[bytes, ...] = ()  # digests that its proposals may yet reference; see UndecidedChunks
+    reserve_bytes: int | None = None  # the configured size of its disk reserve
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -76,6 +77,7 @@ class ClusterView:
         self._reader, self._clock, self._space = context.reader, context.clock, context.space
         self._backfill, self._certificates, self._state_hashes = backfill, certificates, hashes
         self.node_id, self.cluster_id = context.config.id, context.config.cluster_id
+        self._workers = context.workers
         self._identity: str | None = None
         self.traffic, self._revision_holds, self.erasure = TrafficCounters(), context.holds, ErasureStatus()
         self.count_corrupt_contents: Callable[[], int] = lambda: 0
@@ -172,7 +174,7 @@ class ClusterView:
         """Return the status of every member, including this one; None for members that miss a short timeout."""
         others = [member.id for member in self._members if member.id != self.node_id]
         statuses = dict(zip(others, await asyncio.gather(*map(self._query_status, others)), strict=True))
-        statuses[self.node_id] = self._own_status()
+        statuses[self.node_id] = await self._own_status()
         self.erasure.update_reports({name: one.erasure if one else None for name, one in statuses.items()})
         return statuses
 
@@ -205,7 +207,9 @@ class ClusterView:
             return "learner"
         return "leader" if member.id == self._consensus.leader_id else "follower"
 
-    def _own_status(self) -> NodeStatus:
+    async def _own_status(self) -> NodeStatus:
+        if self._space.may_fill_up_soon:
+            await self._workers.run(self._space.refresh)
         applied, missing = self._reader.applied_position(), self._backfill.missing_chunk_totals
         return NodeStatus(
             applied.index, self._consensus.commit_index, applied.revision,
@@ -222,10 +226,11 @@ class ClusterView:
             held_revisions=self._revision_holds.revisions(), undecided_chunks=self.undecided_chunks(),
             erasure=self.erasure.local_report(applied, self._reader.erasure_log_indexes()),
             reserve_low=self._space.is_reserve_low, reserve_critical=self._space.is_reserve_critical,
+            reserve_bytes=self._space.reserve_bytes,
         )  # fmt: skip
 
     async def _on_status_request(self, peer: str, payload: memoryview) -> bytes:
-        return _encoder.encode(self._own_status())
+        return _encoder.encode(await self._own_status())
 
     async def _query_status(self, peer: str) -> NodeStatus | None:
         try:

@@ -155,3 +155,14 @@ def test_corrupt_segment_is_deleted_once_all_its_entries_are_applied(tmp_path: P
     journal = open_journal(tmp_path, segment_bytes=SEGMENT_BYTES, commit_floor=last + 1)
     assert journal.last_index == last + 1
     journal.close()
+
+
+def test_size_of_the_entries_after_an_index_spans_segments_and_excludes_compacted_ones(tmp_path: Path) -> None:
+    journal = long_journal(tmp_path)
+    for _ in range(2):
+        for index in range(journal.last_index + 2):
+            sizes = [len(journal.data(at)) for at in range(max(index + 1, journal.first_index), journal.last_index + 1)]
+            assert sum(sizes) <= journal.bytes_after(index) <= sum(sizes) + 100 * len(sizes)
+        journal.delete_segments(journal.compact(keep_segments=2, below=60))
+    assert journal.first_index > 1
+    journal.close()

@@ -78,10 +78,12 @@ async def test_last_part_of_the_reserve_is_used_only_for_pruning(tmp_path: Path)
 async def test_burst_of_small_files_makes_the_leader_poll_free_space(tmp_path: Path) -> None:
     async with fake_cluster(tmp_path) as three:
         for name in ("n2", "n3"):
-            three.volumes[name].total_bytes = 20 * 2**20
+            three.spaces[name].reserve_bytes = 2**20
+            three.volumes[name].free_bytes = three.volumes[name].total_bytes = 20 * 2**20
             three.spaces[name].measure()
         await poll_free_space(three)
-        set_free_space(three, 2**20, "n2", "n3")
+        for name in ("n2", "n3"):
+            three.volumes[name].free_bytes = 0  # since its last periodic measurement
         for number in range(20 * 2**20 // limits.SPACE_POLL_DISK_PARTS // SIZE + 1):
             await three.put(f"/{number}", bytes(SIZE))
         await until(lambda: three.leader.capacity.has_full_member)
