@@ -108,17 +108,16 @@ class SessionCommandHandler:
         return Result(Code.CREATED, self._meta.revision)
 
     def revoke_person(self, command: RevokePerson) -> Result:
-        person = Person(command.provider, command.subject)
-        revoked = delete_tokens(
-            self._db,
-            "provider = ? AND subject = ? AND (kind IS NOT NULL OR ?)",
-            (person.provider, person.subject, command.created_tokens),
-        )
-        if command.shares:
+        person, revoked = Person(command.provider, command.subject), 0
+        values = (person.provider, person.subject, command.created_tokens)
+        if command.shares:  # those of an ordinary token that the person created share the fate of that token
             revoked += self._db.execute(
-                "DELETE FROM share WHERE id IN (SELECT key FROM owner WHERE kind = 'share' AND account = ?)",
-                (person_account(person),),
+                "DELETE FROM share WHERE id IN (SELECT key FROM owner WHERE kind = 'share' AND CASE WHEN owner.token IN"
+                " (SELECT id FROM token WHERE token.kind IS NULL AND provider = ? AND subject = ?) THEN ?"
+                " ELSE account = ? END)",
+                (*values, person_account(person)),
             ).rowcount
+        revoked += delete_tokens(self._db, "provider = ? AND subject = ? AND (kind IS NOT NULL OR ?)", values)
         if not revoked:
             raise Rejected(Code.NOT_FOUND, f"{person.provider}:{person.subject} has no sessions or personal keys")
         return Result(Code.OK, self._meta.revision)

@@ -1,14 +1,14 @@
 """Tokens, stored as SHA-256 digests, and entries for client certificates, which are looked up by name.
 
 A token's grants never change, so code that caches them only needs to check that the token is still valid. Expired
-tokens are deleted when the next token is created.
+tokens are deleted when the next token is created. Sessions and personal keys are tokens too; see ``sessions``.
 """
 
 from __future__ import annotations
 
 import math
 import sqlite3
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -30,14 +30,12 @@ decode_grants = msgspec.msgpack.Decoder(list[Grant]).decode
 
 def find_token(db: sqlite3.Connection, *, digest: bytes | None = None, name: str | None = None) -> Token | None:
     column, value = ("digest", digest) if digest is not None else ("name", name)
-    row = db.execute(f"SELECT * FROM token WHERE {column} = ?", (value,)).fetchone()
-    return None if row is None else _token_from_row(row)
+    return next(iter(_select(db, f"{column} = ?", (value,))), None)
 
 
 def load_token(db: sqlite3.Connection, token: int) -> Token | None:
     """Return the token with this id; None if it was revoked, or for the id 0."""
-    row = db.execute("SELECT * FROM token WHERE id = ?", (token,)).fetchone()
-    return None if row is None else _token_from_row(row)
+    return next(iter(_select(db, "id = ?", (token,))), None)
 
 
 def find_s3_secret(db: sqlite3.Connection, name: str) -> str | None:
@@ -50,7 +48,7 @@ def find_s3_secret(db: sqlite3.Connection, name: str) -> str | None:
 
 def list_tokens(db: sqlite3.Connection, version: int) -> list[Token]:
     """Return the ordinary tokens, without sessions and personal keys. ``version`` is the active data format."""
-    return [*map(_token_from_row, db.execute(f"SELECT * FROM token WHERE {_is_ordinary(version)} ORDER BY name"))]
+    return _select(db, f"{_is_ordinary(version)} ORDER BY name")
 
 
 def list_personal_tokens(
@@ -58,8 +56,7 @@ def list_personal_tokens(
 ) -> list[Token]:
     """Return the valid sessions or personal keys of a person or of everyone, oldest first."""
     condition, values = owned_by("session" if is_session else "key", person)
-    rows = db.execute(f"SELECT * FROM token WHERE {condition} AND expires_at_ms > ? ORDER BY id", (*values, now_ms))
-    return [*map(_token_from_row, rows)]
+    return _select(db, f"{condition} AND expires_at_ms > ? ORDER BY id", (*values, now_ms))
 
 
 def owned_by(kind: str, person: Person | None) -> tuple[str, tuple[str, ...]]:
@@ -128,17 +125,26 @@ def token_has_role(db: sqlite3.Connection, token: int, role: str, path: str) -> 
     return not token or grants_allow(load_token_grants(db, token), role, path)
 
 
-def _token_from_row(row: tuple[Any, ...]) -> Token:
-    token = Token(row[0], row[1], decode_grants(row[2]), *row[3:7])
-    kind, provider, subject, display_name, lifetime_ms, is_workload = row[7:13] or (None,) * 6  # absent in format 4
-    if provider is None:
+def _select(db: sqlite3.Connection, condition: str, values: Sequence[object] = ()) -> list[Token]:
+    cursor = db.execute(f"SELECT * FROM token WHERE {condition}", values)  # the columns depend on the format
+    columns = [column[0] for column in cursor.description]
+    return [_token_from_row(dict(zip(columns, row, strict=True))) for row in cursor.fetchall()]
+
+
+def _token_from_row(row: Mapping[str, Any]) -> Token:
+    token = Token(
+        row["id"], row["name"], decode_grants(row["grants"]), row["digest"], row["created_ms"], row["expires_at_ms"],
+        row["requests_per_s"],
+    )  # fmt: skip
+    if row.get("provider") is None:
         return token
-    person = Person(provider, subject, display_name)
-    if kind is None:
+    person = Person(row["provider"], row["subject"], row["display_name"])
+    if row["kind"] is None:
         return msgspec.structs.replace(token, creator=person)
     return msgspec.structs.replace(
-        token, person=person, is_session=kind == "session", is_workload=bool(is_workload), lifetime_ms=lifetime_ms
-    )
+        token, person=person, is_session=row["kind"] == "session", is_workload=bool(row["is_workload"]),
+        lifetime_ms=row["lifetime_ms"],
+    )  # fmt: skip
 
 
 class Tokens:
@@ -189,8 +195,7 @@ class Tokens:
         ).fetchone()
         if count - expired >= rules.tokens_max:
             raise Rejected(Code.INVALID, f"the limit of {rules.tokens_max} tokens has been reached: revoke some")
-        self._db.execute("DELETE FROM token WHERE expires_at_ms <= ? OR name = ?", (self._meta.clock_ms, command.name))
-        self._delete_orphaned_s3_keys()
+        self._delete("expires_at_ms <= ? OR name = ?", (self._meta.clock_ms, command.name))
         expiry_ms = None if command.expires_ms is None else self._meta.clock_ms + command.expires_ms
         self._db.execute(
             "INSERT INTO token (name, grants, digest, created_ms, expires_at_ms, requests_per_s)"
@@ -211,19 +216,19 @@ class Tokens:
         shares = shares_of_token(self._db, command.name, self._meta.format) if command.shares else []
         grants = load_token_grants(self._db, self._meta.token)
         ended = [(one.id,) for one in shares if not self._meta.token or grants_allow(grants, "writer", one.path)]
-        if self._db.execute("DELETE FROM token WHERE name = ?", (command.name,)).rowcount == 0 and not ended:
+        if self._delete("name = ?", (command.name,)) == 0 and not ended:
             raise Rejected(Code.NOT_FOUND, f"there is no token {command.name!r}")
         if ended:
             self._db.executemany("DELETE FROM share WHERE id = ?", ended)
-        self._delete_orphaned_s3_keys()
         return Result(Code.OK, self._meta.revision)
 
     def _find_s3_secret(self, name: str) -> str | None:
         return None if self._meta.format < S3_KEYS_SINCE else find_s3_secret(self._db, name)
 
-    def _delete_orphaned_s3_keys(self) -> None:
+    def _delete(self, condition: str, values: Sequence[object]) -> int:
         if self._meta.format >= S3_KEYS_SINCE:
-            self._db.execute("DELETE FROM s3_key WHERE token NOT IN (SELECT id FROM token)")
+            return delete_tokens(self._db, condition, values)
+        return self._db.execute(f"DELETE FROM token WHERE {condition}", values).rowcount
 
     def _is_unexpired(self, token: Token) -> bool:
         return token.expires_at_ms is None or self._meta.clock_ms < token.expires_at_ms

@@ -239,11 +239,13 @@ def test_revoking_a_person_can_include_their_shares_and_tokens(store: Store) -> 
     child = store.create(c.TokenCreate("child", grants("admin:/"), next(_digests)), session)
     grandchild = store.create(c.TokenCreate("grandchild", grants("admin:/"), next(_digests)), child)
     assert (grandchild.person, grandchild.creator) == (None, EDITOR)
-    for name, token in (("a", session), ("b", key), ("c", other)):
+    for name, token in (("a", session), ("b", key), ("c", other), ("d", grandchild)):
         store.must(c.ShareCreate(name, "/team/f", next(_digests), creator=token.name), token)
     store.must(c.RevokePerson("company", "1"))
     assert store.works(session, key, child, grandchild, other) == [False, False, True, True, True]
     store.assert_rejected(c.RevokePerson("company", "1"), Code.NOT_FOUND)
+    store.must(c.RevokePerson("company", "1", shares=True))
+    assert [one.name for one in store.reader.shares(store.now_ms)] == ["c", "d"]
     store.must(c.RevokePerson("company", "1", shares=True, created_tokens=True))
     assert store.works(child, grandchild, other) == [False, False, True]
     assert [one.name for one in store.reader.shares(store.now_ms)] == ["c"]
