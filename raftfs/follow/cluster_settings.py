@@ -1,5 +1,8 @@
-"""Optional replication of tokens, quotas, settings and bucket policies. They have no revisions, so their current state
-is copied."""
+"""Optional replication of tokens, bindings, quotas, settings and bucket policies. They have no revisions, so their
+current state is copied.
+
+Sessions and personal keys are never copied: only a sign-in at a cluster can tell that their owner still has access.
+"""
 
 from __future__ import annotations
 
@@ -25,27 +28,57 @@ from raftfs.errors import (
 from raftfs.follow.advice import UPGRADE_THE_TARGET
 from raftfs.follow.batch import is_replicated
 from raftfs.follow.target import Standby
-from raftfs.models import TokenEntry, TokenList
+from raftfs.models import Grant, TokenEntry, TokenList
 from raftfs.models.bucket_policy import PolicyEntry, PolicyRequest
+from raftfs.models.sign_in import Binding
 
 log = logging.getLogger(__name__)
 
-EXTRAS: Final = ("policies", "quotas", "settings", "tokens")
+EXTRAS: Final = ("bindings", "policies", "quotas", "settings", "tokens")
 _EXPIRY_SKEW_MS_MAX: Final = 3_600_000  # clock skew can make a replicated token expire later than the original
 
 
 class ClusterConfigReplicator:
-    """Copies the source's tokens, quotas, settings and bucket policies (the *extras*) to the standby."""
+    """Copies the source's tokens, bindings, quotas, settings and bucket policies (the *extras*) to the standby."""
 
     def __init__(self, source: AsyncClient, target: Standby) -> None:
         self._source, self._target = source, target
         self._warned: set[str] = set()
 
     async def replicate(self) -> None:
-        steps = (self._replicate_policies, self._replicate_quotas, self._replicate_settings, self._replicate_tokens)
+        steps = (
+            self._replicate_bindings, self._replicate_policies, self._replicate_quotas, self._replicate_settings,
+            self._replicate_tokens,
+        )  # fmt: skip
         for kind, work in zip(EXTRAS, steps, strict=True):
             if kind in self._target.status.copied.extras:
                 await work()
+
+    async def _replicate_bindings(self) -> None:
+        """Replace the standby's bindings with the source's. One that cannot be copied is deleted on the standby, which
+        must not grant more than the source does."""
+        if Grant(role="admin", prefix=paths.ROOT) not in (await self._source.whoami()).grants:  # some would be hidden
+            raise Forbidden("replicating bindings requires the permission admin:/ at the source")
+        target = self._target.client
+        expected, present = await _list_bindings(self._source), await _list_bindings(target)
+        if expected is None:
+            self._warn_once("the list of bindings", "the source or its frontend is too old")
+            return
+        for name in sorted(expected.keys() | (present or {}).keys()):
+            if (binding := expected.get(name)) == (copy := (present or {}).get(name)):
+                continue
+            if binding is not None:
+                grants = [f"{grant.role}:{grant.prefix}" for grant in binding.grants]
+                try:
+                    await target.binding_set(name, binding.provider, binding.claim, binding.value, grants)
+                    continue
+                except (NoSuchRoute, UpgradeUnfinished):
+                    self._warn_once(f"the binding {name}", UPGRADE_THE_TARGET)
+                except (InvalidRequest, NotFound) as error:
+                    self._warn_once(f"the binding {name}", error.detail)
+            if copy is not None:
+                with suppress(NotFound):
+                    await target.binding_delete(name)
 
     async def _replicate_policies(self) -> None:
         """Copy the policies of the buckets that are replicated as a whole. A policy that cannot be copied is deleted on
@@ -149,6 +182,13 @@ class ClusterConfigReplicator:
         if what not in self._warned:
             self._warned.add(what)
             log.warning("%s is not replicated: %s", what, reason)
+
+
+async def _list_bindings(client: AsyncClient) -> dict[str, Binding] | None:
+    try:
+        return {one.name: one for one in await client.binding_list()}
+    except (NoSuchRoute, UpgradeUnfinished):  # an older release
+        return None
 
 
 async def _read_policy(client: AsyncClient, route: str) -> str | None:

@@ -58,8 +58,8 @@ async def follow(
     Wait while another replicator holds the lease or a cluster is unreachable.
 
     - ``rates``: bandwidth limits for file contents. ``jobs``: the number of concurrent transfers.
-    - ``extras``: which of "tokens", "quotas", "settings" and "policies" to replicate as well; None keeps the previous
-      choice. Lifecycle rules and object lock are always replicated.
+    - ``extras``: which of "tokens", "bindings", "quotas", "settings" and "policies" to replicate as well; None keeps
+      the previous choice. Lifecycle rules and object lock are always replicated.
     - ``compare``: start by comparing the trees, accepting that the source has lost changes.
     - ``once``: return when the target has caught up with the source's current revision.
     - ``change_paths``: replace the replicated paths. Files at dropped paths remain and become writable.

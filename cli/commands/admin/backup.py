@@ -25,8 +25,8 @@ if TYPE_CHECKING:
 STDIO: Final = "-"
 TAR_SUFFIX: Final = ".tar"
 _NOT_IN_BACKUPS: Final = (
-    "a backup has no history, snapshots, tokens, quotas, shares, bucket policies, default CORS origins or cluster "
-    "settings, such as the snapshot schedule: set them up again"
+    "a backup has no history, snapshots, tokens, bindings, quotas, shares, bucket policies, default CORS origins or "
+    "cluster settings, such as the snapshot schedule: set them up again"
 )
 
 app = typer.Typer(help="Back up and restore the whole file tree.")

@@ -227,11 +227,12 @@ def settings(
         list[str] | None, typer.Argument(metavar="NAME=NUMBER...", help="Settings to change. NAME= restores a default.")
     ] = None,
 ) -> None:
-    """Show or change the settings for retention and scheduled snapshots.
+    """Show or change the settings for retention, scheduled snapshots and single sign-on.
 
     Overwritten and deleted versions are kept for history_age_s, up to history_versions versions per file. A snapshot is
     created every snapshot_every_s (0: never) and kept for snapshot_keep_s; with snapshot_locked=1, nobody can delete it
-    before then. retention_days_max limits new locks. Settings that end in _s take seconds, or a duration such as 6h.
+    before then. retention_days_max limits new locks. A session lasts session_s, and a personal key personal_key_s after
+    its owner's last sign-in. Settings that end in _s take seconds, or a duration such as 6h.
     """
     updates = dict(map(_parse_setting, changes or []))
     found = connection.run_with_client(

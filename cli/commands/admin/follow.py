@@ -80,7 +80,9 @@ def follow(
     ] = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
     extras: Annotated[
         list[str] | None,
-        _text_option("--with", metavar="KIND", help="Also replicate tokens, quotas, settings or policies. Repeatable."),
+        _text_option(
+            "--with", metavar="KIND", help="Also replicate tokens, bindings, quotas, settings or policies. Repeatable."
+        ),
     ] = None,
     once: Annotated[bool, typer.Option("--once", help="Exit once the target has caught up with the source.")] = False,
     compare: Annotated[
