@@ -46,7 +46,7 @@ def endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
     yield from run_endpoint(tmp_path_factory)
 
 
-def run_endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
+def run_endpoint(tmp_path_factory: pytest.TempPathFactory, **auth: Any) -> Iterator[Endpoint]:
     http, peer = free_ports(2)
     root = make_token()
     digest = digest_of(root)
@@ -58,7 +58,7 @@ def run_endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]
         members=[MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=f"http://127.0.0.1:{http}")],
         times=RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200),
         reserve_bytes=SMALL_RESERVE_BYTES,
-        auth=AuthConfig(root_tokens=[digest.hex()]),
+        auth=AuthConfig(root_tokens=[digest.hex()], **auth),
     )
     thread = EventLoopThread()
     node = Node(config)
