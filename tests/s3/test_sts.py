@@ -186,5 +186,5 @@ def test_boto3_exchanges_a_real_provider_s_token_by_itself(
             s3 = session.client("s3")
             s3.create_bucket(Bucket="team")
             s3.put_object(Bucket="team", Key="f", Body=b"x")
-            author = gateway.fs.history("/team/f")[0].author
+            author = gateway.fs.history("/team/f").versions[0].author
             assert (author.provider, author.subject) == ("company", "editor")

@@ -1,0 +1,100 @@
+"""Sessions and personal keys beyond the node that issued them: in caches, open watches and standby clusters."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+import aiohttp
+import pytest
+
+from raftfs import errors
+from raftfs.client.options import Options
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.follow import promote
+from raftfs.webdav.callers import CallerAuthenticator
+from raftfs.webdav.server import WebdavConfig, WebdavServer
+from tests.follow.standby_checker import catch_up
+from tests.system.security.test_sign_in import Site, assert_revoked, issuer, site
+from tests.system.security.token_requests import AUTH
+
+__all__ = ["issuer", "site"]
+
+_ENDINGS: dict[str, Callable[[Site], Awaitable[object]]] = {
+    "binding deleted": lambda site: site.admin.binding_delete("staff"),
+    "person revoked": lambda site: site.admin.person_revoke("company:u1"),
+    "fewer permissions": lambda site: site.sign_in(groups=["guests"]),
+}
+
+
+@pytest.mark.parametrize("ending", _ENDINGS)
+async def test_revoked_key_stops_working_on_fast_paths_in_webdav_and_in_an_open_watch(site: Site, ending: str) -> None:
+    await site.admin.binding_set("guests", "company", "groups", "guests", ["reader:/team"])
+    key = await site.client(await site.sign_in()).key_create("laptop")
+    client = site.client(key)
+    written = await client.write("/team/f", b"x", parents=True)
+    watch = client.watch("/team", since=written.revision - 1)
+    await anext(watch)
+    async with WebdavServer(WebdavConfig("127.0.0.1:0"), CallerAuthenticator(Options((site.url,)))) as webdav:
+
+        async def statuses() -> list[int]:
+            found, headers = [], {"Authorization": f"Bearer {key.secret}"}
+            for url in (f"{site.url}/v1/files/team/f", f"{webdav.url}/team/f"):
+                for method, data in (("GET", None), ("PUT", b"y")):
+                    async with aiohttp.request(method, url, headers=headers, data=data) as response:
+                        found.append(response.status)
+            return found
+
+        assert max(await statuses()) < 300
+        await _ENDINGS[ending](site)
+        assert await statuses() == [401] * 4
+    await site.admin.write("/team/secret", b"")
+
+    async def read_to_the_end() -> None:
+        async for events in watch:
+            assert "secret" not in repr(events)
+
+    with pytest.raises(errors.Unauthorized):
+        await asyncio.wait_for(read_to_the_end(), 60)
+
+
+async def test_node_s_cache_sees_the_extension_of_a_key(site: Site) -> None:
+    await site.admin.cluster_configure({"personal_key_s": 1000})
+    client = site.client(await site.client(await site.sign_in()).key_create("laptop"))
+    before_ms = (await client.whoami()).expires_ms
+    await site.admin.cluster_configure({"personal_key_s": 2000})
+    assert (await client.whoami()).expires_ms == before_ms
+    await site.sign_in()
+    assert (await client.whoami()).expires_ms >= before_ms + 1_000_000
+
+
+async def test_bindings_are_replicated_but_sessions_and_personal_keys_are_not(site: Site, tmp_path: Path) -> None:
+    async with AsyncExitStack() as stack:
+        auth = AUTH.model_copy(update={"providers": [site.issuer.provider()]})
+        cluster = InProcessCluster(tmp_path / "standby", nodes=1, cluster_id="standby", auth=auth)
+        standby = Site(await stack.enter_async_context(cluster), site.issuer, stack)
+        sites = site.admin, standby.admin
+        await standby.admin.binding_set("own", "company", "groups", "staff", ["admin:/"])
+        await site.admin.binding_set("guests", "company", "groups", "guests", ["reader:/team"])
+        session = await site.sign_in()
+        key = await site.client(session).key_create("laptop")
+        await catch_up(sites, extras=["tokens"])
+        assert [one.name for one in await standby.admin.binding_list()] == ["own"]
+        await catch_up(sites, extras=["tokens", "bindings"])
+        assert await standby.admin.binding_list() == await site.admin.binding_list()
+        assert await standby.admin.token_list() == await standby.admin.person_tokens() == []
+        for credential in (session, key):
+            await assert_revoked(standby.client(credential))
+
+        local_key = await standby.client(await standby.sign_in()).key_create("standby")
+        guest = standby.client(await standby.sign_in(sub="u2", groups=["guests"]))
+        reader = site.client(await site.admin.token_create("reader", ["reader:/"]))
+        with pytest.raises(errors.Forbidden, match="replicating bindings requires"):
+            await catch_up((reader, standby.admin), extras=["bindings"])
+        await site.admin.binding_set("guests", "company", "groups", "guests", ["reader:/public"])
+        await catch_up(sites, extras=["bindings"])
+        await assert_revoked(guest)
+        await promote(standby.admin)
+        await standby.client(local_key).write("/team/f", b"x", parents=True)
