@@ -8,12 +8,11 @@ from bisect import bisect_left
 from typing import Final, NamedTuple
 
 from raftfs.client.gateway_client import GatewayClient
+from raftfs.disk.file_attributes import S3_VERSIONING, S3_VERSIONING_TOGGLES
 from raftfs.errors import Forbidden, NoSuchRoute, NotADirectory, NotFound, RaftfsError
 from raftfs.s3.protocol.attributes import StoredObject
 from raftfs.s3.protocol.expiration import NO_LIFECYCLE, BucketLifecycle
 
-VERSIONING_KEY: Final = "s3:versioning"
-VERSIONING_TOGGLES_KEY: Final = "s3:versioned"
 CORS_KEY: Final = "s3:cors"
 NOTIFICATION_KEY: Final = "s3:notification"
 TAGS_KEY: Final = "s3:tags"
@@ -44,7 +43,7 @@ class BucketSettings(NamedTuple):
     def versioning_changes(self, status: str, revision: int) -> dict[str, str]:
         """Return the metadata that gives versioning a different ``status`` for all revisions after ``revision``."""
         added = [revision, revision] if (status, self.versioning) == ("Suspended", "") else [revision]
-        return {VERSIONING_KEY: status, VERSIONING_TOGGLES_KEY: " ".join(map(str, [*self.versioning_toggles, *added]))}
+        return {S3_VERSIONING: status, S3_VERSIONING_TOGGLES: " ".join(map(str, [*self.versioning_toggles, *added]))}
 
     def version_id_at(self, revision: int) -> str:
         """Return the id of the version or delete marker that was created at this revision."""
@@ -65,8 +64,8 @@ class BucketSettings(NamedTuple):
 
 
 def settings_from_metadata(metadata: dict[str, str]) -> BucketSettings:
-    versioning = metadata.get(VERSIONING_KEY, "")
-    toggles = tuple(map(int, metadata.get(VERSIONING_TOGGLES_KEY, "0" if versioning else "").split()))
+    versioning = metadata.get(S3_VERSIONING, "")
+    toggles = tuple(map(int, metadata.get(S3_VERSIONING_TOGGLES, "0" if versioning else "").split()))
     return BucketSettings(versioning, toggles, metadata.get(CORS_KEY, ""), metadata.get(OWNERSHIP_KEY, ""))
 
 

@@ -19,6 +19,7 @@ from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import RestoreSummary
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.synchronization.tree_comparison import RemoteTree, is_same_entry, path_order
+from raftfs.disk.file_attributes import S3_VERSIONING, S3_VERSIONING_TOGGLES
 from raftfs.models import SnapshotEntry
 from raftfs.models.transactions import MetadataOperation, MkdirOperation, RemoveOperation, RevertOperation
 
@@ -26,7 +27,6 @@ _Step = RemoveOperation | RevertOperation | MkdirOperation | MetadataOperation
 
 _REVERT_SINCE: Final = 5  # the first data format in which a transaction can restore a file
 _BATCH_BYTES_MAX: Final = min(limits.TRANSACTION_BODY_BYTES_MAX, limits.COMMAND_BYTES_MAX) // 2
-_VERSIONING_KEYS: Final = ("s3:versioning", "s3:versioned")
 """The metadata in which a bucket records when it was versioned. The IDs of its existing versions depend on that."""
 _PATH_ERRORS: Final = (
     errors.ObjectLocked, errors.DirectoryNotEmpty, errors.AlreadyExists, errors.NotFound, errors.IsADirectory,
@@ -149,7 +149,7 @@ async def _compare(client: StoreCalls, path: str, revision: int, current_revisio
                 plan.add_removal(current)
                 current = None
             if wanted is not None and current is not None and wanted.type == "directory":
-                for key in _VERSIONING_KEYS:
+                for key in (S3_VERSIONING, S3_VERSIONING_TOGGLES):
                     wanted.metadata.pop(key, None)
                     current.metadata.pop(key, None)
             if wanted is not None and (current is None or not is_same_entry(wanted, current)):

@@ -9,6 +9,7 @@ from typing import Final
 
 from raftfs import errors, limits, paths
 from raftfs.client.api.transactions import Transaction
+from raftfs.disk.file_attributes import S3_VERSIONING
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.models import Entry
@@ -157,7 +158,7 @@ def location_response(region: str) -> Response:
 
 
 async def get_versioning(call: S3Call) -> Response:
-    status = (await stat_bucket(call)).metadata.get(bucket_settings.VERSIONING_KEY)
+    status = (await stat_bucket(call)).metadata.get(S3_VERSIONING)
     return xml_response("VersioningConfiguration", {"Status": status})
 
 

@@ -6,9 +6,10 @@ import sqlite3
 from bisect import bisect_left
 from collections.abc import Sequence
 from itertools import islice
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from raftfs import paths
+from raftfs.disk.file_attributes import S3_VERSIONING
 from raftfs.lifecycle_rules import end_of_age_ms, matches
 from raftfs.server.state.files.standby import are_standby_paths_read_only, load_standby_marker, read_only_reason
 from raftfs.server.state.lifecycle.ages import Ages, Arrival, find_arrival
@@ -19,8 +20,6 @@ from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.locked_versions import has_locked_versions, is_version_locked, origin_of
 from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE, StateMeta
-
-_VERSIONING_KEY: Final = "s3:versioning"
 
 
 class DueHistory(NamedTuple):
@@ -208,4 +207,4 @@ class Selection:
 
 
 def _has_versioning(directory: VersionRow) -> bool:
-    return _VERSIONING_KEY in namespace.decode_metadata(directory.metadata)[0]
+    return S3_VERSIONING in namespace.decode_metadata(directory.metadata)[0]

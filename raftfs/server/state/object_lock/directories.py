@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
 
 import msgspec
 
 from raftfs import paths
+from raftfs.disk.file_attributes import S3_VERSIONING, S3_VERSIONING_TOGGLES
 from raftfs.server.state.commands import Code, Result, SetLockConfiguration, SetMetadata
 from raftfs.server.state.files.standby import StandbyState, overlaps_replicated_paths
 from raftfs.server.state.files.tree import FileTree, require_existing
@@ -17,10 +17,6 @@ from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.locked_versions import load_lock_configurations, path_and_ancestors
 from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.settings import load_settings
-
-# The S3 gateway derives version ids from these keys of a bucket, so changing them could hide locked versions.
-_VERSIONING: Final = "s3:versioning"
-_VERSIONING_TOGGLES: Final = "s3:versioned"
 
 
 class LockedDirectories:
@@ -93,21 +89,22 @@ class LockedDirectories:
         earlier = (toggles or "").split()
         if len(earlier) % 2 == 0:  # the revisions alternately enable and suspend versioning
             earlier.append(str(self._meta.revision))
-        return {_VERSIONING: "Enabled", _VERSIONING_TOGGLES: " ".join(earlier)}
+        return {S3_VERSIONING: "Enabled", S3_VERSIONING_TOGGLES: " ".join(earlier)}
 
     def keep_versioning(self, command: SetMetadata, directory: VersionRow) -> SetMetadata:
-        """Reject a change of the versioning of a locked bucket. A replicator's change is applied without that part."""
+        """Reject a change of the versioning of a locked bucket, which could hide locked versions from S3. A
+        replicator's change is applied without that part."""
         before = _versioning_of(directory)
         changes = command.metadata
-        after = changes.get(_VERSIONING, before[0]), changes.get(_VERSIONING_TOGGLES, before[1])
+        after = changes.get(S3_VERSIONING, before[0]), changes.get(S3_VERSIONING_TOGGLES, before[1])
         if before[0] != "Enabled" or after == before:
             return command
         if not self._tree.is_replicating:
             raise Rejected(Code.OBJECT_LOCKED, f"versioning cannot be changed, because {command.path} has object lock")
-        kept = {key: value for key, value in changes.items() if key not in (_VERSIONING, _VERSIONING_TOGGLES)}
+        kept = {key: value for key, value in changes.items() if key not in (S3_VERSIONING, S3_VERSIONING_TOGGLES)}
         return msgspec.structs.replace(command, metadata=kept)
 
 
 def _versioning_of(directory: VersionRow) -> tuple[str | None, str | None]:
     metadata = namespace.decode_metadata(directory.metadata)[0]
-    return metadata.get(_VERSIONING), metadata.get(_VERSIONING_TOGGLES)
+    return metadata.get(S3_VERSIONING), metadata.get(S3_VERSIONING_TOGGLES)
