@@ -22,6 +22,7 @@ from typing import Any
 
 ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 FOLLOW_OPTIONS = ("--rate", "--jobs", "--with", "--timeout", "--no-direct")
+PROVIDER_FILES = ("ca", "keys_file")
 NOT_FOUND = 3
 """The exit code of ``raftfs follow --status`` for a cluster that has never followed another one."""
 _STATES = {"writable": "accepts writes", "read-only": "is read-only", "silent": "is unavailable"}
@@ -327,6 +328,38 @@ def apply_problems(file: str, secrets: object) -> list[str]:
     return problems
 
 
+def provider_copies(providers: Sequence[Mapping[str, Any]]) -> dict[str, str]:
+    """Return the files of the controller that identity providers name, by the names of their copies on a node."""
+    return {f"provider-{one['name']}.{key}": one[key] for one in providers for key in PROVIDER_FILES if key in one}
+
+
+def provider_problems(providers: Sequence[Mapping[str, Any]], secrets: object, insecure: bool) -> list[str]:
+    """Return the reasons why the playbooks cannot configure these identity providers. ``raftfs node check`` checks the
+    rest."""
+    if not isinstance(secrets, Mapping):
+        return ["raftfs_provider_secrets must be a dictionary, such as {company: ...}"]
+    if isinstance(providers, str) or not all(isinstance(provider, Mapping) for provider in providers):
+        return ["raftfs_providers must be a list of dictionaries, such as [{name: company, issuer: ...}]"]
+    problems = (
+        ["raftfs_providers requires access control, which raftfs_insecure turns off"] if insecure and providers else []
+    )
+    names = [str(provider.get("name", "")) for provider in providers]
+    for name, provider in zip(names, providers, strict=True):
+        if not ID.fullmatch(name):
+            problems.append("Each of raftfs_providers needs a name that consists of letters, digits, '.', '_' and '-'")
+        if any("secret" in key for key in provider):
+            problems.append(f"The client secret of the provider {name} belongs in raftfs_provider_secrets")
+        for key in PROVIDER_FILES:
+            if key in provider and not ((file := Path(str(provider[key]))).is_absolute() and file.is_file()):
+                problems.append(f"{key} of the provider {name} must be the absolute path of a file on the controller")
+    for name, value in secrets.items():
+        if name not in names:
+            problems.append(f"raftfs_provider_secrets.{name} names no provider in raftfs_providers")
+        elif not value or isinstance(value, int | float | list | dict):  # a vault's strings have their own type
+            problems.append(f"raftfs_provider_secrets.{name} must be a string that is not empty: put it in quotes")
+    return problems
+
+
 def pair(asked: Sequence[Mapping[str, Any]], cluster: str) -> dict[str, Any]:
     """Return how two sites stand. ``asked``: the results of ``raftfs follow --status --json`` for this site, whose id
     is ``cluster``, and for the other one.
@@ -405,6 +438,8 @@ class FilterModule:
             "raftfs_mount_serves": mount_serves,
             "raftfs_mount_unit": mount_unit,
             "raftfs_pair": pair,
+            "raftfs_provider_copies": provider_copies,
+            "raftfs_provider_problems": provider_problems,
             "raftfs_replicator_problems": replicator_problems,
             "raftfs_seconds": seconds,
             "raftfs_site_words": site_words,

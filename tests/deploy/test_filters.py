@@ -310,3 +310,25 @@ def test_apply_file_problem_is_named_without_the_secret(
     [found] = filters.apply_problems(str(tmp_path / "store.toml"), secrets)
     assert problem in found
     assert "12345678" not in found
+
+
+@pytest.mark.parametrize(
+    ("keys", "secrets", "insecure", "expected"),
+    [
+        ({"ca": str(PLUGIN)}, {"company": "hidden"}, False, None),
+        ({}, {}, True, "requires access control"),
+        ({"name": "../company"}, {}, False, "needs a name"),
+        ({"client_secret": "hidden"}, {}, False, "belongs in raftfs_provider_secrets"),
+        ({"ca": "ca.crt"}, {}, False, "ca of the provider company must be the absolute path"),
+        ({"keys_file": "/no/such/file"}, {}, False, "keys_file of the provider company must be"),
+        ({}, {"compny": "hidden"}, False, "compny names no provider"),
+        ({}, {"company": 1234}, False, "must be a string"),
+        ({}, "hidden", False, "must be a dictionary"),
+    ],
+)
+def test_mistakes_in_identity_providers_are_named_without_the_secret(
+    keys: dict[str, str], secrets: object, insecure: bool, expected: str | None
+) -> None:
+    problems = filters.provider_problems([{"name": "company", **keys}], secrets, insecure)
+    assert [expected in problem for problem in problems] == ([] if expected is None else [True])
+    assert "hidden" not in str(problems)

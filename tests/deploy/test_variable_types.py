@@ -212,3 +212,38 @@ def test_string_values_render_like_the_corresponding_booleans(
     made: dict[str, dict[str, str]], word: str, meant: str
 ) -> None:
     assert made[word] == made[meant]
+
+
+PROVIDER_SECRET = "client-secret-from-the-vault"
+
+
+@pytest.mark.cluster
+def test_identity_providers_reach_the_node_and_their_secrets_no_output(tmp_path: Path) -> None:
+    (ca := tmp_path / "ca.pem").write_text("first")
+    (other_ca := tmp_path / "other.pem").write_text("second")
+    company = {"name": "company", "issuer": "https://login.example.org", "client_id": "raftfs", "ca": str(ca)}
+    pods = {"name": "pods", "issuer": "kubernetes", "audiences": ["raftfs"], "keys_file": str(ca)}
+    given = {"raftfs_providers": [company, pods], "raftfs_provider_secrets": {"company": PROVIDER_SECRET}}
+    hosts = {
+        "n1": given,
+        "n2": given | {"raftfs_provider_secrets": {"company": f"{PROVIDER_SECRET}-2"}},
+        "n3": given | {"raftfs_providers": [company | {"ca": str(other_ca)}, pods]},
+    }
+    hosts = {name: values | {"raftfs_address": f"{name}.example.org"} for name, values in hosts.items()}
+    names = ("node.toml.j2", "raftfs-node.service.j2")
+    texts = [f"{{{{ lookup('ansible.builtin.template', '{ROLES}/raftfs/templates/{name}') }}}}" for name in names]
+    content = "\n=====\n".join([*texts, "{{ raftfs_node_taken_in | last | to_json }}"])
+    write = {"content": content, "dest": f"{tmp_path}/{{{{ inventory_hostname }}}}.txt"}
+    output = play(tmp_path, hosts, [{"ansible.builtin.copy": write}])
+    assert "failed=1" not in output, output
+    rendered = [(tmp_path / f"{host}.txt").read_text().split("\n=====\n") for host in hosts]
+    config, unit, _ = rendered[0]
+    assert PROVIDER_SECRET not in config + unit + output
+    (tmp_path / "node.toml").write_text(config)
+    assert run(["node", "check", "--config", str(tmp_path / "node.toml")]) == 0
+    first, second = tomllib.loads(config)["auth"]["providers"]
+    loaded = re.findall(r"^LoadCredential=(provider-.+):/etc/raftfs/\1$", unit, re.MULTILINE)
+    assert [first["client_secret_file"], first["ca"], second["keys_file"]] == [
+        f"/run/credentials/raftfs-node.service/{name}" for name in loaded
+    ]
+    assert len({digests for _, _, digests in rendered}) == 3, "a new secret or CA restarts the node"

@@ -30,12 +30,12 @@ def new_key() -> ECKey:
 class Issuer:
     """Serves at ``url`` inside a ``with`` block. Its authorization endpoint signs in ``person`` without a form."""
 
-    def __init__(self, *, tls: ssl.SSLContext | None = None) -> None:
-        self._server = ThreadingHTTPServer(("127.0.0.1", 0), _Handler)
+    def __init__(self, *, tls: ssl.SSLContext | None = None, host: str = "127.0.0.1") -> None:
+        self._server = ThreadingHTTPServer((host, 0), _Handler)
         self._server.issuer = self  # type: ignore[attr-defined]
         if tls is not None:
             self._server.socket = tls.wrap_socket(self._server.socket, server_side=True)
-        self.url = f"http{'' if tls is None else 's'}://127.0.0.1:{self._server.server_port}"
+        self.url = f"http{'' if tls is None else 's'}://{host}:{self._server.server_port}"
         self.keys: list[Key] = [new_key()]  # all are published, and the last one signs
         self.metadata: dict[str, Any] = {
             "issuer": self.url, "jwks_uri": f"{self.url}/keys", "authorization_endpoint": f"{self.url}/authorize",

@@ -39,6 +39,7 @@ ADDRESSES: Final = {"n1": 11, "n2": 12, "n3": 13, "f1": 21, "n4": 14, "n5": 15, 
                     "s1": 51, "s2": 52, "s3": 53}  # fmt: skip
 """The last octet of each machine's address. The first four match ``deploy/inventories/example-3``."""
 _SUBNET: Final = "192.0.2"
+HUB_ADDRESS: Final = f"{_SUBNET}.1"
 DATA: Final = "/var/lib/raftfs"
 """The mount point of each machine's data disk."""
 _BOOT_S_MAX: Final = 120.0
@@ -274,7 +275,7 @@ class Fleet:
 
     def _add_addresses(self) -> None:
         """Add addresses from the documentation range, which the example inventory uses, besides the network's own."""
-        interfaces = [(HUB, "bridge0", f"{_SUBNET}.1")]
+        interfaces = [(HUB, "bridge0", HUB_ADDRESS)]
         interfaces += [(name, "eth0", machine.address) for name, machine in self.machines.items()]
         for host, device, address in interfaces:
             run_program(*self.network.netns_exec_prefix(host), "ip", "address", "add", f"{address}/24", "dev", device)

@@ -15,7 +15,14 @@ from raftfs.client.doctor import diagnose
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from tests.deploy.harness.controller import PlaybookResult
 from tests.deploy.harness.managed_cluster import APP_SECRET, PROMETHEUS_DIR
-from tests.deploy.scenario import backup_phases, membership_phases, placement_phase, standby_phase, upgrade_phases
+from tests.deploy.scenario import (
+    backup_phases,
+    membership_phases,
+    placement_phase,
+    sign_in_phase,
+    standby_phase,
+    upgrade_phases,
+)
 from tests.deploy.scenario.runner import CheckFailed, PhaseSpec, Scenario, log_progress
 
 _UNREACHABLE: Final = "198.18.7.99"
@@ -267,6 +274,7 @@ STEPS: Final = (
     PhaseSpec("again", "second run", second_run),
     PhaseSpec("check", "--check on machines that serve", dry_run_after_deploy),
     PhaseSpec("defences", "firewall, tokens and sandbox", check_hardening),
+    PhaseSpec("sign-in", "single sign-on, added and removed", sign_in_phase.single_sign_on),
     PhaseSpec("backup", "backups, by the timer and now, and a rehearsal", backup_phases.back_up),
     PhaseSpec(
         "second",

@@ -19,6 +19,15 @@ raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.2.0-py3-none-any.whl"
 # raftfs_apply_secrets:
 #   APP_SECRET: "{{ vault_app_secret }}"
 
+# Single sign-on (docs/how-to/single-sign-on.md). The bindings that grant permissions belong in raftfs_apply_file.
+# raftfs_providers:
+#   - name: company
+#     issuer: https://login.example.org
+#     client_id: raftfs
+#     scopes: [openid, profile, groups]
+# raftfs_provider_secrets:
+#   company: "{{ vault_client_secret }}"
+
 # Additional settings for node.toml (docs/reference/configuration.md):
 # raftfs_node_settings:
 #   log_level: INFO

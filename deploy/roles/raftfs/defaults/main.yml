@@ -37,6 +37,9 @@ raftfs_check_time_sync: true
 raftfs_clock_apart_s_max: 2
 raftfs_settle_s_max: 600
 
+raftfs_providers: []
+raftfs_provider_secrets: {}
+
 raftfs_apply_file: ""
 raftfs_apply_secrets: {}
 

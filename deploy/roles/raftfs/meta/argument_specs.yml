@@ -160,6 +160,20 @@ argument_specs:
       - For hosts in raftfs_s3, after the `install` tasks. The gateway is stateless and connects to all members in
         raftfs_nodes.
     options:
+      raftfs_providers:
+        type: list
+        elements: dict
+        default: []
+        description: >-
+          OpenID Connect identity providers for single sign-on (docs/how-to/single-sign-on.md). Each has the keys of
+          `[[auth.providers]]` in node.toml, at least `name` and `issuer`. `ca` and `keys_file` are absolute paths of
+          files on the controller. Bindings belong in raftfs_apply_file.
+      raftfs_provider_secrets:
+        type: dict
+        default: {}
+        description: >-
+          The client secrets of the providers that need one, by provider name. Keep the values in Ansible Vault, for
+          example.
       raftfs_apply_file:
         type: str
         default: ""

@@ -9,6 +9,10 @@
   vars: # in check mode, the user may not exist yet
     raftfs_owner_now: "{{ omit if ansible_check_mode and raftfs_account is changed else raftfs_user }}"
 
+- name: Install the files of identity providers
+  ansible.builtin.include_tasks: providers.yml
+  when: raftfs_provider_files | length > 0
+
 - name: Validate and write the configuration file
   ansible.builtin.template:
     src: node.toml.j2
@@ -22,3 +26,16 @@
   ansible.builtin.import_tasks: unit.yml
   vars:
     raftfs_unit: raftfs-node
+
+- name: Find the files of former identity providers
+  ansible.builtin.find:
+    paths: "{{ raftfs_etc }}"
+    patterns: "provider-*"
+    excludes: "{{ raftfs_provider_files or omit }}"
+  register: raftfs_former_provider_files
+
+- name: Delete the files of former identity providers
+  ansible.builtin.file:
+    path: "{{ item }}"
+    state: absent
+  loop: "{{ raftfs_former_provider_files.files | map(attribute='path') }}"

@@ -30,6 +30,15 @@
   run_once: true
   no_log: true
 
+- name: Validate the identity providers
+  ansible.builtin.assert:
+    that: raftfs_problems | length == 0
+    fail_msg: "{{ raftfs_problems | join('\n') }}"
+    quiet: true
+  vars:
+    raftfs_problems: "{{ raftfs_providers | raftfs_provider_problems(raftfs_provider_secrets, raftfs_insecure | bool) }}"
+  run_once: true
+
 - name: Find the wheel
   ansible.builtin.stat:
     path: "{{ raftfs_wheel }}"

@@ -51,7 +51,14 @@ raftfs_applied_file: "{{ raftfs_etc }}/{{ raftfs_service | default('node') }}.ap
 # to restart. The other members are not among them, as their addresses are read from the log of the cluster.
 raftfs_node_taken_in: "{{ [raftfs_me, raftfs_cluster_id, raftfs_data_dir, raftfs_insecure | bool,
   raftfs_require_client_cert | bool, raftfs_root_sha256, raftfs_requests_per_s | int, raftfs_node_settings, raftfs_node_times]
-  + [raftfs_public_url, raftfs_trusted_proxies] | select | list }}"
+  + [raftfs_public_url, raftfs_trusted_proxies, raftfs_providers, raftfs_provider_digests] | select | list }}"
+
+# The files of the identity providers: their names in raftfs_etc, and the digests of their contents.
+raftfs_provider_copies: "{{ raftfs_providers | raftfs_provider_copies }}"
+raftfs_provider_files: "{{ raftfs_provider_secrets | sort | map('regex_replace', '^(.+)$', 'provider-\\1.secret') | list
+  + raftfs_provider_copies | list }}"
+raftfs_provider_digests: "{{ (raftfs_provider_secrets | dictsort | map('last') | map('string') | list
+  + query('ansible.builtin.file', *raftfs_provider_copies.values())) | map('hash', 'sha256') | list }}"
 
 raftfs_s3_bind: "{{ '[' ~ raftfs_s3_listen ~ ']' if ':' in raftfs_s3_listen else raftfs_s3_listen }}:{{ raftfs_s3_port }}"
 raftfs_s3_url: "{{ 'http' if raftfs_insecure | bool else 'https' }}://{{ '[' ~ raftfs_address ~ ']' if ':' in raftfs_address
