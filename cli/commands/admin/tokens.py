@@ -148,6 +148,9 @@ def revoke(
         str | None,
         typer.Option(metavar="PROVIDER:SUB", help="Instead, revoke all sessions and personal keys of this person."),
     ] = None,
+    tokens: Annotated[
+        bool, typer.Option("--tokens", help="With --person: also revoke the ordinary tokens that the person created.")
+    ] = False,
     shares: Annotated[
         bool | None,
         typer.Option(
@@ -161,13 +164,12 @@ def revoke(
     """Revoke tokens and certificates, effective from the next request. Use --shares if a token was stolen; it also
     works after the token has been revoked."""
     if person is not None:
-        if names or shares is not None:
-            raise typer.BadParameter("cannot be combined with NAME, --shares or --keep-shares", param_hint="--person")
-        connection.run_with_client(lambda client: client.person_revoke(person))
-        output.result({"revoked_person": person}, f"{person}: all sessions and personal keys revoked")
+        if names:
+            raise typer.BadParameter("cannot be combined with NAME", param_hint="--person")
+        _revoke_person(person, shares, tokens)
         return
-    if not names:
-        raise typer.BadParameter("specify the NAME of a token, or --person")
+    if not names or tokens:
+        raise typer.BadParameter("--tokens requires --person" if tokens else "specify the NAME of a token, or --person")
     should_prompt = shares is None and sys.stdin.isatty() and sys.stderr.isatty() and not output.is_json_mode()
     # Checked first, because the caller may revoke its own token.
     has_auth = connection.run_with_client(_has_access_control)
@@ -192,6 +194,14 @@ def revoke(
                 f"If the token was stolen, run: raftfs token revoke --shares {name}"
             )
     _warn_if_auth_disabled(has_auth)
+
+
+def _revoke_person(person: str, shares: bool | None, tokens: bool) -> None:
+    connection.run_with_client(lambda client: client.person_revoke(person, shares=bool(shares), tokens=tokens))
+    revoked = ["sessions", "personal keys", *(["shares"] if shares else []), *(["tokens"] if tokens else [])]
+    output.result({"person": person, "revoked": revoked}, f"{person}: revoked {', '.join(revoked)}")
+    if shares is None and not output.is_json_mode():
+        output.say("raftfs: share links that this person created stay valid; add --shares to revoke them")
 
 
 async def _list_token_share_links(name: str, client: AsyncClient) -> list[ShareEntry]:
