@@ -52,7 +52,11 @@ def create(
     async def work(client: AsyncClient) -> Binding:
         if not replace and any(one.name == name for one in await client.binding_list()):
             raise AlreadyExists(f"the binding {name} exists: use --replace to change it", outcome="not_applied")
-        return await client.binding_set(name, provider, claim, value, grants)
+        known = [one.name for one in await client.providers()]
+        created = await client.binding_set(name, provider, claim, value, grants)
+        if provider not in known and not output.is_json_mode():  # the nodes may be configured later
+            output.say(f"raftfs: no identity provider is named {provider}; configured: {', '.join(known) or 'none'}")
+        return created
 
     found = connection.run_with_client(work)
     output.result(found, f"{name}: {_match_text(found)} gets {grants_text(found)}")
@@ -61,7 +65,7 @@ def create(
 @app.command("list")
 @connection.with_client_options
 def list_bindings() -> None:
-    """List the bindings that you have permission to change."""
+    """List the bindings."""
     found = connection.run_with_client(lambda client: client.binding_list())
     rows = [(one.name, _match_text(one), grants_text(one)) for one in found]
     output.result(found, *output.align_columns([("NAME", "MATCH", "PERMISSIONS"), *rows]))

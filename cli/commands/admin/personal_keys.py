@@ -19,7 +19,7 @@ app = typer.Typer(help="Manage your personal keys for WebDAV, mounts and S3 prog
 @app.command()
 @connection.with_client_options
 def create(
-    label: Annotated[str, typer.Argument(metavar="LABEL", help="What the key is for, such as laptop.")],
+    label: Annotated[str, typer.Argument(metavar="LABEL", help="What the key is for, such as laptop. No spaces.")],
     grants: Annotated[
         list[str] | None,
         typer.Argument(metavar="[ROLE:PATH...]", help="Permissions. Default: all those of your session."),

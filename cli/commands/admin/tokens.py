@@ -113,11 +113,17 @@ def create(
 
 @app.command("list")
 @connection.with_client_options
-def list_tokens() -> None:
-    """List the tokens, certificates, sessions and personal keys that you have permission to revoke."""
+def list_tokens(
+    people: Annotated[
+        bool, typer.Option("--people", help="Instead, list the sessions and personal keys of single sign-on.")
+    ] = False,
+    person: Annotated[str | None, typer.Option(metavar="PROVIDER:SUB", help="Like --people, for one person.")] = None,
+) -> None:
+    """List the tokens and certificates that you have permission to revoke."""
+    people = people or person is not None
 
     async def work(client: AsyncClient) -> tuple[list[TokenEntry], bool]:
-        return await client.token_list(), await _has_access_control(client)
+        return await (client.person_tokens(person) if people else client.token_list()), await _has_access_control(client)
 
     found, has_auth = connection.run_with_client(work)
     rows = [
@@ -132,8 +138,7 @@ def list_tokens() -> None:
         )
         for one in found
     ]
-    person_heading = "PERSON" if any(one.person for one in found) else ""
-    headings = ("NAME", "TYPE", "PERMISSIONS", "CREATED", "EXPIRES", "REQUESTS/S", person_heading)
+    headings = ("NAME", "TYPE", "PERMISSIONS", "CREATED", "EXPIRES", "REQUESTS/S", "PERSON" if people else "")
     output.result(found, *output.align_columns([headings, *rows], right=[5]))
     _warn_if_auth_disabled(has_auth)
 

@@ -242,7 +242,7 @@ def test_running_client_follows_logins(raftfs: Raftfs, cluster: LocalCluster, pe
             client.read("/team/file")
         log_in(raftfs)
         assert client.read("/team/file") == b"data"
-        assert f"editor ({person})" in raftfs("token", "list", as_admin(cluster)).out
+        assert f"editor ({person})" in raftfs("token", "list", "--people", as_admin(cluster)).out
         assert raftfs("token", "revoke", "--person", person, as_admin(cluster)).code == 0
         with pytest.raises(errors.Unauthorized, match=SESSION_ENDED):
             client.write("/team/late", b"")
@@ -266,7 +266,7 @@ def test_shares_and_tokens_of_a_person_are_revoked_only_on_request(
 
 
 def sessions_of(admin: Client, person: str) -> list[str]:
-    return [one.name for one in admin.token_list() if one.person == person]
+    return [one.name for one in admin.person_tokens(person)]
 
 
 def test_workload_renews_its_session_with_the_rotated_jwt(
@@ -322,7 +322,7 @@ def test_commands_take_a_jwt_and_keep_it_from_other_clusters(
     assert raftfs("cat", "/team/file").out == "data"
     assert raftfs("whoami", as_admin(cluster)).out.startswith("root token")
     other = cluster.node_urls["n1"]
-    assert "authentication required" in raftfs("sync", ":/team", f"{other}:/team/copy").err
+    assert "authentication required" in raftfs("sync", "raftfs:/team", f"{other}:/team/copy").err
     assert "authentication required" in raftfs("follow", "--status", "--to", other).err
     monkeypatch.setenv("RAFTFS_JWT", "/var/run/token")
     assert "to name a file, write @FILE" in raftfs("ls").err
@@ -353,7 +353,7 @@ def test_personal_keys_work_with_webdav_and_s3_until_the_binding_is_deleted(
     raftfs: Raftfs, cluster: LocalCluster, admin: Client, home: Path
 ) -> None:
     log_in(raftfs)
-    assert raftfs("key", "create", "too much", "admin:/", "--file", "key").code == exit_codes.DENIED
+    assert raftfs("key", "create", "too-much", "admin:/", "--file", "key").code == exit_codes.DENIED
     assert raftfs("key", "create", "laptop", "--file", "key").code == 0
     assert "exists" in raftfs("key", "create", "again", "--file", "key").err
     assert stat.S_IMODE((home / "key").stat().st_mode) == 0o600
@@ -391,6 +391,7 @@ def test_binding_is_replaced_only_on_request(raftfs: Raftfs, cluster: LocalClust
     assert raftfs(*create, match, "reader:/", "--replace").code == 0
     rows = [line.split() for line in raftfs("binding", "list", as_admin(cluster)).out.splitlines()]
     assert ["pods", match, "reader:/"] in rows
+    assert "no identity provider is named compny" in raftfs(*create, "compny:a=b", *GRANTS, "--replace").err
 
 
 def test_apply_revokes_sessions_only_if_it_changes_their_binding(
