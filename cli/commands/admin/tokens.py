@@ -123,7 +123,9 @@ def list_tokens(
     people = people or person is not None
 
     async def work(client: AsyncClient) -> tuple[list[TokenEntry], bool]:
-        return await (client.person_tokens(person) if people else client.token_list()), await _has_access_control(client)
+        return await (client.person_tokens(person) if people else client.token_list()), await _has_access_control(
+            client
+        )
 
     found, has_auth = connection.run_with_client(work)
     rows = [

@@ -322,7 +322,7 @@ def test_commands_take_a_jwt_and_keep_it_from_other_clusters(
     assert raftfs("cat", "/team/file").out == "data"
     assert raftfs("whoami", as_admin(cluster)).out.startswith("root token")
     other = cluster.node_urls["n1"]
-    assert "authentication required" in raftfs("sync", "raftfs:/team", f"{other}:/team/copy").err
+    assert "authentication required" in raftfs("sync", "raftfs:/team", f"{other}:/copy").err
     assert "authentication required" in raftfs("follow", "--status", "--to", other).err
     monkeypatch.setenv("RAFTFS_JWT", "/var/run/token")
     assert "to name a file, write @FILE" in raftfs("ls").err
@@ -363,7 +363,7 @@ def test_personal_keys_work_with_webdav_and_s3_until_the_binding_is_deleted(
     assert raftfs("key", "revoke", spare["name"]).code == 0
     assert sorted(line.split()[1] for line in raftfs("key", "list").out.splitlines()[1:]) == ["laptop", "rclone"]
     s3 = boto3.client(
-        "s3", endpoint_url=cluster.environment["AWS_ENDPOINT_URL"], region_name="us-east-1", config=Config(proxies={}),
+        "s3", endpoint_url=cluster.s3_environment["AWS_ENDPOINT_URL"], region_name="us-east-1", config=Config(proxies={}),
         **{name.lower(): value for name, value in variables.items()},
     )  # fmt: skip
     (port,) = free_ports(1)
