@@ -89,7 +89,7 @@ class MultiplexedTransport(Transport):
 
     def _leader_connection(self) -> MultiplexedConnection | None:
         leader = self._router.cached_leader_url
-        if leader is None or (self._keeper is not None and self._keeper.token is not None and in_the_clear(leader)):
+        if leader is None or (self._session_token is not None and in_the_clear(leader)):
             return None
         connection = self._pool.get(leader, self._tls_context(leader))
         return connection if connection is not None and connection.supports_raw else None
@@ -97,7 +97,9 @@ class MultiplexedTransport(Transport):
     @property
     def _has_changing_token(self) -> bool:
         """True if the token may change between requests: it is a session, or is read from a file."""
-        return self._keeper is not None or (self.options.token is not None and self.options.token.startswith("@"))
+        return self._session_token is not None or (
+            self.options.token is not None and self.options.token.startswith("@")
+        )
 
     def _default_headers(self, url: str, *, mutation: bool) -> list[tuple[str, str]]:
         """Return the headers that all requests with the full default deadline share."""

@@ -219,13 +219,17 @@ class Transport:
         headers = self._with_session(headers, endpoint)
         return await self._attempt(request, headers, endpoint, deadline, consume, direct=direct)
 
+    @property
+    def _session_token(self) -> str | None:
+        return None if self._keeper is None else self._keeper.token
+
     def _with_session(self, headers: Mapping[str, str], url: str) -> Mapping[str, str]:
         """Add the keeper's token, if there is one. Raises AttemptFailure for a member's URL that would expose it."""
-        if self._keeper is None or self._keeper.token is None:
+        if (token := self._session_token) is None:
             return headers
         if in_the_clear(url):
             raise AttemptFailure(Unavailable(f"the session would be sent unencrypted to {url}"), _NOT_SENT)
-        return {**headers, "Authorization": f"Bearer {self._keeper.token}"}
+        return {**headers, "Authorization": f"Bearer {token}"}
 
     async def fetch_without_session(self, request: Request) -> bytes:
         """Send one of the keeper's requests. It gets a transport of its own, because a subclass may hold back requests

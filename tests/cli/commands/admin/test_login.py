@@ -7,6 +7,7 @@ import base64
 import json
 import os
 import pickle
+import re
 import stat
 import subprocess
 import urllib.request
@@ -409,3 +410,10 @@ def test_apply_revokes_sessions_only_if_it_changes_their_binding(
     assert apply(example.replace("writer:", "reader:")).startswith("binding staff: change")
     assert raftfs("whoami").code == exit_codes.DENIED
     admin.binding_delete("staff")
+
+
+def test_messages_in_the_manual_are_those_of_the_product() -> None:
+    sources = "".join(file.read_text() for top in ("raftfs", "cli") for file in (ROOT / top).rglob("*.py"))
+    quoted = re.findall(r'"`([^`]+)`"', PAGE)
+    assert len(quoted) > 10
+    assert [message for message in quoted if message not in sources] == []
