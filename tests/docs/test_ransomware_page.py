@@ -63,6 +63,7 @@ async def attack_as_admin(thief: GatewayClient) -> None:
     await thief.cluster_configure({"retention_days_max": 0})
     await thief.set_quota("/data", bytes_max=1)
     await thief.set_cluster_cors(["*"])
+    await thief.binding_set("backdoor", "company", "sub", "thief", ["admin:/"])
     await thief.token_revoke("owner")
     await thief.token_create("backdoor", ["admin:/"], s3=True)
     async with AsyncClient(thief.options.endpoints, token=await thief.token_create("gone", ["admin:/"])) as helper:
@@ -93,6 +94,7 @@ def test_files_are_recovered_after_a_writer_and_then_an_admin_token_was_stolen(
             files = [one.path async for one in owner.list("/", recursive=True)]
             tokens = {one.name for one in await owner.token_list()} - {"owner", "dev"}
             added = [*await owner.shares(), *await owner.lifecycle_list(), *await owner.cluster_cors()]
+            added += await owner.binding_list()
             return files, tokens, added, (await owner.cluster_settings()).snapshot_locked
 
     def roll_back_and_verify() -> None:
