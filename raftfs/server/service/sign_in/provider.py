@@ -10,6 +10,7 @@ import math
 import secrets
 import ssl
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple, TypeVar
 from urllib.parse import quote_plus
 
@@ -256,9 +257,11 @@ class IdentityProvider:
 
     def _require_secure(self, url: str) -> None:
         """Plain HTTP is allowed only on loopback, and only for an issuer that uses it itself."""
-        is_local = self.config.issuer.startswith("http://") and url.startswith("http://")
-        if not (url.isprintable() and (url.startswith("https://") or (is_local and not in_the_clear(url)))):
-            raise self.unavailable(f"its discovery document names {quoted(url)}, which is not an https:// URL")
+        schemes = ("https://", "http://") if self.config.issuer.startswith("http://") else "https://"
+        with suppress(ValueError):
+            if url.isprintable() and url.startswith(schemes) and not in_the_clear(url):
+                return
+        raise self.unavailable(f"its discovery document names {quoted(url)}, which is not an https:// URL")
 
     def _rejection_error(self, rejection: _Rejection) -> SignInFailed | AuthorizationPending:
         if rejection.error in ("authorization_pending", "slow_down"):
