@@ -166,7 +166,7 @@ class NodesTLS(ConfigModel):
 
 class ProviderConfig(ConfigModel):
     """An OpenID Connect identity provider, for single sign-on. Use the same providers on all nodes. A node contacts a
-    provider only when someone signs in, through the proxy in `HTTPS_PROXY` if that is set."""
+    provider only for sign-ins and `raftfs doctor`, through the proxy in `HTTPS_PROXY` if that is set."""
 
     name: _Name
     """Name of the provider. Bindings refer to it, and it is part of each person's identity, so never reuse it for

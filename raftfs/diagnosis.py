@@ -19,9 +19,11 @@ from typing import Any, Final, Literal, NamedTuple, Protocol
 from urllib.parse import urlsplit
 
 from raftfs import limits
-from raftfs.errors import RaftfsError
+from raftfs.errors import ProviderUnavailable, RaftfsError
 from raftfs.models import CertificateReport, ClusterStatus, Member, NodeReport
 from raftfs.models.lifecycle import Lifecycle
+from raftfs.models.sign_in import Binding, ProviderDetails, ProviderList
+from raftfs.models.validation import Model
 from raftfs.net.addresses import split_address
 from raftfs.net.resolver import RESOLVER
 from raftfs.wording import plural
@@ -177,6 +179,15 @@ _ERASURE_BLOCKED: Final = ProblemTemplate(
 _SNAPSHOT_OVERDUE: Final = ProblemTemplate(
     "warning", "snapshots", "make sure that the cluster accepts writes; the leader's log says why the snapshot failed"
 )
+_PROVIDER_DOWN: Final = ProblemTemplate(
+    "warning", "provider", "check the provider and the node's [[auth.providers]]; existing sessions keep working"
+)
+_PROVIDER_MISMATCH: Final = ProblemTemplate(
+    "warning", "provider", "use the same [[auth.providers]] on all nodes, and restart them one at a time"
+)
+_UNUSED_BINDING: Final = ProblemTemplate(
+    "warning", "binding", "add the provider to [[auth.providers]] on all nodes, or correct or delete the binding"
+)
 _NOT_READY: Final = ProblemTemplate("warning", "ready", "check its log")
 _CERT_EXPIRY: Final = ProblemTemplate(
     "warning",
@@ -245,6 +256,11 @@ class ClusterQueries(Protocol):
     async def status_at(self, url: str) -> ClusterStatus:
         """Return the cluster status from exactly this server, within DOCTOR_ASK_S_MAX."""
 
+    async def get_at(self, url: str, target: str, model: type[Model]) -> Model:
+        """Return exactly this server's response to a GET request, within DOCTOR_ASK_S_MAX."""
+
+    async def bindings(self) -> Sequence[Binding]: ...
+
     async def diverged_standbys(self) -> list[tuple[str, str]]:
         """Return the source and target of each replication that has stopped because the source has lost changes."""
 
@@ -281,6 +297,7 @@ async def _diagnose_once(
     replication = await _find_stopped_replication(queries) if first.quorum else []
     lifecycle = await _find_overdue_lifecycle_rules(queries) if first.quorum else []
     findings = [*extra, *endpoints, *replication, *lifecycle, *find_problems(first, probes, goal)]
+    findings += await _find_sign_in_problems(queries, probes, has_quorum=first.quorum)
     findings.sort(key=lambda finding: finding.severity)  # "critical" comes before "warning"
     applied = max((member.applied_index or 0 for member in first.members), default=0)
     return Diagnosis(first.cluster_id, tuple(findings), tuple(probes)), applied
@@ -310,6 +327,38 @@ async def _find_overdue_lifecycle_rules(queries: ClusterQueries) -> list[HealthP
     what = f"the lifecycle rules of {worst.path} are overdue by {timedelta(seconds=worst.overdue_s)}"
     others = f"; `raftfs rule list` shows {len(late) - 1} more" if len(late) > 1 else ""
     return [_LIFECYCLE_OVERDUE.make_problem("cluster", what + others)]
+
+
+async def _find_sign_in_problems(
+    queries: ClusterQueries, probes: list[MemberProbe], *, has_quorum: bool
+) -> list[HealthProblem]:
+    findings, configured = list[HealthProblem](), dict[str, ProviderList]()
+
+    async def check_provider(probe: MemberProbe, name: str) -> None:
+        with suppress(RaftfsError):  # a problem that another finding reports
+            try:
+                await queries.get_at(probe.url, f"/v1/providers/{name}", ProviderDetails)
+            except ProviderUnavailable as error:
+                findings.append(_PROVIDER_DOWN.make_problem(probe.id, error.detail))
+
+    async def check_member(probe: MemberProbe) -> None:
+        with suppress(RaftfsError):  # an older release
+            found = configured[probe.id] = await queries.get_at(probe.url, "/v1/providers", ProviderList)
+            await asyncio.gather(*(check_provider(probe, one.name) for one in found.providers))
+
+    await asyncio.gather(*(check_member(probe) for probe in probes if probe.status is not None))
+    if not configured:
+        return []
+    if different := sorted(name for name, found in configured.items() if found != configured[min(configured)]):
+        what = f"the identity providers of {', '.join(different)} differ from those of {min(configured)}"
+        findings.append(_PROVIDER_MISMATCH.make_problem("cluster", what))
+    known = {one.name for found in configured.values() for one in found.providers}
+    with suppress(RaftfsError):  # a token without permissions
+        for one in await queries.bindings() if has_quorum else ():
+            if one.provider not in known:
+                what = f"the binding {one.name} has no effect, because no node has the provider {one.provider}"
+                findings.append(_UNUSED_BINDING.make_problem("cluster", what))
+    return sorted(findings, key=lambda finding: (finding.where, finding.what))
 
 
 async def _probe_members(queries: ClusterQueries, members: Iterable[Member]) -> list[MemberProbe]:

@@ -18,6 +18,8 @@ _SHELL_EXPANSION: Final = re.compile(r"^~|\$\{?[A-Za-z_]")
 
 def find_node_warnings(config: NodeConfig) -> list[str]:
     found = [*_path_warnings(config)]
+    for provider in config.auth.providers if config.auth else ():
+        found += _path_warnings(provider, f"provider {provider.name}: ")
     for member in config.members:
         found += _address_warnings(f"peer of {member.id}", member.peer)
         found += _url_warnings(f"url of {member.id}", member.url)

@@ -20,7 +20,7 @@ def render_settings(kind: type[ConfigModel]) -> str:
     schema = kind.model_json_schema()
     sections = (
         join(f"### `{head}`", escape(inspect.getdoc(inner) or ""), _render_keys(schema["$defs"][inner.__name__], inner))
-        for head, inner in _nested_tables(schema)
+        for head, inner in _nested_tables(schema, schema["$defs"])
     )
     return join(_render_keys(schema, kind), *sections)
 
@@ -36,11 +36,15 @@ def _render_keys(schema: dict[str, Any], kind: type[ConfigModel]) -> str:
     return table(("key", "description", "type", "default"), rows)
 
 
-def _nested_tables(schema: dict[str, Any]) -> Iterator[tuple[str, type[ConfigModel]]]:
+def _nested_tables(
+    schema: dict[str, Any], models: dict[str, Any], prefix: str = ""
+) -> Iterator[tuple[str, type[ConfigModel]]]:
     """Yield (TOML header, class) for each key whose value is a table."""
     for name, field in schema["properties"].items():
         if made_of := _model_name(field):
-            yield f"[[{name}]]" if field.get("type") == "array" else f"[{name}]", getattr(raftfs.config, made_of)
+            key = prefix + name
+            yield f"[[{key}]]" if field.get("type") == "array" else f"[{key}]", getattr(raftfs.config, made_of)
+            yield from _nested_tables(models[made_of], models, f"{key}.")
 
 
 def _model_name(field: dict[str, Any]) -> str | None:

@@ -12,6 +12,8 @@ from raftfs.diagnosis import Diagnosis, HealthProblem, diagnose_cluster
 from raftfs.models import ClusterStatus
 from raftfs.models.lifecycle import Lifecycle
 from raftfs.models.replication import FollowStatus
+from raftfs.models.sign_in import Binding
+from raftfs.models.validation import Model
 
 if TYPE_CHECKING:
     from raftfs.client.async_client import AsyncClient
@@ -32,12 +34,18 @@ class _ClientQueries:
         return await self._client.cluster_status()
 
     async def status_at(self, url: str) -> ClusterStatus:
+        return await self.get_at(url, "/v1/cluster", ClusterStatus)
+
+    async def get_at(self, url: str, target: str, model: type[Model]) -> Model:
         client = self._client
         seconds = min(limits.DOCTOR_ASK_S_MAX, client.options.deadline_s)
         token = client.options.token if client._keeper is None else client._keeper.token
         options = replace(client.options, endpoints=(url,), token=token, deadline_s=seconds, attempt_s=seconds)
         async with type(client).from_options(options) as own:
-            return await own.cluster_status()
+            return await own._fetch_json(Request("GET", target), model)
+
+    async def bindings(self) -> Sequence[Binding]:
+        return await self._client.binding_list(timeout=limits.DOCTOR_ASK_S_MAX)
 
     async def diverged_standbys(self) -> list[tuple[str, str]]:
         request = Request("GET", "/v1/follow", timeout_s=limits.DOCTOR_ASK_S_MAX)

@@ -19,6 +19,7 @@ class Provider(_Response):
     - ``title``: the name to show to people.
     - ``client_id``, ``scopes``: the parameters of an authorization request. ``client_id`` is null if the provider only
       issues JWTs to workloads, so that people cannot sign in with it.
+    - ``audiences``: a workload's JWT must be issued for one of these.
     """
 
     name: str
@@ -26,6 +27,7 @@ class Provider(_Response):
     issuer: str
     client_id: str | None
     scopes: list[str]
+    audiences: list[str]
 
 
 class ProviderList(_Response):

@@ -27,12 +27,17 @@ def new_key() -> ECKey:
     return ECKey.generate_key("P-256", auto_kid=True)
 
 
+class _Server(ThreadingHTTPServer):
+    request_queue_size = 128  # with the default of 5, a burst of connections waits for retransmissions
+    issuer: Issuer
+
+
 class Issuer:
     """Serves at ``url`` inside a ``with`` block. Its authorization endpoint signs in ``person`` without a form."""
 
     def __init__(self, *, tls: ssl.SSLContext | None = None, host: str = "127.0.0.1") -> None:
-        self._server = ThreadingHTTPServer((host, 0), _Handler)
-        self._server.issuer = self  # type: ignore[attr-defined]
+        self._server = _Server((host, 0), _Handler)
+        self._server.issuer = self
         if tls is not None:
             self._server.socket = tls.wrap_socket(self._server.socket, server_side=True)
         self.url = f"http{'' if tls is None else 's'}://{host}:{self._server.server_port}"

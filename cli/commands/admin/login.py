@@ -120,12 +120,7 @@ async def _revoke(client: AsyncClient, session: StoredSession) -> None:
 
 
 async def _choose_provider(client: AsyncClient, name: str | None) -> str:
-    from raftfs.errors import NoSuchRoute
-
-    try:
-        names = [one.name for one in await client.providers() if one.client_id is not None]
-    except NoSuchRoute:
-        raise UpgradeUnfinished("this server runs an older release, without single sign-on: upgrade it") from None
+    names = [one.name for one in await client.providers() if one.client_id is not None]
     if not names:
         raise ConfigError(
             "this cluster has no identity provider for people: ask an administrator for an access token, or to add "

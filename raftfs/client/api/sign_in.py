@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
-from typing import Any
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
 from urllib.parse import quote
 
 from pydantic import BaseModel
@@ -12,7 +12,8 @@ from pydantic import BaseModel
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.cluster import parse_grants
 from raftfs.client.http.request import Request, json_request
-from raftfs.errors import AuthorizationPending, ConfigError, SignInFailed
+from raftfs.client.http.responses import Model
+from raftfs.errors import AuthorizationPending, ConfigError, NoSuchRoute, SignInFailed, UpgradeUnfinished
 from raftfs.models import TokenEntry, TokenList
 from raftfs.models.sign_in import (
     AuthorizationCode,
@@ -31,16 +32,20 @@ from raftfs.models.validation import build_model
 from raftfs.net.addresses import in_the_clear
 from raftfs.net.tokens import digest_of, make_s3_secret, make_token, s3_token
 
+_SINCE_FORMAT: Final = 5
+
 
 class SignInMixin(BaseClientMixin):
     async def providers(self, *, timeout: float | None = None) -> list[Provider]:
         """Return the identity providers that the cluster is configured with. Requires no access token."""
-        return (await self._fetch_json(Request("GET", "/v1/providers", timeout_s=timeout), ProviderList)).providers
+        return (await self._fetch_sign_in(Request("GET", "/v1/providers", timeout_s=timeout), ProviderList)).providers
 
     async def provider(self, name: str, *, timeout: float | None = None) -> ProviderDetails:
         """Return an identity provider with the sign-in flows that it supports. Requires no access token. Raises
         NotFound, ProviderUnavailable."""
-        return await self._fetch_json(Request("GET", _url_path("providers", name), timeout_s=timeout), ProviderDetails)
+        return await self._fetch_sign_in(
+            Request("GET", _url_path("providers", name), timeout_s=timeout), ProviderDetails
+        )
 
     async def sign_in_with_jwt(
         self, jwt: str, *, provider: str | None = None, expires_s: float | None = None, s3: bool = False,
@@ -72,7 +77,7 @@ class SignInMixin(BaseClientMixin):
         Raises NotFound, ProviderUnavailable, and SignInFailed if the provider does not allow this flow."""
         self._require_encrypted_endpoints()
         request = Request("POST", _url_path("providers", provider) + "/device", mutation=True, timeout_s=timeout)
-        return await self._fetch_json(request, DeviceAuthorization)
+        return await self._fetch_sign_in(request, DeviceAuthorization)
 
     async def sign_in_with_device(
         self, provider: str, device: DeviceAuthorization, *, timeout: float | None = None
@@ -92,7 +97,7 @@ class SignInMixin(BaseClientMixin):
     async def sign_out(self, *, timeout: float | None = None) -> None:
         """Revoke the session that this client uses. Personal keys stay valid. Raises Forbidden if the client's access
         token is not a session."""
-        await self._send_delete("/v1/session", timeout)
+        await self._delete_sign_in("/v1/session", timeout)
 
     async def key_create(
         self, label: str, grants: Iterable[str] = (), *, expires_s: float | None = None, s3: bool = False,
@@ -115,11 +120,11 @@ class SignInMixin(BaseClientMixin):
 
     async def key_list(self, *, timeout: float | None = None) -> list[TokenEntry]:
         """Return the personal keys of the person who is signed in. Raises Forbidden."""
-        return (await self._fetch_json(Request("GET", "/v1/keys", timeout_s=timeout), TokenList)).tokens
+        return (await self._fetch_sign_in(Request("GET", "/v1/keys", timeout_s=timeout), TokenList)).tokens
 
     async def key_revoke(self, name: str, *, timeout: float | None = None) -> None:
         """Revoke a personal key of the person who is signed in, by its ``name``. Raises NotFound, Forbidden."""
-        await self._send_delete(_url_path("keys", name), timeout)
+        await self._delete_sign_in(_url_path("keys", name), timeout)
 
     async def binding_set(
         self, name: str, provider: str, claim: str, value: str, grants: Iterable[str], *, timeout: float | None = None
@@ -128,21 +133,25 @@ class SignInMixin(BaseClientMixin):
         that equals or contains ``value``. Changing a binding revokes the sessions and personal keys that depend on it.
         Raises Forbidden without ``admin:/``."""
         body = build_model(BindingRequest, provider=provider, claim=claim, value=value, grants=parse_grants(grants))
-        return await self._fetch_json(json_request("PUT", _url_path("bindings", name), body, timeout), Binding)
+        return await self._fetch_sign_in(json_request("PUT", _url_path("bindings", name), body, timeout), Binding)
 
     async def binding_list(self, *, timeout: float | None = None) -> list[Binding]:
         """Return the bindings, sorted by name. Raises Forbidden without ``admin:/``."""
-        return (await self._fetch_json(Request("GET", "/v1/bindings", timeout_s=timeout), BindingList)).bindings
+        return (await self._fetch_sign_in(Request("GET", "/v1/bindings", timeout_s=timeout), BindingList)).bindings
 
     async def binding_delete(self, name: str, *, timeout: float | None = None) -> None:
         """Delete a binding, and revoke the sessions and personal keys that depend on it. Raises NotFound, Forbidden."""
-        await self._send_delete(_url_path("bindings", name), timeout)
+        await self._delete_sign_in(_url_path("bindings", name), timeout)
 
     async def person_tokens(self, person: str | None = None, *, timeout: float | None = None) -> list[TokenEntry]:
         """Return the personal keys and sessions of a person, given as ``PROVIDER:SUB``, or of everyone. ``token_list``
         does not include them. Raises Forbidden without ``admin:/``."""
         request = Request("GET", "/v1/people", query={} if person is None else {"person": person}, timeout_s=timeout)
-        return (await self._fetch_json(request, TokenList)).tokens
+        try:
+            return (await self._fetch_json(request, TokenList)).tokens
+        except NoSuchRoute:
+            await self._require_format_below(_SINCE_FORMAT, "sessions and personal keys", timeout)
+            return []
 
     async def person_revoke(
         self, person: str, *, shares: bool = False, tokens: bool = False, timeout: float | None = None
@@ -156,7 +165,7 @@ class SignInMixin(BaseClientMixin):
         Raises NotFound, Forbidden.
         """
         query = {name: "true" for name, is_set in (("shares", shares), ("tokens", tokens)) if is_set}
-        await self._send_delete(_url_path("people", person), timeout, query=query)
+        await self._delete_sign_in(_url_path("people", person), timeout, query=query)
 
     async def _sign_in(self, timeout: float | None, *, s3: bool = False, **fields: Any) -> Credential:
         self._require_encrypted_endpoints()
@@ -169,8 +178,20 @@ class SignInMixin(BaseClientMixin):
         digest = digest_of(s3_token(secret) if s3 else secret)
         assert digest is not None
         body = build_model(model, sha256=digest.hex(), s3_secret=secret if s3 else None, **fields)
-        entry = await self._fetch_json(json_request("POST", target, body, timeout), TokenEntry)
+        entry = await self._fetch_sign_in(json_request("POST", target, body, timeout), TokenEntry)
         return Credential(**dict(entry), secret=secret)
+
+    async def _fetch_sign_in(self, request: Request, model: type[Model]) -> Model:
+        try:
+            return await self._fetch_json(request, model)
+        except NoSuchRoute:
+            raise _older_release_error() from None
+
+    async def _delete_sign_in(self, target: str, timeout: float | None, query: Mapping[str, str] | None = None) -> None:
+        try:
+            await self._send_delete(target, timeout, query=query)
+        except NoSuchRoute:
+            raise _older_release_error() from None
 
     def _require_encrypted_endpoints(self) -> None:
         for endpoint in self.options.endpoints:
@@ -180,3 +201,8 @@ class SignInMixin(BaseClientMixin):
 
 def _url_path(collection: str, name: str) -> str:
     return f"/v1/{collection}/{quote(name, safe='')}"
+
+
+def _older_release_error() -> UpgradeUnfinished:
+    detail = "single sign-on requires a newer release of raftfs on all members and frontends"
+    return UpgradeUnfinished(detail, outcome="not_applied")

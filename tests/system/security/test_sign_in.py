@@ -13,8 +13,11 @@ import aiohttp
 import pytest
 
 from raftfs import AsyncClient, Credential, errors, limits
+from raftfs.client.doctor import diagnose
+from raftfs.client.http.request import Request
 from raftfs.config import FrontendConfig
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.models.monitoring import HealthReport
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
 from tests.support.issuer import DISCOVERY, Issuer
@@ -219,6 +222,36 @@ async def test_administrators_end_sessions_and_keys_at_once(site: Site) -> None:
     with pytest.raises(errors.InvalidRequest, match="cannot use the claim email"):
         await site.admin.binding_set("mail", "company", "email", "editor@example.org", ["reader:/"])
     assert [one.name for one in await site.admin.binding_list()] == ["root"]
+
+
+async def test_one_address_cannot_use_up_the_rate_limit_of_a_provider(site: Site) -> None:
+    body = {"provider": "company", "device_code": "guessed", "sha256": "a" * 64}
+    for _ in range(20):  # a slow machine may need more than one burst to exceed the rate
+        burst = await asyncio.gather(*(site.post(body) for _ in range(2 * limits.SIGN_IN_REQUESTS_PER_S_MAX)))
+        if details := [(await one.json())["detail"] for one in burst if one.status == 429]:
+            break
+    assert "127.0.0.1 is limited" in details[0]
+
+
+@pytest.mark.parametrize("site", [{"nodes": 2}], indirect=True)
+async def test_doctor_reports_providers_and_bindings(site: Site) -> None:
+    await site.admin.binding_set("typo", "compnay", "groups", "staff", ["reader:/"])
+    site.issuer.replies[DISCOVERY] = 503, {}
+    second = site.cluster.nodes["n2"]
+    await second.stop()
+    second._config = second._config.model_copy(
+        update={"auth": AUTH.model_copy(update={"providers": [site.issuer.provider()]})}
+    )
+    await second.start()
+    on_node = await site.admin._fetch_json(Request("GET", "/v1/cluster/doctor"), HealthReport)
+    expected = [
+        "the binding typo has no effect",
+        "the identity providers of n2 differ",
+        *["the identity provider "] * 3,
+    ]
+    for findings in ((await diagnose(site.admin)).findings, on_node.findings):
+        found = [one.what for one in findings if one.about in ("provider", "binding")]
+        assert [text[: len(start)] for text, start in zip(found, expected, strict=True)] == expected
 
 
 async def test_tokens_work_while_the_provider_hangs(site: Site) -> None:

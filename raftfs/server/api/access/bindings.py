@@ -25,7 +25,7 @@ class BindingRoutes(RouteGroup):
     )
     async def list(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
-        return json_response({"bindings": [_binding_json(one) for one in self.service.reader.bindings()]})
+        return json_response({"bindings": [binding_json(one) for one in self.service.reader.bindings()]})
 
     @json_write_endpoint(
         "PUT /v1/bindings/{name}",
@@ -47,7 +47,7 @@ class BindingRoutes(RouteGroup):
         grants = [Grant(grant.role, normalize(grant.prefix)) for grant in body.grants]
         command = commands.SetBinding(request.path, body.provider, body.claim, body.value, grants, replace=True)
         result = await self.service.proposer.write(command, write)
-        return json_response(_binding_json(command), status=201 if result.code is Code.CREATED else 200)
+        return json_response(binding_json(command), status=201 if result.code is Code.CREATED else 200)
 
     @json_write_endpoint(
         "DELETE /v1/bindings/{name}",
@@ -61,7 +61,7 @@ class BindingRoutes(RouteGroup):
         return Response(status=204)
 
 
-def _binding_json(binding: commands.Binding | commands.SetBinding) -> dict[str, Any]:
+def binding_json(binding: commands.Binding | commands.SetBinding) -> dict[str, Any]:
     return {
         "name": binding.name, "provider": binding.provider, "claim": binding.claim, "value": binding.value,
         "grants": grants_json(binding.grants),

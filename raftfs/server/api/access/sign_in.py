@@ -127,5 +127,5 @@ class SignInRoutes(RouteGroup):
 def _provider_json(config: ProviderConfig) -> dict[str, Any]:
     return {
         "name": config.name, "title": config.title or config.name, "issuer": config.issuer,
-        "client_id": config.client_id, "scopes": config.scopes,
+        "client_id": config.client_id, "scopes": config.scopes, "audiences": config.audiences,
     }  # fmt: skip

@@ -11,13 +11,16 @@ from pydantic import ValidationError
 
 from raftfs import limits
 from raftfs.diagnosis import diagnose_cluster
-from raftfs.errors import RaftfsError, Unavailable
-from raftfs.http import Request, Response, json_response
-from raftfs.models import ClusterStatus
+from raftfs.errors import ProviderUnavailable, RaftfsError, Unavailable
+from raftfs.http import Request, Response, header_names, json_response
+from raftfs.models import ClusterStatus, Problem
 from raftfs.models.lifecycle import Lifecycle
 from raftfs.models.monitoring import HealthReport
+from raftfs.models.sign_in import Binding
+from raftfs.models.validation import Model
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS
 from raftfs.paths import ROOT
+from raftfs.server.api.access.bindings import binding_json
 from raftfs.server.api.files.lifecycle import read_lifecycle_page
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
 from raftfs.server.frontend import Forwarder
@@ -58,20 +61,28 @@ class _NodeQueries:
         cluster = self._service.cluster
         if any((one.id, one.url) == (cluster.node_id, url) for one in cluster.members):
             return await self.status()  # behind NAT, a node may be unable to reach its own URL
+        return await self.get_at(url, "/v1/cluster", ClusterStatus)
+
+    async def get_at(self, url: str, target: str, model: type[Model]) -> Model:
         if not self._forwarder.directory.is_allowed_url(url):
             raise Unavailable("this node sends no credentials to another host without TLS")
         headers = forward_headers(self._request, timeout_s=limits.DOCTOR_ASK_S_MAX, requires_auth=False)
         try:
             async with asyncio.timeout(limits.DOCTOR_ASK_S_MAX):
-                response = await self._forwarder.upstream.send(url.rstrip("/"), "GET", "/v1/cluster", headers, None)
+                response = await self._forwarder.upstream.send(url.rstrip("/"), "GET", target, headers, None)
                 async with response:
                     body = await read_small_body(response)
         except ATTEMPT_ERRORS as error:
             raise Unavailable(str(error) or f"no response within {limits.DOCTOR_ASK_S_MAX:g} s") from None
         try:
-            return ClusterStatus.model_validate_json(body)
+            if response.headers.get(header_names.ERROR) == ProviderUnavailable.code:
+                raise ProviderUnavailable(Problem.model_validate_json(body).detail)
+            return model.model_validate_json(body)
         except ValidationError:
-            raise RaftfsError(f"the response (HTTP {response.status}) is not a cluster status") from None
+            raise RaftfsError(f"the response (HTTP {response.status}) is not a valid {model.__name__}") from None
+
+    async def bindings(self) -> Sequence[Binding]:
+        return [Binding(**binding_json(one)) for one in self._service.reader.bindings()]
 
     async def diverged_standbys(self) -> list[tuple[str, str]]:
         return [(one.source, one.target) for one in self._service.reader.lag_reports() if one.lag.is_diverged]

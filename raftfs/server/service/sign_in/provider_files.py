@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Callable
+from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 import msgspec
 from joserfc.jwk import Key
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     from raftfs.config import ProviderConfig
 
 T = TypeVar("T")
+_system_context: Final = cache(client_context)  # loading the system's CAs is slow
 
 
 class KeySet(msgspec.Struct):
@@ -42,7 +44,7 @@ def read_provider_files(config: ProviderConfig) -> ProviderFiles:
             reason = getattr(error, "strerror", None) or error
             raise ConfigError(f"cannot use {key} {path} of provider {config.name}: {reason}") from None
 
-    tls = read("ca", client_context) or client_context()
+    tls = read("ca", client_context) or _system_context()
     return ProviderFiles(tls, read("client_secret_file", _read_secret), read("keys_file", _read_keys))
 
 
