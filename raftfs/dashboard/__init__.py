@@ -4,5 +4,5 @@ anything from another host. Start reading at ``routes`` and ``static/main.js``.
 
 In ``static/``, ``api`` has the HTTP client and the event stream; ``common`` DOM helpers, dialogs and navigation;
 ``files`` the file list and its actions; ``viewer`` previews and the editor; ``uploads`` the upload queue; ``history``
-versions, trash and restore; ``cluster`` status and charts; ``admin`` tokens, shares, quotas and snapshots; and
+versions, trash and restore; ``cluster`` status and charts; ``admin`` shares and the Administration section; and
 ``styles`` the CSS."""
