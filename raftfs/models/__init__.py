@@ -449,6 +449,8 @@ class TokenEntry(_Response):
     """An access token or an authorized client certificate.
 
     - ``expires_ms``: when it expires; null if it never does.
+    - ``last_used_ms``: when it was last used on any node; null if no use is known. A restart of a node can lose the
+      uses of the last five minutes.
     - ``s3``: true for an S3 key.
     - ``sha256``: the hash of the token, if it was requested.
     - ``kind``: "session" or "personal_key" if the token comes from single sign-on. ``person`` is then its owner, as
@@ -464,6 +466,7 @@ class TokenEntry(_Response):
     requests_per_s: int
     s3: bool = False
     sha256: str | None = Field(default=None, exclude=True)
+    last_used_ms: int | None = None
     kind: Literal["session", "personal_key"] | None = None
     person: str | None = None
     display_name: str | None = None

@@ -136,11 +136,12 @@ def list_tokens(
             output.utc_date(one.created_ms),
             output.utc_date(one.expires_ms),
             one.requests_per_s or "unlimited",
+            output.format_local_time_or_dash(one.last_used_ms or 0),
             person_text(one),
         )
         for one in found
     ]
-    headings = ("NAME", "TYPE", "PERMISSIONS", "CREATED", "EXPIRES", "REQUESTS/S", "PERSON" if people else "")
+    headings = ("NAME", "TYPE", "PERMISSIONS", "CREATED", "EXPIRES", "REQUESTS/S", "LAST USED", "PERSON" if people else "")
     output.result(found, *output.align_columns([headings, *rows], right=[5]))
     _warn_if_auth_disabled(has_auth)
 

@@ -203,6 +203,7 @@ class AccessControl:
     def __init__(self, context: ServiceContext, tokens_version: Callable[[], int]) -> None:
         self._reader, self._consensus, self._clock = context.reader, context.consensus, context.clock
         self._rates = RateLimiter(limits.TOKENS_MAX)
+        self.token_uses: dict[int, int] = {}  # token id → time of its last use; see ``TokenUseTracker``
         # cache of tokens by digest, valid while ``tokens_version`` returns ``_cached_version``
         self._tokens: dict[bytes, Token] = {}
         self._tokens_version, self._cached_version = tokens_version, 0
@@ -210,6 +211,7 @@ class AccessControl:
     @contextmanager
     def acting_as(self, caller: Caller, *, counted: bool = True) -> Iterator[None]:
         """Run the ``with`` block as the caller. If ``counted``, apply the caller's rate limit (TooManyRequests)."""
+        self.note_use(caller)
         if counted:
             self._rates.take(caller.token, caller.name, caller.requests_per_s, self._clock.monotonic())
         before = _caller.set(caller)
@@ -217,6 +219,10 @@ class AccessControl:
             yield
         finally:
             _caller.reset(before)
+
+    def note_use(self, caller: Caller | None) -> None:
+        if caller is not None and caller.token:
+            self.token_uses[caller.token] = self._consensus.clocks.cached_time_ms()
 
     async def authenticate(self, *, digest: bytes | None = None, name: str | None = None, timeout_s: float) -> Caller:
         """Return the caller for the SHA-256 digest of a token, or for the name of a certificate. Raise Unauthorized, or

@@ -106,12 +106,13 @@ class PeopleRoutes(RouteGroup):
     async def _list(self, request: Request, person: Person | None, *, with_sessions: bool) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
         now_ms = self.service.context.consensus.clocks.time_ms()
+        uses = await self.service.token_use.unrecorded_uses()
 
         def respond(reader: Reader) -> Response:
             with reader.transaction():
                 tokens = reader.personal_tokens(person, now_ms, is_session=False)
                 tokens += reader.personal_tokens(person, now_ms, is_session=True) if with_sessions else []
-                return json_response({"tokens": [token_json(reader, token) for token in tokens]})
+                return json_response({"tokens": [token_json(reader, token, uses) for token in tokens]})
 
         return await self.service.list_thread.call(respond)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from raftfs.errors import AlreadyExists, NotFound
@@ -17,6 +17,7 @@ from raftfs.server.api.protocol.parameters import FLAG_SCHEMA
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import ALL_PERMISSIONS, current_caller, person_id, require_role
 from raftfs.server.service.service import Service
+from raftfs.server.service.token_use import last_use_ms
 from raftfs.server.state import Code, Grant, Reader, Token, TokenCreate, TokenRevoke
 
 _REVOKE_SHARES: Final = Parameter(
@@ -46,7 +47,8 @@ class TokenRoutes(RouteGroup):
         await self.service.access.require_valid_caller(request.remaining_s())
         tokens, reader = self.service.access.revocable_tokens(), self.service.reader
         if not request.query.get("hashes"):
-            return json_response({"tokens": [token_json(reader, token) for token in tokens]})
+            uses = await self.service.token_use.unrecorded_uses()
+            return json_response({"tokens": [token_json(reader, token, uses) for token in tokens]})
         require_role("admin", ROOT)
         return json_response(
             {"tokens": [token_json(reader, t) | {"sha256": t.digest and t.digest.hex()} for t in tokens]}
@@ -125,11 +127,12 @@ class TokenRoutes(RouteGroup):
         return Response(status=204)
 
 
-def token_json(reader: Reader, token: Token) -> dict[str, Any]:
+def token_json(reader: Reader, token: Token, unrecorded_uses: Mapping[int, int] | None = None) -> dict[str, Any]:
     found = {
         "name": token.name, "type": "certificate" if token.digest is None else "token",
         "grants": grants_json(token.grants), "created_ms": token.created_ms, "expires_ms": token.expires_at_ms,
         "requests_per_s": token.requests_per_s, "s3": reader.s3_secret(token.name) is not None,
+        "last_used_ms": last_use_ms(reader, token.id, unrecorded_uses or {}),
     }  # fmt: skip
     if token.creator is not None:
         found["created_by"] = person_id(token.creator)

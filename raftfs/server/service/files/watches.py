@@ -100,6 +100,7 @@ class WatchRegistry:
 
     def require_valid_credentials(self, caller: Caller | None) -> None:
         self._access.require_valid_credentials(self._reader, caller)
+        self._access.note_use(caller)  # a watch can stay open for days
 
     def has_leader_contact(self) -> bool:
         contact_s = self._consensus.since_leader_contact_s()
