@@ -297,14 +297,16 @@ class _BackupRun:
     def _write_manifest_lines(self, page: TreePage, writer: ManifestWriter, recorder: ConfigurationRecorder) -> None:
         for entry in page.entries:
             if entry.type == "directory":
-                line = DirectoryLine(entry.path, entry.revision, entry.created_ms, entry.modified_ms, entry.metadata)
+                line = DirectoryLine(
+                    entry.path, entry.revision, entry.created_ms, entry.modified_ms, entry.metadata, author=entry.author
+                )
                 writer.add_directory(recorder.complete_directory(line))
             elif entry.offset:
                 writer.continue_chunk_list(self._locate_chunks_in_backup(entry), more=entry.more)
             else:
                 file = FileLine(
                     entry.path, entry.revision, entry.created_ms, entry.modified_ms, entry.size, entry.content_type,
-                    entry.metadata, self._locate_chunks_in_backup(entry), entry.more,
+                    entry.metadata, self._locate_chunks_in_backup(entry), entry.more, author=entry.author,
                 )  # fmt: skip
                 writer.add_file(recorder.complete_file(file))
         writer.flush()

@@ -12,6 +12,7 @@ import msgspec
 from blake3 import blake3
 
 from raftfs import limits, paths
+from raftfs.client.export_pages import TreeAuthor
 from raftfs.errors import CorruptData, DataTooNew, InvalidPath
 from raftfs.wording import describe_decode_error
 
@@ -52,8 +53,9 @@ class HeaderLine(_Line, frozen=True, tag="raftfs-backup"):
 
 
 class DirectoryLine(_Line, frozen=True, tag="directory"):
-    """The manifest line of a directory. The root directory comes first. ``lifecycle`` (its rules) and ``object_lock``
-    (its default retention, which may be empty) have the fields of the HTTP API. Older releases ignore both."""
+    """The manifest line of a directory. The root directory comes first. ``lifecycle`` (its rules), ``object_lock``
+    (its default retention, which may be empty) and ``author`` have the fields of the HTTP API. Older releases ignore
+    them."""
 
     path: str
     revision: int
@@ -62,6 +64,7 @@ class DirectoryLine(_Line, frozen=True, tag="directory"):
     metadata: dict[str, str] = {}
     lifecycle: list[dict[str, Any]] = []
     object_lock: dict[str, Any] | None = None
+    author: TreeAuthor | None = None
 
 
 class FileLine(_Line, frozen=True, tag="file"):
@@ -77,6 +80,7 @@ class FileLine(_Line, frozen=True, tag="file"):
     chunks: list[BackupChunk] = []
     more: bool = False
     object_lock: dict[str, Any] | None = None
+    author: TreeAuthor | None = None
 
 
 class ChunksLine(_Line, frozen=True, tag="chunks"):

@@ -28,7 +28,7 @@ from raftfs.client import AsyncClient
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import BatchLimit, for_each, is_batch_rejection
 from raftfs.client.export_pages import TreeEntry
-from raftfs.client.http.body import Body, BytesBody
+from raftfs.client.http.body import BytesBody, SeekableBody
 from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.disk.file_attributes import undo_inherited
 from raftfs.errors import (
@@ -45,6 +45,7 @@ from raftfs.errors import (
 from raftfs.models import RetentionMode
 
 _BATCH_ENTRIES_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 4  # an entry takes up to two operations
+_AUTHORS_SINCE: Final = 5  # the first data format that records authors
 
 Existing = Literal["refuse", "replace", "skip"]
 """The treatment of a file that exists and differs from the backup."""
@@ -159,6 +160,7 @@ class _RestoreRun:
         self._configuration, self._has_configuration = ConfigurationRestorer(client, object_lock=object_lock), False
         # The cluster's directories with object lock, whose metadata is kept, and the modes of their default retentions.
         self._locked_directories: dict[str, RetentionMode | None] = {}
+        self._has_authors = self._keeps_authors = False
         self._files = self._size = 0  # count and total bytes of the files to restore
         self._written = self._same = self._skipped = 0
 
@@ -172,6 +174,9 @@ class _RestoreRun:
                 pinned = await stack.enter_async_context(pinned_revision(self._client))
             revisions = [await self._check_conflicts(top, target, pinned) for top, target in roots]
             self._configuration.warn_of_compliance_mode()
+            self._keeps_authors = self._is_full and self._has_authors and await self._may_give_authors()
+            if self._keeps_authors:
+                await self._restore_directories_first(revisions[0])
             tally = Tally(report, self._size, self._files)
             for (top, target), revision in zip(roots, revisions, strict=True):
                 await self._restore_subtree(top, target, revision, tally, concurrency)
@@ -181,7 +186,14 @@ class _RestoreRun:
         for top, target in roots if self._has_configuration else ():
             await self._restore_configuration(top, target, concurrency)
         notes = await self._configuration.notes([target for _, target in roots])
+        if self._is_full and self._has_authors and not self._keeps_authors:
+            notes.append("The authors of the files were not restored: that requires admin:/ and data format 5.")
         return Restored(self._info, reached, self._written, self._same, self._skipped, self._size, tuple(notes))
+
+    async def _may_give_authors(self) -> bool:
+        grants = (await self._client.whoami()).grants
+        is_admin = any((grant.role, grant.prefix) == ("admin", paths.ROOT) for grant in grants)
+        return is_admin and ((await self._client.cluster_status()).format or 0) >= _AUTHORS_SINCE
 
     # Checking for conflicts
 
@@ -196,6 +208,7 @@ class _RestoreRun:
             async for pair in pairs:
                 if pair.in_backup is not None:
                     any_item = True
+                    self._has_authors |= pair.in_backup.author is not None
                     self._has_configuration |= has_configuration(pair.in_backup)
                     self._configuration.preview(pair.in_backup)
                 if isinstance(pair.in_backup, FileLine):
@@ -246,6 +259,13 @@ class _RestoreRun:
 
     # Writing
 
+    async def _restore_directories_first(self, revision: int) -> None:
+        """Create the directories in order. One that a file created as its parent would get that file's author."""
+        async with aclosing(self._iter_pairs("/", "/", ClusterTree(self._client, "/", revision))) as pairs:
+            missing = (one async for one in pairs if isinstance(one.in_backup, DirectoryLine) and not one.in_cluster)
+            async for batch in _iter_batches(missing, self._batch_limit):
+                await self._client.commit(self._build_transaction(batch))
+
     async def _restore_subtree(self, top: str, target: str, revision: int, tally: Tally, concurrency: int) -> None:
         pairs = self._iter_pairs(top, target, ClusterTree(self._client, target, revision))
         async with aclosing(pairs), aclosing(_iter_batches(pairs, self._batch_limit)) as batches:
@@ -277,7 +297,9 @@ class _RestoreRun:
                 missing.append((pair, item))
         if len(missing) < 2 or not await self._try_write_together(missing):
             for pair, item in missing:
-                if isinstance(item, DirectoryLine):
+                if self._keeps_authors:
+                    await self._restore_with_author(pair, item)
+                elif isinstance(item, DirectoryLine):
                     await self._restore_directory(pair, item)
                 else:
                     await self._restore_file(pair, item)
@@ -316,15 +338,27 @@ class _RestoreRun:
                     tx.mkdir(pair.path, parents=True, exist_ok=True)
                 changes = _directory_metadata_changes(item, existing)
             else:
+                is_large = item.size > limits.INLINE_BYTES_MAX
+                data = BackupFileBody(self._chunk_reader, item)
                 tx.write(
-                    pair.path, b"".join(map(self._chunk_reader.read, item.chunks)), if_absent=existing is None,
+                    pair.path, data if is_large else b"".join(map(self._chunk_reader.read, item.chunks)),  # type: ignore[arg-type]
+                    if_absent=existing is None,
                     if_match=None if existing is None else existing.revision, content_type=item.content_type,
                     metadata=item.metadata, parents=True,
                 )  # fmt: skip
                 changes = {} if existing is None else undo_inherited(item.metadata, existing.metadata)
             if changes:
                 tx.set_metadata(pair.path, changes)
+            if self._keeps_authors:
+                tx._attribute_to(item.author)
         return tx
+
+    async def _restore_with_author(self, pair: BackupClusterPair, item: EntryLine) -> None:
+        """Write one entry in a transaction, because no other request can carry an author."""
+        try:
+            await self._client.commit(await asyncio.to_thread(self._build_transaction, [(pair, item)]))
+        except (AlreadyExists, PreconditionFailed) as error:
+            raise _changed_during_restore(pair.path, error) from None
 
     async def _restore_directory(self, pair: BackupClusterPair, item: DirectoryLine) -> None:
         if pair.in_cluster is None:
@@ -346,9 +380,7 @@ class _RestoreRun:
             if changes := undo_inherited(item.metadata, written.metadata):  # a replaced file keeps its owner and mode
                 await self._client.set_metadata(pair.path, changes, if_match=written.revision)
         except (AlreadyExists, PreconditionFailed) as error:
-            raise Conflict(
-                f"{pair.path} was changed by another client during the restore: {error.detail}", outcome="not_applied"
-            ) from None
+            raise _changed_during_restore(pair.path, error) from None
 
     async def _restore_configuration(self, top: str, target: str, concurrency: int) -> None:
         """Restore the rules and locks of the directories, and the locks of the files that match the backup."""
@@ -426,6 +458,10 @@ async def _iter_batches(pairs: AsyncIterator[BackupClusterPair], limit: BatchLim
         batch_bytes += size
     if batch:
         yield batch
+
+
+def _changed_during_restore(path: str, error: RaftfsError) -> Conflict:
+    return Conflict(f"{path} was changed by another client during the restore: {error.detail}", outcome="not_applied")
 
 
 def _entry_bytes(pair: BackupClusterPair, item: EntryLine) -> int:
@@ -559,7 +595,7 @@ class BackupChunkReader:
         return data
 
 
-class BackupFileBody(Body):
+class BackupFileBody(SeekableBody):
     """An upload body that streams a file from the backup, and can be restarted any number of times."""
 
     def __init__(self, reader: BackupChunkReader, file: FileLine) -> None:
@@ -567,7 +603,10 @@ class BackupFileBody(Body):
         self._chunks = file.chunks
         self.size = file.size
 
-    async def chunks(self) -> AsyncIterator[bytes]:
+    async def iter_data_from_offset(self, start: int) -> AsyncIterator[bytes]:
         for chunk in self._chunks:
-            async for piece in BytesBody(await asyncio.to_thread(self._reader.read, chunk)).chunks():
-                yield piece
+            if start < chunk.length:
+                data = BytesBody(await asyncio.to_thread(self._reader.read, chunk))
+                async for piece in data.iter_data_from_offset(start):
+                    yield piece
+            start = max(0, start - chunk.length)

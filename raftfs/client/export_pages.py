@@ -12,6 +12,15 @@ from raftfs.wording import describe_decode_error
 T = TypeVar("T")
 
 
+class TreeAuthor(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The msgspec equivalent of ``raftfs.models.Author``."""
+
+    type: str
+    name: str
+    provider: str | None = None
+    subject: str | None = None
+
+
 class TreeEntry(msgspec.Struct):
     """The msgspec equivalent of ``raftfs.models.ExportEntry``, with ``data`` as bytes."""
 
@@ -28,6 +37,7 @@ class TreeEntry(msgspec.Struct):
     more: bool = False
     chunks: list[tuple[str, int]] = []
     data: bytes | None = None
+    author: TreeAuthor | None = None
 
 
 class TreePage(msgspec.Struct):

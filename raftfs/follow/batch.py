@@ -53,7 +53,7 @@ def replicated_changes(event: WatchEvent, roots: Sequence[str]) -> list[Change]:
                 inside = (
                     [path] if is_replicated(path, roots) else [root for root in roots if paths.is_inside(root, path)]
                 )
-                found += (Change(change="reset", path=one) for one in inside)
+                found += (Change(change="reset", path=one, author=change.author) for one in inside)
     return found
 
 
@@ -161,8 +161,8 @@ class EventBatch:
             earlier = replaced.setdefault(index, self.items[index])
             assert isinstance(earlier, DirtyPath)
             self.items[index] = dirty if earlier.kind == "metadata" else dirty._replace(kind=earlier.kind)
-            is_version = kind == "modified" and earlier.kind != "metadata" and earlier.revision != revision
-            return may_omit or not is_version
+            is_version = (kind == "modified" and earlier.kind != "metadata") or change.author != earlier.last.author
+            return may_omit or not is_version or earlier.revision == revision
         is_changed = self._moved.has_at_or_above(path) or (kind == "tree" and self._touched.has_at_or_below(path))
         if kind != "created" and is_changed and not (may_omit and dirty.is_small_file_write):
             return False

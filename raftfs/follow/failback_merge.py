@@ -15,7 +15,7 @@ from raftfs.backup.locks import add_protection
 from raftfs.client import AsyncClient, Transaction
 from raftfs.client.api.chunk_lists import chunks_with_offsets
 from raftfs.client.api.transfer import for_each
-from raftfs.client.export_pages import TreeEntry
+from raftfs.client.export_pages import TreeAuthor, TreeEntry
 from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree, diff_trees, is_same_entry
 from raftfs.disk.file_attributes import undo_inherited
 from raftfs.errors import (
@@ -32,6 +32,9 @@ from raftfs.errors import (
 )
 from raftfs.follow.contents import UNREADABLE_ERRORS, SourceReader, upload_missing_chunks
 from raftfs.follow.failures import path_too_long_message
+from raftfs.follow.target import read_status
+from raftfs.models import Author
+from raftfs.models.transactions import RemoveOperation, TransactionResult
 
 log = logging.getLogger(__name__)
 
@@ -50,8 +53,10 @@ class FailbackMerge:
         self._reader, self._promoted, self._name = reader, promoted, name
         self._old_tree = RemoteTree(reader.source, revision)
         self._common = None if common is None else RemoteTree(promoted, common)
+        self._keeps_authors = False
 
     async def run(self, roots: Sequence[str]) -> None:
+        self._keeps_authors = (await read_status(self._promoted)).identity is not None  # needs format 5
         for root in roots:
             base = self._common or RemoteTree(self._promoted, await self._promoted.revision())
             files: list[EntryDiff] = []
@@ -73,6 +78,23 @@ class FailbackMerge:
                         files.clear()
             await for_each(files, self._merge_file, self._reader.jobs)
 
+    async def _commit(self, txn: Transaction, author: Author | TreeAuthor | None) -> TransactionResult:
+        if self._keeps_authors:
+            txn._attribute_to(author)
+        return await self._promoted.commit(txn)
+
+    async def _remove(self, operation: RemoveOperation, author: Author | None) -> None:
+        txn = Transaction()
+        txn.operations.append(operation)
+        await self._commit(txn, author)
+
+    async def _find_remover(self, path: str) -> Author | None:
+        """Return who deleted a path on the old source, if its history still says so."""
+        with suppress(NotFound, NotADirectory):
+            for version in (await self._reader.source.history(path, limit=1)).versions:
+                return version.ended_by
+        return None
+
     def _log_skipped(self, path: str, reason: str) -> None:
         snapshot = f"returned-at-r{self._old_tree.revision}"
         log.error("%s is NOT merged, and is kept only in the snapshot %s of %s: %s", path, snapshot, self._name, reason)
@@ -84,7 +106,7 @@ class FailbackMerge:
         """Remove what the old source removed, except entries that the promoted cluster has changed or added."""
         if self._common is None:
             return
-        directories, removed = [], 0
+        directories, removed, author = [], 0, await self._find_remover(path)
         async with aclosing(self._common.entries(path)) as entries:
             async for entry in entries:
                 if path_too_long_message(entry.path):  # it remains, like a file that the promoted cluster has changed
@@ -93,11 +115,11 @@ class FailbackMerge:
                     directories.append(entry.path)
                     continue
                 with suppress(NotFound, *_CONCURRENT_CHANGE_ERRORS):
-                    await self._promoted.remove(entry.path, if_match=entry.revision)
+                    await self._remove(RemoveOperation(path=entry.path, type="file", if_match=entry.revision), author)
                     removed += 1
         for directory in reversed(directories):
             with suppress(NotFound, NotADirectory, DirectoryNotEmpty, ObjectLocked):
-                await self._promoted.rmdir(directory)
+                await self._remove(RemoveOperation(path=directory, type="directory"), author)
         note = ", keeping those that have changed since" if await (await self._current_tree()).entry(path) else ""
         log.info("%s deleted %s: deleted %d files on the other cluster%s", self._name, path, removed, note)
 
@@ -105,7 +127,8 @@ class FailbackMerge:
         """Create the directory and merge its metadata. If both clusters changed a key, the promoted cluster wins."""
         before = {} if old is None else old.metadata
         with suppress(NotFound, *_CONCURRENT_CHANGE_ERRORS):  # its files will be written under another path
-            await self._promoted.mkdir(new.path, parents=True, exist_ok=True)
+            (txn := Transaction()).mkdir(new.path, parents=True, exist_ok=True)
+            await self._commit(txn, new.author)
             theirs = await self._promoted.stat(new.path)
             keys = [key for key in before.keys() | new.metadata.keys() if theirs.metadata.get(key) == before.get(key)]
             for changes in (
@@ -114,7 +137,8 @@ class FailbackMerge:
             ):
                 if changes:
                     with suppress(ObjectLocked):  # the versioning of a bucket with object lock cannot change
-                        await self._promoted.set_metadata(new.path, changes)
+                        (txn := Transaction()).set_metadata(new.path, changes)
+                        await self._commit(txn, new.author)
 
     async def _merge_file(self, difference: EntryDiff) -> None:
         new, old, _ = difference
@@ -152,7 +176,7 @@ class FailbackMerge:
         )  # fmt: skip
         if changes := undo_inherited(new.metadata, {} if theirs is None else theirs.metadata):
             txn.set_metadata(path, changes)
-        written = (await self._promoted.commit(txn)).results[-1]
+        written = (await self._commit(txn, new.author)).results[-1]
         await self._copy_lock(new.path, path, written.revision)
         if path == new.path:
             log.info("%s wrote %s: copied it to the other cluster", self._name, path)

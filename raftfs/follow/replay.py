@@ -30,7 +30,7 @@ from raftfs.follow.batch import (
 from raftfs.follow.contents import UNREADABLE_ERRORS, SourceReader
 from raftfs.follow.step import ReplicationStep
 from raftfs.follow.target import Standby
-from raftfs.models import Bookmark, Change
+from raftfs.models import Author, Bookmark, Change
 from raftfs.models.replication import Marker
 
 TREE_MISMATCH_ERRORS: Final = (NotFound, AlreadyExists, NotADirectory, IsADirectory)
@@ -45,6 +45,7 @@ async def apply_batch(reader: SourceReader, target: Standby, batch: EventBatch) 
     if batch.is_entangled or any(map(target.failures().is_needed_by_change, batch.changes)):
         return await fast_forward_standby(reader, target, batch.last_event.revision)
     step = ReplicationStep(reader, target, batch.last_event.revision)
+    step.changed_by = {path: change.author for change in batch.changes for path in changed_paths(change)}
     try:
         await _add_changes_to_step(reader, target, step, batch.items)
         await step.finish(
@@ -61,32 +62,36 @@ async def apply_batch(reader: SourceReader, target: Standby, batch: EventBatch) 
 async def fast_forward_standby(reader: SourceReader, target: Standby, goal: int) -> None:
     """Bring the standby to the source revision ``goal`` without intermediate versions: replay the renames and copies of
     large files and directories where possible, then copy what still differs. Raises Pruned if events are missing."""
-    marker, named, time_ms, timeline = target.marker, set[str](), None, None
+    marker, named, time_ms, timeline = target.marker, dict[str, Author | None](), None, None
     async with aclosing(feed.events_until(reader.source, marker, goal)) as events:
         async for event in events:
             for change in replicated_changes(event, marker.paths):
-                named.update(changed_paths(change) if len(named) <= _CHANGED_PATHS_MAX else ())
+                if len(named) <= _CHANGED_PATHS_MAX:
+                    named |= dict.fromkeys(changed_paths(change), change.author)
                 if is_large_rename_or_copy(change):
                     await _try_replay_rename_or_copy(target, change, goal)
             time_ms, timeline = event.time_ms, event.timeline
-    trees = outermost_paths(named if len(named) <= _CHANGED_PATHS_MAX else marker.paths)
-    await _update_subtrees_by_diff(reader, target, trees, target.marker_for_revision(goal, time_ms, timeline))
+    changed_by = named if len(named) <= _CHANGED_PATHS_MAX else dict.fromkeys(marker.paths)
+    await _update_subtrees_by_diff(reader, target, changed_by, target.marker_for_revision(goal, time_ms, timeline))
 
 
 async def retry_skipped_files(reader: SourceReader, target: Standby) -> None:
     """Try again to copy the files that replication skipped earlier from the source to the standby. Raises Pruned."""
     async with pinned_revision(reader.source, target.marker.revision):
-        await _update_subtrees_by_diff(
-            reader, target, [one.path for one in target.failures().entries], target.copy_marker_with(goal=None)
-        )
+        skipped = dict.fromkeys(one.path for one in target.failures().entries)
+        await _update_subtrees_by_diff(reader, target, skipped, target.copy_marker_with(goal=None))
 
 
-async def _update_subtrees_by_diff(reader: SourceReader, target: Standby, trees: Sequence[str], marker: Marker) -> None:
-    """Update the standby's subtrees to match the source at the revision of ``marker``, then store that marker."""
-    goal = marker.revision
+async def _update_subtrees_by_diff(
+    reader: SourceReader, target: Standby, changed_by: dict[str, Author | None], marker: Marker
+) -> None:
+    """Update the standby's subtrees at the paths in ``changed_by`` to match the source at the revision of ``marker``,
+    then store that marker."""
+    goal, trees = marker.revision, outermost_paths(changed_by)
     assert goal is not None
     async with pinned_revision(target.client, target.status.newest):
         step = ReplicationStep(reader, target, goal)
+        step.changed_by = changed_by
         step.failures.clear(set(trees))
         await _add_changes_to_step(
             reader, target, step, [DirtyPath("tree", goal, Change(change="reset", path=one)) for one in trees]
@@ -98,6 +103,8 @@ async def _try_replay_rename_or_copy(target: Standby, change: Change, goal: int)
     assert change.source is not None
     txn = Transaction()
     (txn.rename if change.change == "renamed" else txn.copy)(change.source, change.path, replace=True, parents=True)
+    if target.status.identity is not None:
+        txn._attribute_to(change.author)
     with suppress(*TREE_MISMATCH_ERRORS, InvalidRequest, ObjectLocked):  # the comparison makes up for it
         await target.commit(target.copy_marker_with(goal=goal), txn, is_hidden=True)
 

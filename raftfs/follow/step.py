@@ -8,9 +8,9 @@ from typing import Final
 
 import msgspec
 
-from raftfs import limits
+from raftfs import limits, paths
 from raftfs.client import Held, Slice, Transaction
-from raftfs.client.export_pages import TreeEntry
+from raftfs.client.export_pages import TreeAuthor, TreeEntry
 from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree, diff_trees
 from raftfs.errors import ChunkUnavailable, InvalidPath, ObjectLocked, RaftfsError
 from raftfs.follow.bandwidth_limit import BandwidthLimiter
@@ -18,7 +18,7 @@ from raftfs.follow.contents import SourceReader, StagedContent, upload_missing_c
 from raftfs.follow.failures import path_too_long_message
 from raftfs.follow.locked_directories import LockedDirectories
 from raftfs.follow.target import Standby
-from raftfs.models import Change
+from raftfs.models import Author, Change
 from raftfs.models.replication import Marker
 from raftfs.models.transactions import RevertOperation, WriteOperation
 
@@ -41,6 +41,7 @@ class ReplicationStep:
         self._locked = LockedDirectories(self.initial_tree)
         self._rewritten: set[str] = set()  # queued files that get a new version, although only their attributes differ
         self.newest_ms = self.skipped = 0
+        self.changed_by: dict[str, Author | None] = {}  # by path; attributes the removals that a comparison finds
         self.failures = target.failures()
         self._is_undo = reader.source is target.client and target.status.identity is not None  # needs format 5
         self._queued: list[Change | EntryDiff] = []
@@ -58,9 +59,11 @@ class ReplicationStep:
             return self._skip_file(entry.path, reason, InvalidPath)
         if isinstance(item, EntryDiff) and entry is not None:
             if item.new is None:
+                above = (one for one in (entry.path, *paths.ancestors(entry.path)) if one in self.changed_by)
+                author = self.changed_by.get(next(above, ""))
                 async with aclosing(self._locked.plan_removal(entry)) as removals:
                     async for path in removals:
-                        await self.add(Change(change="removed", path=path))
+                        await self.add(Change(change="removed", path=path, author=author))
                 return None
             if entry.type == "file" and entry.path in self._locked.undeletable:
                 return self._skip_file(entry.path, _UNDELETABLE_DIRECTORY, ObjectLocked)
@@ -117,6 +120,7 @@ class ReplicationStep:
         for item in waiting:
             if isinstance(item, Change):
                 await self._add_rename_copy_or_removal(item)
+                self._attribute_to(item.author)
                 continue
             assert item.new is not None, "``add`` queues removals as changes"
             if self._needs_write(item) and (reason := failed.get((item.new.path, item.revision))):
@@ -127,11 +131,16 @@ class ReplicationStep:
                     await self._add_file(item.new, next(contents))
                 else:
                     await self._add_directory_or_attributes(item.new, item.old)
+                self._attribute_to(item.new.author)
                 self._dates.append((len(self._txn.operations) - 1, item.new.created_ms, item.new.modified_ms))
                 self.newest_ms = max(self.newest_ms, item.new.modified_ms)
         self._rewritten.clear()
         if self._is_split and self._file_bytes >= _FETCH_GROUP_BYTES:
             await self._commit_partial_transaction()
+
+    def _attribute_to(self, author: Author | TreeAuthor | None) -> None:
+        if self._target.status.identity is not None:  # needs format 5
+            self._json_bytes += self._txn._attribute_to(author)
 
     def _needs_write(self, item: EntryDiff) -> bool:
         return _changes_file_content(item) or (item.new is not None and item.new.path in self._rewritten)

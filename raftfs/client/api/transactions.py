@@ -10,12 +10,15 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import IO, Any, Final, ParamSpec, cast
 
+import msgspec
+
 from raftfs import limits, paths
 from raftfs.client.api import transfer
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.compose import Held, Slice, to_file_part
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.staging import ContentStager
+from raftfs.client.export_pages import TreeAuthor
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Bytes, SeekableBody, make_body, open_local_body, spool_to_seekable
 from raftfs.client.http.request import json_request
@@ -151,6 +154,14 @@ class Transaction:
     def rmdir(self, path: str) -> None:
         """Remove an empty directory."""
         self._add_operation(RemoveOperation, path=path, type="directory")
+
+    def _attribute_to(self, author: Author | TreeAuthor | None) -> int:
+        """Record ``author`` for the operations added since the last call, and return the bytes that this adds."""
+        if isinstance(author, TreeAuthor):
+            author = Author(**msgspec.structs.asdict(author))
+        added = range(len(self.authors), len(self.operations))
+        self.authors |= dict.fromkeys(added, author)
+        return 0 if author is None else len(added) * len(author.model_dump_json().encode())
 
     def remove(self, path: str, *, recursive: bool = False, if_match: int | None = None) -> None:
         """Delete a file or, with ``recursive``, a directory and its contents."""
