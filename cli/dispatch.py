@@ -46,6 +46,8 @@ _COMMANDS_BY_HEADING: Final = {
         "history": "commands.files.history.history",
         "undelete": "commands.files.history.undelete",
         "restore": "commands.files.restore.restore",
+        "changes": "commands.files.undo.changes",
+        "undo": "commands.files.undo.undo",
         "snapshot": "commands.files.history.snapshot_app",
         "rule": "commands.files.rules.app",
         "retention": "commands.files.retention.app",

@@ -63,6 +63,8 @@ ROUTES: Final = {
     "copy": Route("/v1/copy", _POST_PATHS),
     "undelete": Route("/v1/undelete", _POST_PATHS),
     "forget": Route("/v1/forget", _POST_PATHS),
+    "changes": Route("/v1/changes", {"GET": RequiredAccess.ADMIN}),
+    "undo": Route("/v1/undo", {"POST": RequiredAccess.ADMIN}),
     "compose": Route("/v1/compose", _POST_PATHS),
     "transactions": Route("/v1/transactions", _POST_PATHS),
     "history": Route("/v1/history/{path}", _READ_PATHS),

@@ -13,6 +13,7 @@ from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.follow import ScheduledRateLimit, follow
 from raftfs.server.state import SwitchFormat
 from tests.follow.standby_checker import read_tree, wait_for_status
+from tests.system.security.token_requests import AUTH, ROOT
 
 
 class ClusterFactory(AsyncExitStack):
@@ -23,13 +24,17 @@ class ClusterFactory(AsyncExitStack):
         self._directory = directory
         self._clusters: dict[AsyncClient, tuple[InProcessCluster, str, int]] = {}
 
-    async def new(self, name: str, *files: str, version: int = FORMAT_VERSION) -> AsyncClient:
+    async def new(self, name: str, *files: str, version: int = FORMAT_VERSION, auth: bool = False) -> AsyncClient:
         """Start a cluster with these files, each of which contains its own path."""
         cluster = InProcessCluster(
-            self._directory / str(len(self._clusters)), nodes=1, cluster_id=name, version=version
+            self._directory / str(len(self._clusters)),
+            nodes=1,
+            cluster_id=name,
+            version=version,
+            auth=AUTH if auth else None,
         )
         await self.enter_async_context(cluster)
-        client = await self.enter_async_context(AsyncClient(cluster.urls[0]))
+        client = await self.enter_async_context(AsyncClient(cluster.urls[0], token=ROOT if auth else None))
         self._clusters[client] = cluster, name, version
         for path in files:
             await client.write(path, path.encode(), parents=True)

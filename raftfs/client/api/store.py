@@ -11,6 +11,7 @@ from raftfs.client.api.object_lock import ObjectLockMixin
 from raftfs.client.api.shares import ShareLinkMixin
 from raftfs.client.api.sign_in import SignInMixin
 from raftfs.client.api.transactions import TransactionMixin
+from raftfs.client.api.undo import UndoMixin
 from raftfs.client.api.watching import WatchMixin
 
 
@@ -21,6 +22,7 @@ class StoreCalls(
     WatchMixin,
     LeaseMixin,
     HistoryMixin,
+    UndoMixin,
     LifecycleMixin,
     ObjectLockMixin,
     ShareLinkMixin,

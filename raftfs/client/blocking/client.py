@@ -290,6 +290,8 @@ class Client(Configured):
 
     history = blocking_method(AsyncClient.history)
     removed = blocking_method(AsyncClient.removed)
+    changes_by = blocking_method(AsyncClient.changes_by)
+    undo = blocking_method(AsyncClient.undo)
     restore = blocking_method(AsyncClient.restore)
     undelete = blocking_method(AsyncClient.undelete)
     forget = blocking_method(AsyncClient.forget)

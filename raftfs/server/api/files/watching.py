@@ -142,14 +142,14 @@ def _encode_watch_position(revision: int, timeline: str | None) -> bytes:
 
 def _encode_event(event: Event, timeline: str | None) -> bytes:
     """Encode one server-sent event whose data is a ``raftfs.models.WatchEvent``."""
-    changes = [_change_json(change) for change in event.changes]
+    changes = [change_json(change) for change in event.changes]
     data = _encode_json(
         {"revision": event.revision, "time_ms": event.time_ms, "changes": changes, "timeline": timeline}
     )
     return b"id: %d\ndata: %s\n\n" % (event.revision, data)
 
 
-def _change_json(change: Change) -> dict[str, Any]:
+def change_json(change: Change) -> dict[str, Any]:
     fields: dict[str, Any] = {"change": change.kind, "path": change.path, "from": change.source}
     fields["replaced"] = change.replaced
     if change.author is not None:

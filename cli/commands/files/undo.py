@@ -1,0 +1,127 @@
+"""``raftfs changes`` lists what one token or person has changed, and ``raftfs undo`` reverses it."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from collections import Counter
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from raftfs.errors import InvalidRequest
+from raftfs.wording import plural
+from raftfs_cli.arguments import connection, revisions
+from raftfs_cli.terminal import exit_codes, output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.models import WatchEvent
+    from raftfs.models.undo import UndoneChange, UndoResult
+
+_PLANNED: Final = {"restored": "restore", "removed": "remove", "moved": "move back"}
+_PREVIEW_PATHS_MAX: Final = 20
+
+_Author = Annotated[
+    str, typer.Argument(help="A token's name, PROVIDER:SUB for a person, or root:root for the root tokens.")
+]
+_Since = Annotated[
+    str, typer.Option("--since", metavar="TIME", help=f"Start after this revision number, {revisions.AT_HELP}.")
+]
+_Until = Annotated[str | None, typer.Option("--until", metavar="TIME", help="End here instead of now.")]
+
+
+@connection.with_client_options
+def changes(author: _Author, since: _Since, until: _Until = None) -> None:
+    """List the changes that one token or person has made, newest first. Requires admin:/."""
+
+    async def work(client: AsyncClient) -> list[WatchEvent]:
+        first, last = await _resolve_range(client, since, until)
+        events: list[WatchEvent] = []
+        while (page := await client.changes_by(author, since=first, until=last)).next is not None:
+            events += page.events
+            last = page.next
+        return events + page.events
+
+    events = connection.run_with_client(work)
+    rows = [
+        (event.revision, output.local_time(event.time_ms), one.change,
+         one.path if one.source is None else f"{one.source} -> {one.path}")
+        for event in events
+        for one in reversed(event.changes)
+    ]  # fmt: skip
+    table = output.align_columns([("REVISION", "TIME", "CHANGE", "PATH"), *rows], right=[0])
+    output.result(events, *(table if rows else [f"no changes by {author} since {since}"]))
+
+
+@connection.with_client_options
+def undo(
+    author: _Author,
+    since: _Since,
+    until: _Until = None,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="List what would be done, and change nothing.")] = False,
+    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
+) -> None:
+    """Undo the changes that one token or person has made, and keep everyone else's. Requires admin:/.
+
+    Paths that someone else has changed afterwards are conflicts, and are left unchanged. Exits with code 1 if some
+    paths were not undone. If the command is interrupted, run it again. It prints how to reverse the undo.
+    """
+    if not (dry_run or yes or (sys.stdin.isatty() and not output.is_json_mode())):
+        raise typer.BadParameter("pass --yes to confirm the undo, or --dry-run to preview it")
+    first, last = connection.run_with_client(lambda client: _resolve_range(client, since, until))
+    if dry_run or not yes:
+        plan = connection.run_with_client(lambda client: client.undo(author, since=first, until=last, dry_run=True))
+        lines = [f"would {_PLANNED[one.result]} {_describe(one)}" for one in plan.changes if one.result in _PLANNED]
+        if dry_run or not lines:
+            return _report(plan, author, lines)
+        for line in lines[:_PREVIEW_PATHS_MAX]:
+            output.say(line)
+        left = plural(len(plan.changes) - len(lines), "path")
+        typer.confirm(f"Undo the changes to {plural(len(lines), 'path')}, and leave {left}?", abort=True, err=True)
+
+    async def work(client: AsyncClient) -> tuple[UndoResult, str]:
+        caller = await client.whoami()
+        return await client.undo(author, since=first, until=last), _author_id(caller.person or caller.name or "")
+
+    done, caller = connection.run_with_client(work)
+    counts = Counter(one.result for one in done.changes)
+    lines = [
+        f"undid the changes by {author}: {plural(counts['restored'], 'path')} restored, {counts['removed']:,} removed, "
+        f"{counts['moved']:,} moved back",
+        f"to reverse: raftfs undo {shlex.quote(caller)} --since {done.started} --until {done.revision}"
+        if caller
+        else f"to reverse: raftfs restore / --revision {done.snapshot or done.started}",
+    ]
+    return _report(done, author, lines if counts.keys() & _PLANNED else [])
+
+
+async def _resolve_range(client: AsyncClient, since: str, until: str | None) -> tuple[int, int]:
+    async def resolve(option: str, text: str) -> int:
+        is_number = text.isascii() and text.isdecimal()
+        try:
+            return int(text) if is_number else await revisions.resolve_revision(client, None, text) or 0
+        except InvalidRequest as error:
+            error.detail = error.detail.replace("--at", option, 1)
+            raise
+
+    return await resolve("--since", since), await (client.revision() if until is None else resolve("--until", until))
+
+
+def _author_id(caller: str) -> str:
+    return "root:root" if caller == "root token" else caller.replace("member ", "member:", caller.startswith("member "))
+
+
+def _describe(change: UndoneChange) -> str:
+    return f"{change.path} ({change.detail})" if change.detail else change.path
+
+
+def _report(result: UndoResult, author: str, lines: list[str]) -> None:
+    left = [one for one in result.changes if one.result not in _PLANNED]
+    output.result(result, *(lines or ([] if left else [f"nothing to undo for {author}"])))
+    for one in left:
+        output.say(f"raftfs: {one.result}: {one.path}: {one.detail}")
+    if any(one.result == "lost" for one in left):
+        output.say("raftfs: a snapshot or a backup may still have the lost versions: see `raftfs restore --help`")
+    if left:
+        raise typer.Exit(exit_codes.FAILURE)

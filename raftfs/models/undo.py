@@ -1,0 +1,60 @@
+"""The JSON objects for listing and undoing one author's changes. The rules of ``raftfs.models`` apply to them, too."""
+
+from __future__ import annotations
+
+from pydantic import Field
+
+from raftfs.models import WatchEvent, _Request, _Response, _Revision
+
+
+class ChangeList(_Response):
+    """One page of an author's changes, newest first. ``next`` is the ``until`` of the following page, or null after the
+    last one. A page can be empty without being the last. ``since`` is the revision from the request."""
+
+    events: list[WatchEvent]
+    next: int | None
+    since: int
+
+
+class UndoRequest(_Request):
+    """Undo the changes of ``author`` after the revision ``since``, up to ``until`` (by default, up to now). ``author``
+    is a token's name, ``person:PROVIDER:SUB`` or ``root:root``. ``cursor`` is the ``next`` value of the previous
+    response; the other fields must stay the same."""
+
+    author: str = Field(min_length=1)
+    since: _Revision
+    until: _Revision | None = None
+    dry_run: bool = False
+    cursor: str | None = None
+
+
+class UndoneChange(_Response):
+    """What an undo did at a path, or would do. ``detail`` explains ``result``, which is one of:
+
+    - "restored": the path has its earlier content and metadata again.
+    - "removed": the author had created it.
+    - "moved": a rename was reversed, and ``path`` is the original name.
+    - "conflict": left unchanged, because someone else changed it afterwards.
+    - "lost": left unchanged, because its earlier version is no longer retained.
+    - "failed": left unchanged, because the change was rejected, for example by object lock or a quota.
+    """
+
+    path: str
+    result: str
+    detail: str
+
+
+class UndoResult(_Response):
+    """The result of an undo, or of one page of it.
+
+    - ``next``: the cursor for the next request; null when the undo is complete.
+    - ``started``, ``revision``: the revisions before the undo and now. Undoing the caller's changes between them
+      reverses the undo.
+    - ``snapshot``: the snapshot taken before the first change, if any. It expires after seven days.
+    """
+
+    changes: list[UndoneChange]
+    next: str | None
+    started: int
+    revision: int
+    snapshot: str | None

@@ -1,0 +1,196 @@
+"""Decides how to undo one author's changes at one path.
+
+A *streak* is a sequence of the author's changes to a path with nobody else's in between. It is undone at its first
+change, by returning the path to the state before that, unless someone else has changed the path after the streak.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Sequence
+from typing import Final, Literal, NamedTuple
+
+from raftfs import limits, paths
+from raftfs.server.state.commands import (
+    Author,
+    Condition,
+    MakeDirectory,
+    Operation,
+    Remove,
+    Rename,
+    SetMetadata,
+    Undelete,
+)
+from raftfs.server.state.queries.events import Event
+from raftfs.server.state.storage.authorship import load_authors
+from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
+from raftfs.server.state.storage.forgotten import load_forgotten_versions
+from raftfs.server.state.storage.revision_spans import effective_read_revision, last_revision_before_command
+from raftfs.server.state.undo.changes import Selection, author_id
+from raftfs.server.state.undo.path_states import PathState, is_subtree_unchanged, last_changes_of_children, state_at
+
+NOT_EMPTY: Final = "it contains entries that were not undone"
+_VERSIONING_KEYS: Final = ("s3:versioning", "s3:versioned")  # the IDs of a bucket's versions depend on them
+
+
+class UndoStep(NamedTuple):
+    """What happens to a path. The first three fields are as in ``raftfs.models.undo.UndoneChange``. ``operations``
+    carry it out, provided that ``conditions`` still hold."""
+
+    path: str
+    result: Literal["restored", "removed", "moved", "conflict", "lost", "failed"]
+    detail: str = ""
+    conditions: Sequence[Condition] = ()
+    operations: Sequence[Operation] = ()
+
+
+class _Streak(NamedTuple):
+    """The ``states`` that a streak gave a path. ``ended``: the revision of the next change by someone else, if any."""
+
+    states: list[PathState]
+    ended: int | None
+
+
+class UndoDecider:
+    """Decides against the tree at the revision ``current``. ``lookups`` counts the work done."""
+
+    def __init__(self, db: sqlite3.Connection, selection: Selection, current: int) -> None:
+        self._db, self._selection, self._current = db, selection, current
+        self._authors: dict[int, Author | None] = {}
+        self.lookups = 0
+
+    def state(self, path: str, at: int) -> PathState:
+        raise_if_read_cancelled()
+        self.lookups += 1
+        return state_at(self._db, path, at)
+
+    def decide(self, path: str, event: Event, before: PathState) -> UndoStep | None:
+        """Return the step for a path that had the state ``before`` until ``event``; None if there is nothing to do."""
+        after = self.state(path, event.revision)
+        if not self._starts_streak(path, before, after):
+            return None
+        current = self.state(path, self._current)
+        if current.is_equivalent(before):
+            return None
+        if not self._is_own_change(before, after):  # a replicator's transaction with several authors
+            return self._conflict(path, after.since) if self._is_own(before.until) else None
+        if before.is_pruned or self._is_purged(path, before):
+            return UndoStep(path, "lost", "its earlier version was purged, or pruned from the history")
+        states, ended = self._follow_streak(path, after)
+        if ended is not None:
+            if before.is_directory and current.is_directory and before.inode != after.inode:
+                return None  # it exists again, and its metadata is someone else's business
+            # Restoring a directory as a whole brings back the author's own versions, too.
+            came_with_parent = current.since == current.parent_named and not current.is_absent
+            is_restorable = came_with_parent or (before.is_directory and current.is_directory)
+            if not (is_restorable and any(map(current.is_equivalent, states))):
+                return self._conflict(path, ended)
+        if current.is_directory and not before.is_directory and self._has_foreign_children(current, event):
+            return UndoStep(path, "conflict", NOT_EMPTY)
+        return _step_between(path, current, before, event.since)
+
+    def decide_as_a_whole(self, event: Event) -> UndoStep | None:
+        """Return a step that reverses a rename, or the deletion of a directory, with one operation. This preserves
+        timestamps, authors and quotas, but is possible only if nothing has changed at these paths since."""
+        change = event.changes[0]
+        is_reversible = change.kind == "renamed" or (change.kind == "removed" and change.is_directory)
+        if event.revision != event.since + 1 or change.replaced or not is_reversible:
+            return None
+        for path in filter(None, (change.source, change.path)):
+            before, after = self.state(path, event.since), self.state(path, event.revision)
+            if not self._starts_streak(path, before, after) or before.is_pruned or after.is_pruned:
+                return None
+            states, ended = self._follow_streak(path, after)
+            if len(states) > 1 or ended is not None:
+                return None
+        if change.source is None:
+            return UndoStep(path, "restored", "with its contents", (), [Undelete(path, event.since, parents=True)])
+        assert after.inode is not None
+        self.lookups += change.is_directory * limits.UNDO_PAGE_LOOKUPS_MAX
+        has_new_parent = self.state(paths.split(path)[0], event.since).is_absent
+        if has_new_parent or not is_subtree_unchanged(self._db, after.inode, event.revision):
+            return None
+        rename = Rename(path, change.source, parents=True, if_match=change.revision)
+        return UndoStep(change.source, "moved", f"from {path}", (), [rename])
+
+    def _starts_streak(self, path: str, before: PathState, after: PathState) -> bool:
+        if before.is_absent and after.is_absent:
+            return False
+        if before.is_pruned and after.is_pruned and before.since <= self._selection.since:
+            return False  # the last change among the pruned versions reports them
+        if before.is_directory and before.inode != after.inode and not self._is_own(before.named):
+            return True  # its contents need it back before earlier changes of its metadata are undone
+        while before.since > self._selection.since:
+            earlier = self.state(path, last_revision_before_command(self._db, before.since))
+            if not (earlier.is_absent and before.is_absent):
+                return not self._is_own_change(earlier, before)
+            before = earlier
+        return True
+
+    def _follow_streak(self, path: str, first: PathState) -> _Streak:
+        states, lookups_max = [first], self.lookups + limits.UNDO_STREAK_CHANGES_MAX
+        while (last := states[-1]).until <= self._current:
+            later = self.state(path, effective_read_revision(self._db, last.until))
+            if self.lookups > lookups_max:
+                return _Streak(states, 0)
+            if last.is_absent and later.is_absent:  # only a directory above it has changed
+                states[-1] = later
+            elif self._is_own_change(last, later):
+                states.append(later)
+            else:
+                return _Streak(states, last.until if self._is_own(later.since) else later.since)
+        return _Streak(states, None)
+
+    def _is_own_change(self, old: PathState, new: PathState) -> bool:
+        return self._is_own(new.since) and (old.is_absent or self._is_own(old.until))
+
+    def _is_own(self, revision: int) -> bool:
+        return self._selection.includes(revision, self._author(revision))
+
+    def _author(self, revision: int) -> Author | None:
+        if revision not in self._authors:
+            self._authors[revision] = load_authors(self._db, [revision]).get(revision)
+        return self._authors[revision]
+
+    def _is_purged(self, path: str, state: PathState) -> bool:
+        """Return True if the version was permanently deleted, even if its row still exists."""
+        hidden = state.version and load_forgotten_versions(self._db, path).get(state.version.rev_from)
+        return bool(hidden and state.since < hidden.until and not hidden.reinstated_at)
+
+    def _has_foreign_children(self, directory: PathState, event: Event) -> bool:
+        assert directory.inode is not None
+        changed = last_changes_of_children(self._db, directory.inode)
+        self.lookups += len(changed)
+        return any(revision > event.revision and not self._is_own(revision) for revision in changed)
+
+    def _conflict(self, path: str, revision: int) -> UndoStep:
+        if not revision:
+            return UndoStep(path, "failed", "it was changed too often to check: restore a version from its history")
+        author = self._author(revision)
+        who = "someone else" if author is None else author_id(author)
+        return UndoStep(path, "conflict", f"{who} changed it afterwards, at revision {revision}")
+
+
+def _step_between(path: str, current: PathState, wanted: PathState, wanted_at: int) -> UndoStep | None:
+    """Return the step that gives a path the state that it had at revision ``wanted_at``, if it is still ``current``."""
+    revision = None if current.version is None else current.version.rev_from
+    conditions = [Condition(path, exists=not current.is_absent, revision=revision)]
+    operations: list[Operation] = []
+    if not current.is_absent and (wanted.is_absent or wanted.is_directory != current.is_directory):
+        operations.append(Remove(path))
+    if wanted.version is None:
+        return UndoStep(path, "removed", "", conditions, operations)
+    if not (wanted.is_directory or wanted.has_same_data(current)):
+        operations.append(Undelete(path, wanted_at, replace=True, parents=True))
+        return UndoStep(path, "restored", "", conditions, operations)
+    old, new = current.metadata if wanted.has_same_data(current) else {}, wanted.metadata
+    if wanted.is_directory and current.is_directory:
+        old, new = ({key: one[key] for key in one if key not in _VERSIONING_KEYS} for one in (old, new))
+        if old == new:
+            return None
+    elif wanted.is_directory:
+        operations.append(MakeDirectory(path, parents=True, exist_ok=True))
+    if added := old.keys() - new.keys():  # separately, because old and new keys together may exceed the limits
+        operations.append(SetMetadata(path, dict.fromkeys(added)))
+    operations.append(SetMetadata(path, {**new}, wanted.version.content_type))
+    return UndoStep(path, "restored", "", conditions, operations)

@@ -1,0 +1,145 @@
+"""The states that a path has had, each with the revisions at which it began and ended. Pruning raises no error here."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from raftfs import limits, paths
+from raftfs.server.state.storage.locked_versions import find_locked_version_at
+from raftfs.server.state.storage.namespace import PRUNED_INODE, VERSION_COLUMNS, VersionRow, decode_metadata
+from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
+
+
+class PathState(NamedTuple):
+    """What was at a path during the revisions [``since``, ``until``). ``version`` is None if the path did not exist, or
+    if its version is pruned; only then is ``inode`` not None. ``named``: since when the path referred to that inode.
+    ``parent_named``: the same for its parent directory."""
+
+    inode: int | None
+    version: VersionRow | None
+    since: int
+    until: int
+    named: int = 0
+    parent_named: int = 0
+
+    @property
+    def is_absent(self) -> bool:
+        return self.inode is None
+
+    @property
+    def is_pruned(self) -> bool:
+        return self.inode is not None and self.version is None
+
+    @property
+    def is_directory(self) -> bool:
+        return self.version is not None and self.version.is_directory
+
+    @property
+    def metadata(self) -> dict[str, str]:
+        return {} if self.version is None else decode_metadata(self.version.metadata)[0]
+
+    def has_same_data(self, other: PathState) -> bool:
+        """Return True for two directories, or for files that share their content, as a restored version does."""
+        one, two = self.version, other.version
+        return one is not None and two is not None and (one.content, one.size) == (two.content, two.size)
+
+    def is_equivalent(self, other: PathState) -> bool:
+        if self.version is None or other.version is None:
+            return self.is_absent and other.is_absent
+        has_same_type = self.version.content_type == other.version.content_type
+        return self.has_same_data(other) and has_same_type and self.metadata == other.metadata
+
+
+def state_at(db: sqlite3.Connection, path: str, at: int) -> PathState:
+    inode, named, parent_named, until = ROOT_INODE, 0, 0, INTEGER_MAX
+    for name in paths.components(path):
+        key, where = {"parent": inode, "name": name, "at": at}, "parent = :parent AND name = :name"
+        row = _last_row(db, "dirent", "inode, rev_from", where, key)
+        if row is None or row[-1] <= at:
+            since = max(named, 0 if row is None else row[-1])
+            return PathState(None, None, since, min(until, _next_start(db, "dirent", where, key)))
+        inode, named, parent_named, until = row[0], max(named, row[1]), named, min(until, row[-1])
+        if inode == PRUNED_INODE:
+            return PathState(inode, find_locked_version_at(db, path, at), named, until, named, parent_named)
+    key = {"inode": inode, "at": at}
+    row = _last_row(db, "version", VERSION_COLUMNS, "inode = :inode", key)
+    if row is not None and row[-1] > at:
+        version, since, end = VersionRow._make(row[:-1]), row[1], row[-1]
+        return PathState(inode, version, max(named, since), min(until, end), named, parent_named)
+    since, end = 0 if row is None else row[-1], _next_start(db, "version", "inode = :inode", key)
+    locked = find_locked_version_at(db, path, at)
+    return PathState(inode, locked, max(named, since), min(until, end), named, parent_named)
+
+
+def _last_row(db: sqlite3.Connection, table: str, columns: str, where: str, key: object) -> tuple[int, ...] | None:
+    """Return the last live or past row that started by revision ``:at``, followed by the revision at which it ended."""
+    row: tuple[int, ...] | None = db.execute(
+        f"SELECT {columns}, {INTEGER_MAX} FROM {table} WHERE {where} AND rev_from <= :at UNION ALL"
+        f" SELECT {columns}, rev_to FROM {table}_past WHERE {where} AND rev_from <= :at ORDER BY rev_from DESC LIMIT 1",
+        key,  # type: ignore[arg-type]
+    ).fetchone()
+    return row
+
+
+def _next_start(db: sqlite3.Connection, table: str, where: str, key: object) -> int:
+    row = db.execute(
+        f"SELECT rev_from FROM {table} WHERE {where} AND rev_from > :at UNION ALL"
+        f" SELECT rev_from FROM {table}_past WHERE {where} AND rev_from > :at ORDER BY rev_from LIMIT 1",
+        key,  # type: ignore[arg-type]
+    ).fetchone()
+    return INTEGER_MAX if row is None else int(row[0])
+
+
+def walk_names(
+    db: sqlite3.Connection, top: str, at: int, last: list[str] | None, *, children_first: bool
+) -> Iterator[list[str]]:
+    """Yield the path components below ``top`` of each entry at revision ``at``, and [] for ``top`` itself. Continue
+    after the entry ``last``, unless that is None."""
+    names = [*(last or ())]
+    inodes = [state_at(db, paths.join(top, "/".join(names[:depth])) if depth else top, at).inode
+              for depth in range(len(names) + 1)]  # fmt: skip
+    if inodes[0] is None:
+        return
+    if last is None and not children_first:
+        yield []
+    after, is_leaving = "", last is not None and children_first
+    while True:
+        if is_leaving:
+            if not names:
+                return
+            after, _ = names.pop(), inodes.pop()
+        row = db.execute(
+            "SELECT name, inode FROM dirent WHERE parent = :parent AND name > :after AND rev_from <= :at UNION ALL"
+            " SELECT name, inode FROM dirent_past"
+            " WHERE parent = :parent AND name > :after AND rev_from <= :at AND rev_to > :at ORDER BY name LIMIT 1",
+            {"parent": inodes[-1], "after": after, "at": at},
+        ).fetchone()
+        is_leaving = row is None
+        if row is not None:
+            after, names, inodes = "", [*names, row[0]], [*inodes, row[1]]
+        if is_leaving == children_first:
+            yield [*names]
+
+
+def is_subtree_unchanged(db: sqlite3.Connection, inode: int, revision: int) -> bool:
+    """Return True if nothing at or below an inode has changed after ``revision``; False if it is too large to tell."""
+    count, changed = db.execute(
+        "WITH RECURSIVE tree (inode, named) AS (SELECT ?, 0 UNION ALL"
+        " SELECT dirent.inode, rev_from FROM tree CROSS JOIN dirent ON parent = tree.inode LIMIT ?)"
+        " SELECT count(*), max(max(named, rev_from,"
+        " coalesce((SELECT max(rev_to) FROM dirent_past WHERE parent = tree.inode), 0)))"
+        " FROM tree CROSS JOIN version USING (inode)",
+        (inode, limits.COPY_ENTRIES_MAX),
+    ).fetchone()
+    return bool(count < limits.COPY_ENTRIES_MAX and changed <= revision)
+
+
+def last_changes_of_children(db: sqlite3.Connection, inode: int) -> list[int]:
+    """Return the revision at which each of a directory's first entries was last written or given its name."""
+    query = (
+        "SELECT max(dirent.rev_from, version.rev_from) FROM dirent CROSS JOIN version USING (inode)"
+        " WHERE parent = ? LIMIT ?"
+    )
+    return [row[0] for row in db.execute(query, (inode, limits.UNDO_PAGE_PATHS_MAX))]

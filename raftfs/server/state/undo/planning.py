@@ -1,0 +1,130 @@
+"""Plans one page of an undo: visits the author's events newest first, and in each the paths that it changed."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator
+from typing import Annotated, NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from raftfs import limits, paths
+from raftfs.server.state.queries.events import Event
+from raftfs.server.state.queries.listing import parse_cursor
+from raftfs.server.state.undo.changes import Selection, require_events_retained, scan_events
+from raftfs.server.state.undo.decisions import UndoDecider, UndoStep
+from raftfs.server.state.undo.path_states import walk_names
+
+_Number = Annotated[int, msgspec.Meta(ge=0, le=limits.REVISIONS_MAX)]
+
+
+class UndoCursor(msgspec.Struct, frozen=True, array_like=True):
+    """The position of an undo that began at the revision ``started``: at the newest event up to ``revision``. ``walk``
+    is None before that event, else the index of its current walk, which has last visited the entry ``last``."""
+
+    started: _Number
+    revision: _Number
+    walk: _Number | None = None
+    last: Annotated[list[str], msgspec.Meta(max_length=limits.PATH_BYTES_MAX)] | None = None
+
+
+_cursor_decoder = msgspec.msgpack.Decoder(UndoCursor)
+
+
+def parse_undo_cursor(text: str) -> UndoCursor:
+    return parse_cursor(text, _cursor_decoder)
+
+
+class UndoPage(NamedTuple):
+    """``next`` is None after the last page. ``fallback``: set if the only step reverses a whole event; if that is
+    rejected, the undo continues there, path by path."""
+
+    steps: list[UndoStep]
+    next: UndoCursor | None
+    fallback: UndoCursor | None = None
+
+
+class _Walk(NamedTuple):
+    """A visit of ``top`` and, if ``is_tree``, its subtree: of what an event added (``is_removal``), or of the rest."""
+
+    top: str
+    is_tree: bool
+    is_removal: bool
+
+
+def plan_undo(db: sqlite3.Connection, selection: Selection, current: int, cursor: UndoCursor) -> UndoPage:
+    """Return the next steps against the tree at the revision ``current``. Raises Pruned, InvalidRequest."""
+    require_events_retained(db, selection, current)
+    return _Planner(db, selection, current).plan(cursor)
+
+
+class _Planner:
+    def __init__(self, db: sqlite3.Connection, selection: Selection, current: int) -> None:
+        self._db, self._selection = db, selection
+        self._decider = UndoDecider(db, selection, current)
+        self._oldest: int = db.execute("SELECT oldest FROM pruning").fetchone()[0]
+
+    def plan(self, cursor: UndoCursor) -> UndoPage:
+        """Return the next steps. They concern different paths, because each is decided from the current tree."""
+        steps, is_finished = dict[str, UndoStep](), True
+        for event in scan_events(self._db, self._selection, cursor.revision):
+            following = UndoCursor(cursor.started, event.since)
+            whole = None
+            if event.changes and cursor.walk is None and event.since >= self._oldest:
+                whole = self._decider.decide_as_a_whole(event)
+            if whole is not None and event.changes[0].is_directory:
+                if steps:
+                    return UndoPage([*steps.values()], cursor)
+                return UndoPage([whole], following, UndoCursor(cursor.started, event.revision, 0))
+            for step, position in [(whole, following)] if whole else self._visit(event, cursor):
+                if step is not None and steps.setdefault(step.path, step) is not step:
+                    return UndoPage([*steps.values()], cursor)
+                cursor = position
+                if len(steps) >= limits.UNDO_PAGE_PATHS_MAX or self._decider.lookups >= limits.UNDO_PAGE_LOOKUPS_MAX:
+                    return UndoPage([*steps.values()], cursor)
+            cursor, is_finished = following, event.since <= self._selection.since
+            self._decider.lookups += event.revision > event.since + 1 and len(event.changes) + 10  # it was decoded
+            if self._decider.lookups >= limits.UNDO_PAGE_LOOKUPS_MAX:
+                break
+        return UndoPage([*steps.values()], None if is_finished else cursor)
+
+    def _visit(self, event: Event, cursor: UndoCursor) -> Iterator[tuple[UndoStep | None, UndoCursor]]:
+        """Yield the step for each path of the event that follows ``cursor``, and the position after that path."""
+        first, cursor = cursor.walk or 0, replace(cursor, revision=event.revision)
+        if event.since < self._oldest:
+            for number, change in [*enumerate(event.changes)][first:]:
+                detail = f"the history reaches back only to revision {self._oldest}"
+                yield UndoStep(change.source or change.path, "lost", detail), replace(cursor, walk=number + 1)
+            return
+        for number, (top, is_tree, is_removal) in [*enumerate(self._walks(event))][first:]:
+            last, at = cursor.last if number == first else None, event.revision if is_removal else event.since
+            entries = walk_names(self._db, top, at, last, children_first=is_removal)
+            for names in entries if is_tree else [[]] * (last is None):
+                path = paths.join(top, "/".join(names)) if names else top
+                before = self._decider.state(path, event.since)
+                step = self._decider.decide(path, event, before) if before.is_absent == is_removal else None
+                yield step, replace(cursor, walk=number, last=names)
+
+    def _walks(self, event: Event) -> list[_Walk]:
+        """Return walks that visit each changed path once. Removals come first, as they free names and quota."""
+        trees, singles, lookups = set[str](), set[str](), self._decider.lookups
+        for change in event.changes:
+            if change.kind in ("modified", "metadata"):
+                singles.add(change.path)
+                continue
+            if change.kind == "renamed" and change.source is not None:
+                trees.add(change.source)
+            top = change.path
+            while self._decider.state(parent := paths.split(top)[0], event.since).is_absent:  # created implicitly
+                top = parent
+            trees.add(top)
+        self._decider.lookups = lookups  # every page of this event repeats them, and must still advance
+        tops = sorted(
+            path
+            for path in trees | singles
+            if path == paths.ROOT or trees.isdisjoint(paths.ancestors(path))
+        )  # fmt: skip
+        return [_Walk(top, True, True) for top in tops if top in trees] + [
+            _Walk(top, top in trees, False) for top in tops
+        ]

@@ -1,0 +1,254 @@
+"""Listing and undoing the changes of one author."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, suppress
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from raftfs import AsyncClient, Transaction, errors, limits
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.models import Author
+from raftfs.models.replication import Marker, MarkerChange
+from raftfs.models.undo import UndoResult
+from raftfs.server.state.commands import CommitFile, Envelope, Prune, encode
+from tests.follow.standby_checker import EXPECTED_ERRORS, add_random_operation, read_tree
+from tests.system.security.token_requests import AUTH, ROOT, send
+
+
+class Site(NamedTuple):
+    cluster: InProcessCluster
+    admin: AsyncClient
+    thief: AsyncClient
+    other: AsyncClient
+
+
+@pytest.fixture
+async def site(tmp_path: Path) -> AsyncIterator[Site]:
+    async with AsyncExitStack() as stack:
+        cluster = await stack.enter_async_context(InProcessCluster(tmp_path, nodes=1, auth=AUTH))
+        clients = [await stack.enter_async_context(AsyncClient(cluster.urls[0], token=ROOT))]
+        for name in ("thief", "other"):
+            token = await clients[0].token_create(name, ["writer:/"])
+            clients.append(await stack.enter_async_context(AsyncClient(cluster.urls[0], token=token)))
+        yield Site(cluster, *clients)
+
+
+async def write_all(client: AsyncClient, *paths: str, data: bytes = b"") -> int:
+    for path in paths:
+        await client.write(path, data or path.encode(), parents=True)
+    return await client.revision()
+
+
+def results(done: UndoResult) -> dict[str, str]:
+    return {one.path: one.result for one in done.changes}
+
+
+async def test_every_kind_of_change_is_undone_and_the_undo_can_be_reversed(site: Site) -> None:
+    _, admin, thief, other = site
+    names = [
+        "overwritten",
+        "deleted",
+        "renamed",
+        "a\n%é",
+        "mode",
+        "to-dir",
+        "to-file/x",
+        "tree/deep/x",
+        "moved/x",
+        "mixed/x",
+        "mixed/y",
+    ]
+    await write_all(other, *(f"/d/{name}" for name in names))
+    await other.set_metadata("/d/mixed", {"kept": "1"})
+    await admin.set_quota("/d/tree/deep", files_max=5)
+    since, good = await admin.revision(), await read_tree(admin)
+    untouched = [await admin.stat(f"/d/{name}") for name in ("renamed", "moved/x", "tree/deep/x", "deleted")]
+    await write_all(thief, "/d/overwritten", "/d/overwritten", "/d/a\n%é", "/d/mixed/x", "/new/deep/x", data=b"bad")
+    await thief.set_metadata("/d/mode", {"mode": "0o100000"}, content_type="text/html")
+    await thief.set_metadata("/d/mixed", {"kept": "2", "added": "3"})
+    await thief.set_metadata("/", {"added": "4"})
+    for name in ("deleted", "to-dir", "to-file", "tree", "mixed"):
+        await thief.remove(f"/d/{name}", recursive=True)
+    await write_all(thief, "/d/to-dir/x", "/d/to-file", data=b"bad")
+    for name in ("renamed", "moved", "overwritten"):
+        await thief.rename(f"/d/{name}", f"/d/{name}.locked")
+    bad, before = await read_tree(admin), await admin.revision()
+
+    planned = await admin.undo("thief", since=since, dry_run=True)
+    assert (await admin.revision(), planned.snapshot, await admin.snapshot_list()) == (before, None, [])
+    done = await admin.undo("thief", since=since)
+    assert results(done) == results(planned)
+    assert set(results(done).values()) == {"restored", "removed", "moved"}
+    assert await read_tree(admin) == good
+    assert [await admin.stat(one.path) for one in untouched] == untouched
+    assert (await admin.quota("/d/tree/deep")).files_max == 5
+    assert [(one.name, one.revision) for one in await admin.snapshot_list()] == [(done.snapshot, before)]
+    assert ((await admin.undo("thief", since=since)).changes, await admin.revision()) == ([], done.revision)
+    await admin.undo("root:root", since=done.started, until=done.revision)
+    assert await read_tree(admin) == bad
+
+
+async def test_later_changes_of_others_are_conflicts_and_are_left(site: Site) -> None:
+    _, admin, thief, other = site
+    since = await write_all(other, "/edited", "/deleted", "/between", "/recreated", "/dir/x", "/dir/y")
+    await write_all(thief, "/edited", "/deleted", "/between", "/new/x", data=b"bad")
+    await thief.remove("/recreated")
+    await thief.rename("/dir", "/there")
+    await write_all(other, "/edited", "/between", "/recreated", "/new/y", "/there/x", data=b"good")
+    await other.remove("/deleted")
+    await thief.write("/between", b"bad")
+    planned = await admin.undo("thief", since=since, dry_run=True)
+    done = await admin.undo("thief", since=since)
+    conflicts = {one.path: one.detail for one in done.changes if one.result == "conflict"}
+    assert conflicts.keys() == {"/edited", "/deleted", "/between", "/recreated", "/new", "/there", "/there/x"}
+    assert conflicts["/edited"].startswith("other changed it afterwards")
+    assert planned.changes == done.changes
+    files = {path: one[3] for path, one in (await read_tree(admin)).items() if one[0] == "file"}
+    kept = dict.fromkeys(["/edited", "/between", "/recreated", "/new/y", "/there/x"], b"good")
+    assert files == kept | {"/dir/x": b"/dir/x", "/dir/y": b"/dir/y"}
+
+
+@pytest.mark.parametrize("seeds", [range(4), pytest.param(range(4, 150), marks=pytest.mark.deep)], ids=["few", "many"])
+async def test_random_changes_are_undone_despite_an_interruption(site: Site, seeds: range) -> None:
+    cluster, admin, thief, other = site
+
+    async def change(client: AsyncClient, count: int) -> None:
+        for _ in range(count):
+            txn = Transaction()
+            for _ in range(rng.choice([1, 1, 1, 2, 3])):
+                add_random_operation(txn, rng)
+            with suppress(*EXPECTED_ERRORS):
+                await client.commit(txn)
+
+    for seed in seeds:
+        rng = random.Random(seed)
+        await change(other, 6)
+        since, good = await admin.revision(), await read_tree(admin)
+        await change(thief, 12)
+        bad, before = await read_tree(admin), await admin.revision()
+        await send(cluster.urls[0], "POST", "/v1/undo", ROOT, {"author": "thief", "since": since})
+        done = await admin.undo("thief", since=since)
+        assert set(results(done).values()) <= {"restored", "removed", "moved"}, seed
+        assert await read_tree(admin) == good, seed
+        assert (await admin.undo("thief", since=since)).changes == [], seed
+        await admin.undo("root:root", since=before)
+        assert await read_tree(admin) == bad, seed
+        for snapshot in await admin.snapshot_list():
+            await admin.snapshot_delete(snapshot.name)
+
+
+async def test_large_changes_are_listed_and_undone_in_pages(site: Site) -> None:
+    cluster, admin, thief, other = site
+    async with other.transaction() as txn:
+        for number in range(limits.UNDO_PAGE_PATHS_MAX + 50):
+            txn.write(f"/d/{number % 7}/{number}", b"x", parents=True)
+    since, good = await admin.revision(), await read_tree(admin)
+    await thief.copy("/d", "/copy")
+    await other.mkdir("/unrelated")
+    async with thief.transaction() as txn:
+        txn.remove("/d", recursive=True)
+        txn.mkdir("/d")
+    first = await admin.changes_by("thief", since=since, limit=1)
+    second = await admin.changes_by("thief", since=since, until=first.next)
+    listed = [[one.change for event in page.events for one in event.changes] for page in (first, second)]
+    assert (listed, second.next) == ([["removed", "created"], ["copied"]], None)
+    page = (await send(cluster.urls[0], "POST", "/v1/undo", ROOT, {"author": "thief", "since": since})).json
+    assert len(page["changes"]) == limits.UNDO_PAGE_PATHS_MAX
+    await admin.undo("thief", since=since)
+    await admin.rmdir("/unrelated")
+    assert await read_tree(admin) == good
+
+
+async def test_a_write_between_the_decision_and_the_commit_is_kept(site: Site) -> None:
+    cluster, admin, thief, other = site
+    since = await write_all(other, "/raced", "/calm")
+    await write_all(thief, "/raced", "/calm", data=b"bad")
+    entries = len(cluster.log.entries)
+    # The undo's first entry is its snapshot, which follows the decision and precedes the commit.
+    undoing = asyncio.create_task(admin.undo("thief", since=since))
+    while len(cluster.log.entries) == entries and not undoing.done():  # noqa: ASYNC110
+        await asyncio.sleep(0)
+    await cluster.nodes["n1"].service.proposer.propose(CommitFile("/raced", 4, b"good"))
+    found = {one.path: (one.result, one.detail) for one in (await undoing).changes}
+    assert found == {"/raced": ("conflict", "it was changed during the undo"), "/calm": ("restored", "")}
+    assert (await admin.read("/raced"), await admin.read("/calm")) == (b"good", b"/calm")
+
+
+def prune_after(cluster: InProcessCluster, days: int) -> None:
+    time_ms = cluster.nodes["n1"].service.reader.clock_ms() + days * 86_400_000
+    while cluster.log.append("n1", encode(Envelope(Prune(), time_ms))).pruned:
+        pass
+
+
+async def test_purged_and_pruned_versions_are_reported_as_lost(site: Site) -> None:
+    cluster, admin, thief, other = site
+    await admin.cluster_configure({"history_versions": 2})
+    await write_all(other, "/in-snapshot")
+    await admin.snapshot_create("s")
+    since = await write_all(other, "/purged", "/pruned")
+    original = await admin.stat("/purged")
+    await write_all(thief, "/purged", *["/pruned", "/in-snapshot", "/new"] * 5, data=b"bad")
+    await thief.forget("/purged", original.revision)
+    prune_after(cluster, days=1)
+    done = await admin.undo("thief", since=since)
+    assert results(done) == {"/purged": "lost", "/pruned": "lost", "/in-snapshot": "restored", "/new": "removed"}
+    assert await admin.read("/in-snapshot") == b"/in-snapshot"
+
+    prune_after(cluster, days=31)
+    late = await admin.undo("thief", since=since)
+    assert set(results(late).values()) == {"lost"}
+    assert late.changes[0].detail.startswith("the history reaches back only to revision")
+
+    jump = Transaction()  # to a revision at which the old events are no longer among the newest
+    jump.mkdir("/later")
+    marker = Marker(source="a", paths=["/later"], revision=2 * limits.EVENTS_MIN, is_promoted=True)
+    jump.marker = MarkerChange(if_match=0, marker=marker)
+    await admin.commit(jump)
+    for call in admin.changes_by, admin.undo:
+        with pytest.raises(errors.Pruned, match=r"reaches back only to revision \d+ \(20"):
+            await call("thief", since=since)
+
+
+async def test_object_lock_and_quotas_are_respected(site: Site) -> None:
+    _, admin, thief, other = site
+    await admin.mkdir("/locked")
+    await admin.set_object_lock_config("/locked", "compliance", days=1)
+    since = await write_all(other, "/locked/f", "/small/f", "/free")
+    await write_all(thief, "/locked/f", "/locked/new", "/small/f", "/free", data=b"x")
+    await admin.set_quota("/small", bytes_max=1)
+    done = await admin.undo("thief", since=since)
+    assert results(done) == {
+        "/locked/f": "restored",
+        "/locked/new": "removed",
+        "/small/f": "failed",
+        "/free": "restored",
+    }
+    assert (await admin.history("/locked/new")).versions[0].object_lock is not None
+
+
+async def test_a_person_is_selected_by_provider_and_subject(site: Site) -> None:
+    admin = site.admin
+    for subject, name in ("1", "thief"), ("1", "renamed"), ("2", "thief"):
+        txn = Transaction()
+        txn.write(f"/{subject}-{name}", b"")
+        txn.authors[0] = Author(type="person", name=name, provider="corp", subject=subject)
+        await admin.commit(txn)
+    assert (await admin.changes_by("thief", since=0)).events == []
+    for author in ("corp:1", "person:corp:1"):
+        assert results(await admin.undo(author, since="1h", dry_run=True)).keys() == {"/1-thief", "/1-renamed"}
+
+
+async def test_invalid_requests_and_format_4_are_rejected(site: Site, tmp_path: Path) -> None:
+    for body in {"since": 99}, {"since": 0, "cursor": "nonsense"}, {"since": 0, "until": 99}:
+        assert (await send(site.cluster.urls[0], "POST", "/v1/undo", ROOT, {"author": "a", **body})).status == 400
+    assert (await send(site.cluster.urls[0], "GET", "/v1/changes?author=a", ROOT)).status == 400
+    async with InProcessCluster(tmp_path / "old", nodes=1, version=4) as old, AsyncClient(old.urls[0]) as client:
+        for call in client.changes_by, client.undo:
+            with pytest.raises(errors.UpgradeUnfinished):
+                await call("a", since=0)
