@@ -141,7 +141,16 @@ def list_tokens(
         )
         for one in found
     ]
-    headings = ("NAME", "TYPE", "PERMISSIONS", "CREATED", "EXPIRES", "REQUESTS/S", "LAST USED", "PERSON" if people else "")
+    headings = (
+        "NAME",
+        "TYPE",
+        "PERMISSIONS",
+        "CREATED",
+        "EXPIRES",
+        "REQUESTS/S",
+        "LAST USED",
+        "PERSON" if people else "",
+    )
     output.result(found, *output.align_columns([headings, *rows], right=[5]))
     _warn_if_auth_disabled(has_auth)
 
