@@ -173,7 +173,7 @@ def test_changes_through_any_interface_are_notified_per_object(
         first, revision = receiver.next_record(), fs.stat(f"{top}/d/ä +").revision
         fields = {"key": "d/%C3%A4+%2B", "size": 3, "eTag": etag, "sequencer": f"{revision:016X}"}
         assert (first["s3"]["object"], first["s3"]["configurationId"]) == (fields, "all")
-        assert first["s3"]["bucket"]["name"] == bucket
+        assert (first["s3"]["bucket"]["name"], first["userIdentity"]) == (bucket, {"principalId": other.key})
 
         with fs.transaction() as together:
             together.write(f"{top}/tmp", b"1")

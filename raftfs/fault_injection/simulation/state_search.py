@@ -9,20 +9,26 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from msgspec.structs import replace
+
 from raftfs import limits
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import DataTooNew
 from raftfs.fault_injection.checkers.invariants import Violation
+from raftfs.fault_injection.simulation.checks.authorship import AuthorshipChecker
 from raftfs.fault_injection.simulation.checks.retention import DAY_MS, RetentionChecker
 from raftfs.fault_injection.simulation.environment.node import EPOCH_MS
 from raftfs.fault_injection.simulation.workloads.command_generators import CommandSource, replicate
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state import commands as c
+from raftfs.server.state.rules import RULES
 from raftfs.server.state.storage.pack_writer import PackSizeLimits
 
 _HOUR_MS: Final = 3_600_000
 _CHECK_PERIOD_SCRIPTS: Final = 20
 _LISTING_PERIOD_SCRIPTS: Final = 100
+_AUTHORS: Final = (None, c.Author("root", "root"), c.Author("member", "n1"))
+_RULES: Final = {**RULES, 5: replace(RULES[5], authorship_pass_runs_min=4, events_max=8)}  # so that authors are pruned
 
 
 class StateSearch:
@@ -34,6 +40,7 @@ class StateSearch:
         self._machine = self._open_machine()
         self.reader = Reader(path)
         self._checker = RetentionChecker(self.reader, lambda digest: self._source.chunks[digest])
+        self._authors = AuthorshipChecker()
         self._source: CommandSource = CommandSource(self._checker, self._rng, _HOUR_MS, lambda: self._now_ms)
 
     @property
@@ -51,6 +58,7 @@ class StateSearch:
                     self._checker.check(self.reader)
                 if number % _LISTING_PERIOD_SCRIPTS == 0:
                     self._checker.check_version_listing()
+                    self._authors.check(self.reader)
             counts = self._checker.counts.copy()
             self._check_that_locks_end()
             return counts
@@ -59,17 +67,20 @@ class StateSearch:
             self._machine.close()
 
     def _open_machine(self) -> StateMachine:
-        machine = StateMachine(self._path, version=FORMAT_VERSION - 1, packs=PackSizeLimits(1, 4096))
+        machine = StateMachine(self._path, version=FORMAT_VERSION - 1, formats=_RULES, packs=PackSizeLimits(1, 4096))
         self._plant(machine)
         return machine
 
     def _apply(self, command: c.Command, token: int = 0, step: c.ClockStep | None = None) -> c.Result:
         self._true_ms += 100
-        envelope = c.Envelope(command, self._now_ms, token=token, clock_step=step)
+        envelope = c.Envelope(
+            command, self._now_ms, token=token, clock_step=step, author=_AUTHORS[self._true_ms // 100 % 3]
+        )
         if self._rng.random() < 0.05:
             self._apply_and_roll_back(envelope)
         (result,) = self._machine.apply(self._machine.applied_index + 1, 1, [c.encode(envelope)])
         self._checker.observe(envelope, result, self._true_ms)
+        self._authors.observe(self.reader, envelope, result)
         return result
 
     def _apply_and_roll_back(self, envelope: c.Envelope) -> None:

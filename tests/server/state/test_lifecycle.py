@@ -9,6 +9,7 @@ import pytest
 
 from raftfs.errors import Pruned
 from raftfs.server.state import (
+    Author,
     Code,
     CommitFile,
     Copy,
@@ -126,6 +127,7 @@ def test_command_checks_every_nominated_file_again(driver: Driver) -> None:
     assert set(before) - set(files(driver)) == {"/logs/app/due"}
     (event,) = driver.reader.events(result.revision - 1)
     assert [(one.kind, one.path) for one in event.changes] == [("removed", "/logs/app/due")]
+    assert event.changes[0].author == Author("system", "lifecycle")
 
 
 @pytest.mark.parametrize("rules", [[], [LifecycleRule("r", expire_s=2)]], ids=["removed", "changed"])

@@ -28,6 +28,7 @@ from raftfs.server.service.repair.state_transfer import write_snapshot_ready_mar
 from raftfs.server.state import Claim, StateMachine, copy_database
 from raftfs.server.state.commands import (
     Append,
+    Author,
     ChunkRef,
     Command,
     CommitChunk,
@@ -194,6 +195,7 @@ COMMANDS: list[Command] = [
     Transaction(
         [Condition("/d/f", revision=9), Condition("/no", exists=False), Condition("/d", is_directory=True)],
         [CommitFile("/d/g", 1, data=b"g"), MakeDirectory("/d/e"), Remove("/d/g")],
+        authors=[Author("token", "ci"), None, Author("person", "a", "sso", "1")],
     ),
     TokenCreate(
         "t", [Grant("writer", "/d"), Grant("reader", "/")], digest=bytes(32), expires_ms=60_000, s3_secret="s" * 40

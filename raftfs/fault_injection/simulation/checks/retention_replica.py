@@ -13,6 +13,7 @@ from pathlib import Path
 from raftfs.disk import fsync
 from raftfs.errors import RaftfsError
 from raftfs.fault_injection.checkers.invariants import Violation
+from raftfs.fault_injection.simulation.checks.authorship import AuthorshipChecker
 from raftfs.fault_injection.simulation.checks.retention import RetentionChecker
 from raftfs.fault_injection.simulation.environment.node import SimNode
 from raftfs.server.chunks.store import chunk_path
@@ -29,6 +30,7 @@ class RetentionReplica:
         plant(self._machine)
         self._nodes, self._index = nodes, 0
         self.checker = RetentionChecker(Reader(path), self._load_chunk)
+        self._authors = AuthorshipChecker()
 
     def apply_command(self, index: int, envelope: Envelope, result: Result, now_s: float) -> None:
         with fsync.simulated(fsync.Kernel()):
@@ -37,11 +39,13 @@ class RetentionReplica:
             raise Violation("equal states", f"{envelope.command} yields {result}, but {own} in an entry of its own")
         self._index = index
         self.checker.observe(envelope, result, now_s * 1000)
+        self._authors.observe(self.checker.reader, envelope, result)
 
     def check_current_nodes(self) -> None:
         for node in self._nodes.values():
             if node.up and node.service.reader.applied_position().index >= self._index > 0:
                 self.checker.check(node.service.reader)
+                self._authors.check(node.service.reader)
 
     async def check_reads(self, nodes: Sequence[SimNode]) -> None:
         """Read everything that is retained through each node's service, and so from its chunk store."""

@@ -18,6 +18,7 @@ from raftfs.server.chunks import hash_chunk
 from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
 from raftfs.server.state.erasure.remnants import find_next_erasure_batch
+from raftfs.server.state.formats import AUTHORS_SINCE
 from raftfs.server.state.lease_claims import Claim
 from raftfs.server.state.lifecycle.table import lifecycle_version
 from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
@@ -233,7 +234,11 @@ def _transaction(s: CommandSource) -> c.Transaction:
     if isinstance(first := operations[0], c.CommitFile | c.Append | c.Remove):
         there, back = c.Rename(first.path, other := s.file(), True, True), c.Rename(other, first.path, True, True)
         operations[1:] = s.pick(operations[1:], [there], [there, back], [c.Undelete(first.path, replace=True)])
-    return c.Transaction([], operations if s.often() else [*operations, c.Remove("/missing")])
+    if not s.often():
+        operations.append(c.Remove("/missing"))
+    authors = [c.Author("token", "given"), None, c.Author("person", "given", "sso", "1")][: len(operations)]
+    is_given = len(operations) in (2, 3) and s.reader.applied_position().format >= AUTHORS_SINCE
+    return c.Transaction([], operations, authors=authors if is_given else [])
 
 
 def replicate(s: CommandSource, *, is_last: bool) -> c.Transaction:

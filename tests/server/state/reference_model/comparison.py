@@ -15,9 +15,11 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from raftfs.errors import Pruned
+from raftfs.fault_injection.simulation.checks.authorship import AuthorshipChecker
 from raftfs.limits import IDEMPOTENCY_KEY_AGE_MS_MAX
 from raftfs.server.state import (
     Append,
+    Author,
     ChunkRef,
     Code,
     Command,
@@ -182,7 +184,11 @@ operations = st.one_of(commands, simple_commands, simple_commands).filter(lambda
 conditions = st.builds(Condition, paths_or_root, st.booleans(), revisions, st.sampled_from([None, None, True, False]))
 transactions = st.builds(Transaction, st.lists(conditions, max_size=1), st.lists(operations, max_size=4))
 picks = st.integers(0, 100)
-envelopes = st.builds(Envelope, st.one_of(commands, simple_commands, transactions), times, keys, fingerprints)
+AUTHORS = (Author("root", "root"), Author("member", "n1"), None)
+envelopes = st.builds(
+    Envelope, st.one_of(commands, simple_commands, transactions), times, keys, fingerprints,
+    author=st.sampled_from(AUTHORS),
+)  # fmt: skip
 
 
 def joined_path(names: Names) -> str:
@@ -206,6 +212,7 @@ class Comparison(RuleBasedStateMachine):
         self.inodes: dict[int, int] = {}
         self.compacted: dict[ChunkRef, bytes] = {}
         self.retention = RetentionGuarantee()
+        self.authors = AuthorshipChecker()
         self.mirrors = [Mirror(), Mirror("/a"), Mirror("/a/b")]
 
     def teardown(self) -> None:
@@ -236,6 +243,7 @@ class Comparison(RuleBasedStateMachine):
         for envelope, result in zip(batch, results, strict=True):
             self.model.next_upload = result.upload.id if result.upload else 0
             self.compare_result(result, self.model.apply(envelope, result))
+            self.authors.observe(self.driver.reader, envelope, result)
         self.read_pruning_progress()  # a forgotten old version may be deleted at once
         for mirror in self.mirrors:
             mirror.follow(self.driver.reader)
@@ -249,7 +257,8 @@ class Comparison(RuleBasedStateMachine):
     # Rules that pick existing entries, so that long sequences of commands succeed.
 
     def apply_command(self, command: Command, key: str | None = None) -> None:
-        self.entry([Envelope(command, self.model.now_ms + 1, key, b"f" if key else b"")])
+        author = AUTHORS[self.model.now_ms % len(AUTHORS)]
+        self.entry([Envelope(command, self.model.now_ms + 1, key, b"f" if key else b"", author=author)])
 
     def pick(self, choices: Sequence[Names], number: int) -> str:
         return joined_path(choices[number % len(choices)])
@@ -504,6 +513,7 @@ class Comparison(RuleBasedStateMachine):
 
     def compare_history(self) -> None:
         self.check_versions()
+        self.authors.check(self.driver.reader)
         self.compare_key_history()
         for revision in range(self.model.revision + 1):
             with self.allowing_for_pruned(revision):

@@ -1,0 +1,75 @@
+"""Checks that no revision ever has a wrong author, and that nothing that clients can still see has lost its author."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from raftfs import limits, paths
+from raftfs.fault_injection.checkers.invariants import Violation
+from raftfs.server.state import Reader
+from raftfs.server.state import commands as c
+from raftfs.server.state.access.tokens import load_token
+from raftfs.server.state.formats import AUTHORS_SINCE
+from raftfs.server.state.storage.authorship import load_authors
+
+_RULE = "authorship"
+
+
+class AuthorshipChecker:
+    """Follows a state machine, given each command right after it was applied."""
+
+    def __init__(self) -> None:
+        self._authors: dict[int, c.Author | None] = {}  # by revision
+        self._revision = 0
+
+    def observe(self, reader: Reader, envelope: c.Envelope, result: c.Result) -> None:
+        if result.replayed or result.revision <= self._revision:
+            return
+        revisions, self._revision = range(self._revision + 1, result.revision + 1), result.revision
+        command = envelope.command
+        if isinstance(command, c.Transaction) and command.authors:
+            self._observe_given_authors(reader, command, result, revisions)
+        else:
+            self._authors |= dict.fromkeys(revisions, _expected_author(reader, envelope))
+
+    def _observe_given_authors(self, reader: Reader, command: c.Transaction, result: c.Result, new: range) -> None:
+        """Only the result of a write says which revision it used. The other revisions must have some given author."""
+        stored = reader.run_query(load_authors, new)
+        self._authors |= {revision: stored.get(revision) for revision in new}
+        if command.marker is None and not {*stored.values()} <= {*command.authors}:  # a replicator skips revisions
+            raise Violation(_RULE, f"{command} recorded the authors {stored}")
+        for operation, author, done in zip(command.operations, command.authors, result.operations, strict=True):
+            if isinstance(operation, c.CommitFile | c.PatchFile):
+                self._authors[done.revision] = author
+
+    def check(self, reader: Reader) -> None:
+        stored, visible = reader.run_query(load_authors, self._authors), {*_visible_revisions(reader)}
+        for revision, expected in self._authors.items():
+            found = stored.get(revision)
+            if found != expected and (found is not None or revision in visible):
+                raise Violation(_RULE, f"revision {revision} has the author {found}, not {expected}")
+
+
+def _expected_author(reader: Reader, envelope: c.Envelope) -> c.Author | None:
+    if reader.applied_position().format < AUTHORS_SINCE:
+        return None
+    if isinstance(envelope.command, c.Expire):
+        return c.Author("system", "lifecycle")
+    if (token := reader.run_query(load_token, envelope.token)) is None:
+        return envelope.author
+    if token.person is None:
+        return c.Author("token", token.name)
+    return c.Author("person", token.person.name, token.person.provider, token.person.subject)
+
+
+def _visible_revisions(reader: Reader) -> Iterator[int | None]:
+    """Yield the revisions whose authors clients can ask for."""
+    oldest, events = reader.run_query(
+        lambda db: db.execute("SELECT oldest, (SELECT min(since) FROM event) FROM pruning").fetchone()
+    )
+    yield from range(min(oldest, oldest if events is None else events) + 1, reader.newest_revision() + 1)
+    yield from (one.revision for one in reader.list(paths.ROOT, limit=limits.PAGE_ENTRIES_MAX, recursive=True).entries)
+    history = reader.key_history(paths.ROOT, limit=limits.PAGE_ENTRIES_MAX)
+    yield from (one.revision for one in history.removals)
+    for one in history.entries:
+        yield from (one.stat.revision, one.until if one.removed else None)
