@@ -12,7 +12,7 @@ import stat
 import subprocess
 import urllib.request
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError
@@ -209,7 +209,7 @@ def test_session_is_used_only_for_its_cluster_and_after_every_token(
     with Client() as client, pickle.loads(pickle.dumps(client)) as copy:
         assert client.whoami().person == copy.whoami().person == person
     assert fsspec.filesystem("raftfs", skip_instance_cache=True).cat("/team/file") == b"data"
-    assert "unauthorized" not in raftfs("doctor", "--json").out
+    assert "1 of 1 member" in raftfs("doctor").out, "it contacts each member at its own URL"
     assert raftfs("whoami", as_admin(cluster)).out.startswith("root token")
     with monkeypatch.context() as patch:
         patch.setenv("RAFTFS_TOKEN", f"@{cluster.token}")
@@ -347,6 +347,26 @@ def test_mount_renews_its_session(issuer: Issuer, admin: Client, person: str, ho
         wait_until("the mount to see a change", (mounted / "file-2").exists)
 
 
+def test_mount_resumes_after_a_new_login(raftfs: Raftfs, admin: Client, person: str, home: Path) -> None:
+    def can_write(name: str = "after-login") -> bool:
+        with suppress(PermissionError):
+            return (mounted / name).write_bytes(b"new") == 3
+        return False
+
+    skip_unless_mountable()
+    log_in(raftfs)
+    (mounted := home / "mounted").mkdir()
+    with running("mount", "-f", ":/team", "mounted") as mount:
+        wait_until_mounted(mounted, mount)
+        admin.person_revoke(person)
+        assert not can_write("while-revoked")
+        log_in(raftfs)
+        wait_until("the mount to use the new session", can_write)
+        assert admin.read("/team/after-login") == b"new"
+        admin.write("/team/file-3", b"watched")
+        wait_until("the mount to see a change", (mounted / "file-3").exists)
+
+
 # Personal keys and bindings
 
 
@@ -364,8 +384,8 @@ def test_personal_keys_work_with_webdav_and_s3_until_the_binding_is_deleted(
     assert raftfs("key", "revoke", spare["name"]).code == 0
     assert sorted(line.split()[1] for line in raftfs("key", "list").out.splitlines()[1:]) == ["laptop", "rclone"]
     s3 = boto3.client(
-        "s3", endpoint_url=cluster.s3_environment["AWS_ENDPOINT_URL"], region_name="us-east-1", config=Config(proxies={}),
-        **{name.lower(): value for name, value in variables.items()},
+        "s3", endpoint_url=cluster.s3_environment["AWS_ENDPOINT_URL"], region_name="us-east-1",
+        config=Config(proxies={}), **{name.lower(): value for name, value in variables.items()},
     )  # fmt: skip
     (port,) = free_ports(1)
     url = f"http://127.0.0.1:{port}/team/drive"
