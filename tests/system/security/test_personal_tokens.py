@@ -10,10 +10,11 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from raftfs import errors
+from raftfs import errors, limits
 from raftfs.client.options import Options
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.follow import promote
+from raftfs.net.tokens import digest_of
 from raftfs.webdav.callers import CallerAuthenticator
 from raftfs.webdav.server import WebdavConfig, WebdavServer
 from tests.follow.standby_checker import catch_up
@@ -68,6 +69,22 @@ async def test_node_s_cache_sees_the_extension_of_a_key(site: Site) -> None:
     assert (await client.whoami()).expires_ms == before_ms
     await site.sign_in()
     assert (await client.whoami()).expires_ms >= before_ms + 1_000_000
+
+
+async def test_further_sessions_give_a_person_no_further_watches(site: Site) -> None:
+    service = site.cluster.nodes["n1"].service
+    first, second, other = [await site.sign_in(sub=subject) for subject in ("u1", "u1", "u2")]
+    async with AsyncExitStack() as stack:
+
+        async def watch(token: str) -> None:
+            with service.access.acting_as(await service.access.authenticate(digest=digest_of(token), timeout_s=30)):
+                await stack.enter_async_context(service.watches.watch("/team", None, 30.0))
+
+        for _ in range(limits.WATCHERS_MAX // 2):
+            await watch(first.secret)
+        with pytest.raises(errors.Overloaded, match="reserved"):
+            await watch(second.secret)
+        await watch(other.secret)
 
 
 async def test_bindings_are_replicated_but_sessions_and_personal_keys_are_not(site: Site, tmp_path: Path) -> None:

@@ -59,7 +59,8 @@ class WatchRegistry:
                 f"this node already has {len(self.open_watches)} open watches, which is the limit", retry_after_s=1.0
             )
         if (caller := watch.caller) is not None and not caller.has_role("admin", ROOT):
-            held = sum(one.caller is not None and one.caller.token == caller.token for one in self.open_watches)
+            # By name, which all sessions and personal keys of a person share.
+            held = sum(one.caller is not None and one.caller.name == caller.name for one in self.open_watches)
             if held >= limits.WATCHERS_MAX - len(self.open_watches):
                 raise Overloaded(
                     f"this token has {held} watches on this node, and the remaining capacity is reserved for other "
