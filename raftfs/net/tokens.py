@@ -28,7 +28,6 @@ CHOSEN_S3_SECRET_RULE: Final = "the secret of an S3 key must have 8 to 128 print
 _UPLOAD_NAME_BYTES: Final = 24
 _KEY_RANDOM_BYTES: Final = 10
 _SHARE_NAME_DIGITS: Final = 12
-_SESSION_NAME_DIGITS: Final = 20
 SHARE_SECRET: Final = re.compile(r"[A-Za-z0-9_-]{43}")
 """The format of the secret in a share link."""
 _TOKEN_PATTERN: Final = re.compile(rf"{_TOKEN_PREFIX}[A-Za-z0-9_-]{{43}}")
@@ -54,11 +53,6 @@ def s3_token(secret: str, key_id: str | None = None) -> str:
     text = f"raftfs S3 key\0{secret}" if key_id is None else f"raftfs chosen S3 key\0{key_id}\0{secret}"
     digest = hashlib.sha256(text.encode()).digest()
     return _TOKEN_PREFIX + base64.urlsafe_b64encode(digest).rstrip(b"=").decode()
-
-
-def session_name(digest: bytes) -> str:
-    """Return the name of the session whose token has this SHA-256 digest. It is also the session's S3 access key ID."""
-    return f"session_{digest.hex()[:_SESSION_NAME_DIGITS]}"
 
 
 def make_share_secret() -> str:

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Sequence
+from typing import Final
 
 import msgspec
 
 from raftfs import paths
-from raftfs.net.tokens import session_name
 from raftfs.server.state.access.bindings import check_claim_text, encode_binding_numbers, find_binding
 from raftfs.server.state.access.tokens import (
     check_name,
@@ -42,6 +42,8 @@ from raftfs.server.state.rules import ROLES
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 from raftfs.server.state.storage.settings import load_settings
 
+_NAME_DIGITS: Final = 20
+
 
 class SessionCommandHandler:
     """Applies ``SignIn``, ``CreatePersonalKey`` and ``RevokePerson``, which do not change the tree's revision."""
@@ -54,9 +56,8 @@ class SessionCommandHandler:
         check_name("provider", person.provider, rules)
         check_claim_text("the subject", person.subject, rules)
         check_claim_text("the display name", person.name, rules, bytes_min=0)
-        token = TokenCreate(
-            session_name(command.digest), [], command.digest, command.expires_ms, s3_secret=command.s3_secret
-        )
+        name = f"session_{command.digest.hex()[:_NAME_DIGITS]}"  # also its access key ID for S3
+        token = TokenCreate(name, [], command.digest, command.expires_ms, s3_secret=command.s3_secret)
         validate_token_create(token, rules)
         bindings = self._load_matched_bindings(command)
         if not bindings:  # a result instead of a rejection, which could not revoke the keys
