@@ -14,16 +14,18 @@ from collections.abc import Iterable, Iterator
 from contextlib import closing
 from typing import Final
 
+import msgspec
+
 from raftfs.server.state.commands import Author
 from raftfs.server.state.formats import AUTHORS_SINCE
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.batch_insert import InsertBuffer
-from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
+from raftfs.server.state.storage.schema import INTEGER_MAX
 
 LIFECYCLE: Final = Author("system", "lifecycle")
 
-_COLUMNS: Final = "type, name, provider, subject"
-_NOBODY: Final = Author("", "")  # stored for a run without an author
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode: Final = msgspec.msgpack.Decoder(Author | None).decode
 
 
 def has_authorship(db: sqlite3.Connection) -> bool:
@@ -35,12 +37,11 @@ def load_authors(db: sqlite3.Connection, revisions: Iterable[int | None]) -> dic
     if not has_authorship(db):
         return {}
     rows = db.execute(
-        f"SELECT value, run.{_COLUMNS} FROM json_each(?) CROSS JOIN authorship run"
-        " ON revision = (SELECT max(revision) FROM authorship WHERE revision <= value)"
-        " WHERE run.type != '' AND coalesce(value < until, 1)",
+        "SELECT value, author FROM json_each(?) CROSS JOIN authorship"
+        " ON revision = (SELECT max(revision) FROM authorship WHERE revision <= value) WHERE coalesce(value < until, 1)",
         (json.dumps([*{*revisions}]),),
     )
-    return {revision: Author(*fields) for revision, *fields in rows}
+    return {revision: author for revision, data in rows if (author := _decode(data)) is not None}
 
 
 def iter_runs(db: sqlite3.Connection, after: int) -> Iterator[tuple[int, int, Author]]:
@@ -48,13 +49,13 @@ def iter_runs(db: sqlite3.Connection, after: int) -> Iterator[tuple[int, int, Au
     exclusive, and INTEGER_MAX for the last run. Requires format 5."""
     query = (
         "SELECT max(revision, :first), coalesce(until, (SELECT min(revision) FROM authorship"
-        f" WHERE revision > run.revision), :end), {_COLUMNS} FROM authorship run WHERE type != '' AND revision >="
+        " WHERE revision > run.revision), :end), author FROM authorship run WHERE revision >="
         " coalesce((SELECT max(revision) FROM authorship WHERE revision <= :first), 0) ORDER BY revision"
     )
     with closing(db.execute(query, {"first": after + 1, "end": INTEGER_MAX})) as rows:
-        for first, until, *fields in rows:
-            if first < until:
-                yield first, until, Author(*fields)
+        for first, until, data in rows:
+            if first < until and (author := _decode(data)) is not None:
+                yield first, until, author
 
 
 def is_valid_author(author: Author, rules: Rules) -> bool:
@@ -69,21 +70,18 @@ def is_valid_author(author: Author, rules: Rules) -> bool:
 
 
 class AuthorshipRecorder:
-    def __init__(self, db: sqlite3.Connection, meta: StateMeta, rows: InsertBuffer) -> None:
-        self._db, self._meta, self._rows = db, meta, rows
-        self._last: Author | None = None  # of the last run; cached so that a write needs no query
+    def __init__(self, db: sqlite3.Connection, rows: InsertBuffer) -> None:
+        self._db, self._rows = db, rows
+        self._last: bytes | None = None  # the author of the last run, cached so that a write needs no query
 
     def reset_cache(self) -> None:
         self._last = None
 
     def record(self, first: int, author: Author | None) -> None:
-        """Make ``author`` the author of the revisions from ``first`` on."""
-        author = author or _NOBODY
-        if author is self._last or self._meta.format < AUTHORS_SINCE:
-            return
+        """Make ``author`` the author of the revisions from ``first`` on. Requires format 5."""
         if self._last is None:
-            row = self._db.execute(f"SELECT {_COLUMNS} FROM authorship ORDER BY revision DESC LIMIT 1").fetchone()
-            self._last = _NOBODY if row is None else Author(*row)
-        if author != self._last:
-            self._rows.add("authorship", (first, author.type, author.name, author.provider, author.subject, None, 0))
-        self._last = author
+            row = self._db.execute("SELECT author FROM authorship ORDER BY revision DESC LIMIT 1").fetchone()
+            self._last = _encode(None) if row is None else row[0]
+        if (encoded := _encode(author)) != self._last:
+            self._rows.add("authorship (revision, author)", (first, encoded))
+            self._last = encoded
