@@ -24,7 +24,7 @@ class _Key:
     """A key's token, its client once a request has needed one, and the tasks of the requests that got the client."""
 
     token: str
-    read_s: float  # when the secret was last read, which happens at least every _CACHE_TTL_S while the key is in use
+    read_s: float = 0.0  # when the secret was last read, which happens every _CACHE_TTL_S while the key is in use
     stores: dict[str, GatewayClient] = dataclasses.field(default_factory=dict)  # by token, which rarely changes
     users: weakref.WeakSet[asyncio.Task[object]] = dataclasses.field(default_factory=weakref.WeakSet)
 
@@ -96,14 +96,9 @@ class AccessKeyCache:
         if len(self._secrets) >= _CACHED_KEYS_MAX:
             self._secrets.clear()
         self._secrets[access_key] = now_s, key.secret
-        token, known = (
-            s3_token(key.secret, access_key if key.chosen else None),
-            self._keys.get((access_key, key.secret)),
-        )
-        if known is None:
-            self._keys[access_key, key.secret] = _Key(token, time.monotonic())
-        else:
-            known.token, known.read_s = token, time.monotonic()
+        token = s3_token(key.secret, access_key if key.chosen else None)
+        known = self._keys.setdefault((access_key, key.secret), _Key(token))
+        known.token, known.read_s = token, time.monotonic()
         return key.secret
 
     async def _evict_idle_keys(self) -> None:
