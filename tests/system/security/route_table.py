@@ -192,6 +192,7 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ("transactions", "POST"): [
         Row("/v1/transactions", WRITE, 200, {"do": [{"op": "mkdir", "path": "/team/w/<n>", "parents": True}]}),
         Row("/v1/transactions", MANAGE, 200, {"do": [{"op": "object_lock", "path": "/team/worm"}]}),
+        Row("/v1/transactions", ADMIN, 200, {"do": [{"op": "mkdir", "path": "/team/<n>"}], "authors": [None]}),
         Row("/v1/transactions", any_grant, 200, {}),
         Row("/v1/transactions", READ, 200, {"if": [{"path": "/team/f"}], "do": []}),
         Row(
