@@ -38,7 +38,8 @@ def load_authors(db: sqlite3.Connection, revisions: Iterable[int | None]) -> dic
         return {}
     rows = db.execute(
         "SELECT value, author FROM json_each(?) CROSS JOIN authorship"
-        " ON revision = (SELECT max(revision) FROM authorship WHERE revision <= value) WHERE coalesce(value < until, 1)",
+        " ON revision = (SELECT max(revision) FROM authorship WHERE revision <= value)"
+        " WHERE coalesce(value < until, 1)",
         (json.dumps([*{*revisions}]),),
     )
     return {revision: author for revision, data in rows if (author := _decode(data)) is not None}
