@@ -98,7 +98,7 @@ class SignInRoutes(RouteGroup):
         ),
     )  # fmt: skip
     async def sign_in(self, request: Request, write: WriteOptions, body: SignInRequest) -> Response:
-        request.subject = (body.provider or "")[: limits.QUOTED_CLAIM_CHARACTERS_MAX]
+        request.subject = (body.provider or "JWT")[: limits.QUOTED_CLAIM_CHARACTERS_MAX]
         if parse_lease_claim(request) is not None:  # a rejection would reveal the lease's holder
             raise InvalidRequest("a sign-in cannot depend on a lease")
         if body.jwt is None:
