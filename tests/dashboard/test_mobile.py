@@ -14,7 +14,7 @@ from tests.dashboard.helpers import ROW, axe_violations, log_in
 
 LONG_NAME = "a name that somebody gave to a file to remember everything about it, <b>the date and the place "
 OVERFLOWING = """
-return [...document.querySelectorAll('main, .view, .panel, dialog[open], .top')]
+return [...document.querySelectorAll('main, .view, .panel, dialog[open], .top, figcaption')]
   .filter(each => each.checkVisibility() && each.scrollWidth > each.clientWidth + 1)
   .map(each => each.className || each.id);
 """
@@ -42,7 +42,7 @@ def test_each_view_is_reachable_and_fits_the_screen(phone: Browser, cluster: Loc
     client.token_create("somebody.with.a.long.name@example.org", [f"writer:/{LONG_NAME}"])
     client.share(f"/{LONG_NAME}", password="open sesame")
     log_in(phone, cluster)
-    views = [("", label) for label in phone.texts("#views a")]
+    views = [("", label) for label in phone.texts("#views a") if label != "Administration"] + [("", "Admin")]
     views += [("admin-", label) for label in phone.texts("#admin-views a")]
     assert {("", "Files"), ("", "Shared"), ("admin-", "Cluster"), ("admin-", "Tokens")} <= set(views)
     phone.emulate(phone=True)
@@ -55,6 +55,19 @@ def test_each_view_is_reachable_and_fits_the_screen(phone: Browser, cluster: Loc
         assert phone.run(OVERFLOWING) == [], view
         assert phone.run(TOO_SMALL_TARGETS) == [], view
         assert axe_violations(phone) == [], view
+
+
+def test_chart_titles_fit_beside_each_other(phone: Browser, cluster: LocalCluster, client: Client) -> None:
+    log_in(phone, cluster, "cluster")
+    phone.emulate(phone=True)
+
+    def all_charts_have_a_maximum() -> bool:
+        client.write("/charted", b"x")
+        client.read("/charted")
+        return all("max" in title for title in phone.texts("figcaption"))
+
+    phone.wait("requests in all charts", all_charts_have_a_maximum)
+    assert phone.run(OVERFLOWING) == []
 
 
 def test_dialogs_and_the_details_panel_fit_the_screen(phone: Browser, cluster: LocalCluster, client: Client) -> None:

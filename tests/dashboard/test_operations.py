@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import socket
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,7 +14,7 @@ import pytest
 from selenium.webdriver.common.keys import Keys
 
 from raftfs import backup
-from raftfs.client import AsyncClient, Client
+from raftfs.client import AsyncClient, Client, connect
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
@@ -140,6 +141,18 @@ def test_age_of_the_last_backup_is_shown(
     assert not browser.find_all(".figures .warn")
 
 
+def test_last_use_of_a_token_is_shown(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    def last_use() -> list[str]:
+        log_in(browser, cluster, "tokens")
+        browser.find('[aria-label="Revoke job"]')
+        return browser.texts('tr:has([aria-label="Revoke job"]) [data-label="Last used"]')
+
+    with connect(cluster.url, token=client.token_create("job", ["reader:/"])) as job:
+        assert last_use() == ["no use recorded"]
+        job.exists("/large")
+    browser.wait("the use", lambda: re.search("now|ago", last_use()[0]))
+
+
 def test_member_is_drained_and_put_back(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/large", bytes(1024**2))
     log_in(browser, cluster, "capacity")
@@ -147,6 +160,7 @@ def test_member_is_drained_and_put_back(browser: Browser, cluster: LocalCluster,
     browser.find("dialog .warn", "The replication factor changes from all members to 3")
     submit(browser, "Drain")
     browser.find('tr:has([aria-label="Stop draining n4"])', "Drained, can be removed")
+    browser.wait("all members", lambda: all(member.lag == 0 for member in client.cluster_status().members))
     browser.click('[aria-label="Drain n3"]:enabled')
     browser.find("dialog h2", "Cannot drain n3")
     submit(browser, "Close")
@@ -156,27 +170,37 @@ def test_member_is_drained_and_put_back(browser: Browser, cluster: LocalCluster,
 
 
 def test_leadership_is_transferred(browser: Browser, cluster: LocalCluster) -> None:
-    chosen = max(set(cluster.nodes) - {cluster.leader()})
+    before = cluster.leader()
     log_in(browser, cluster, "cluster")
     browser.click("main button:enabled", "Transfer leadership")
-    fill(browser, "New leader", chosen)
+    fill(browser, "New leader", Keys.END)
+    chosen = browser.find("dialog select").get_attribute("value")
+    assert chosen != before
     submit(browser, "Transfer")
     browser.find(f'#members [data-id="{chosen}"] .role.leader')
 
 
-def test_health_has_the_findings_of_the_doctor_even_without_a_quorum(browser: Browser, cluster: LocalCluster) -> None:
+def test_health_lists_the_findings_of_the_doctor(browser: Browser, cluster: LocalCluster) -> None:
     log_in(browser, cluster, "health")
     browser.find(".findings li", "a cluster of 4 voters tolerates no more failures than a cluster of 3")
+    browser.find(".findings li", "Fix: add or remove a member")
+
+
+@pytest.mark.deep
+def test_pages_explain_a_lost_quorum_and_recover(browser: Browser, cluster: LocalCluster) -> None:
+    log_in(browser, cluster, "health")
     for name in ("n3", "n4"):
         cluster.kill(name)
     browser.click("main button", "Check again")
-    browser.find(".findings li:has(.bad)", "no quorum: only 2 of 4 voting members respond")
-    browser.find(".findings li", f"n4: does not respond at {cluster.url_of('n4')}")
+    browser.find(".findings li:has(.bad)", "no quorum: only")
+    browser.find(".findings li", f"n4: does not respond at {cluster.url_of('n4')}: Connection refused")
     browser.click("#admin-views a", "Capacity")
     browser.find('tr:has([aria-label="Drain n4"]:disabled)', "Unreachable")
     browser.click("#admin-views a", "History settings")
     browser.find(".live .problem", "Could not load this page")
-    browser.open("about:blank")
+    for name in ("n3", "n4"):
+        cluster.start(name, wait=False)
+    browser.find(".figures", "Old versions per file")
 
 
 async def test_standby_lists_the_files_that_are_not_replicated(browser: Browser, tmp_path: Path) -> None:

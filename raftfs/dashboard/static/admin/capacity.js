@@ -10,6 +10,7 @@ import {fetchNow, figures, LivePage, note, panel, table} from "./live_page.js";
 
 const PLACEMENT_URL = "v1/cluster/placement";
 const SLOTS = 256;
+const RETRY_MS = 3000; // for a member that is slow to respond; one that is down is reported soon
 
 const bytesOrUnknown = value => value === null || value === undefined ? "unknown" : formatBytes(value);
 
@@ -45,12 +46,12 @@ async function askToChange(action, {id, leaving}) {
   const field = leaving ? "with_members" : "without";
   let report;
   try {
-    report = await getJson(`${PLACEMENT_URL}?${field}=${encodeURIComponent(id)}`, {retryMs: 0});
+    report = await getJson(`${PLACEMENT_URL}?${field}=${encodeURIComponent(id)}`, {retryMs: RETRY_MS});
   } catch (error) {
     return showForm(`Cannot ${action.toLowerCase()} ${id}`, "Close", null, make("p", {class: "problem"}, error.message));
   }
   showForm(`${action} ${id}?`, action, async () => {
-    await request("POST", PLACEMENT_URL, {json: {[field]: [id], number: report.number}, retryMs: 0});
+    await request("POST", PLACEMENT_URL, {json: {[field]: [id], number: report.number}, retryMs: RETRY_MS});
     notify(`${leaving ? "Stopped" : "Started"} draining ${id}`);
     capacityPage.reload();
   }, make("p", {}, leaving ? `${id} will store large files again.`

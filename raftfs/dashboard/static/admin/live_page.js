@@ -12,7 +12,8 @@ export const fetchNow = (target, timeoutS = TIMEOUT_S) => getJson(target, {retry
 function describeError(error) {
   if (error.code === "no_such_route") return "This page is not available until all nodes run the current release.";
   if (error.code === "upgrade_unfinished") return "This page is not available until the upgrade of the cluster has finished.";
-  return `Could not load this page: ${error.message}`;
+  const reason = [503, 504].includes(error.status) ? "the cluster has no leader, or is too slow to respond" : error.message;
+  return `Could not load this page: ${reason}. Retrying…`;
 }
 
 export const panel = (title, button, ...content) => make("section", {class: "panel", "aria-label": title},

@@ -16,7 +16,7 @@ let lastPollMs = -Infinity;
 function standbyHealth({lag, age_s: age}) {
   if (lag.is_diverged) return ["bad", "stopped: the source has lost changes that were already replicated"];
   if (age > REPORT_TIMEOUT_S) return ["bad", `no replicator has reported for ${formatSeconds(age)}`];
-  if (lag.failed_files) return ["bad", `${formatCount(lag.failed_files)} ${lag.failed_files === 1 ? "file is" : "files are"} not replicated: see the standby's dashboard or raftfs follow --status`];
+  if (lag.failed_files) return ["bad", `${formatCount(lag.failed_files)} ${lag.failed_files === 1 ? "file is" : "files are"} not replicated: see raftfs follow --status`];
   if (!lag.revisions) return ["good", "up to date"];
   const backlog = `${formatCount(lag.revisions)} ${lag.revisions === 1 ? "revision" : "revisions"}, ${formatBytes(lag.bytes)}`;
   return [lag.seconds > LAG_WARNING_S ? "warn" : "good", `${formatSeconds(lag.seconds)} behind: ${backlog}`];

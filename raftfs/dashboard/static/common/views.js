@@ -65,7 +65,7 @@ function showCurrentView() {
   markCurrent(sectionLink, isInSection);
   byId("admin-section").hidden = !isInSection;
   byId("admin-view-name").textContent = link.textContent;
-  byId("view-name").textContent = (isInSection ? sectionLink : link).textContent;
+  byId("view-name").textContent = isInSection ? "Admin" : link.textContent; // the full word is too wide for a phone
   open(rest);
 }
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Sequence
 from dataclasses import asdict
 from functools import partial
+from typing import Final
 
 from pydantic import ValidationError
 
@@ -18,6 +20,7 @@ from raftfs.models.lifecycle import Lifecycle
 from raftfs.models.monitoring import HealthReport
 from raftfs.models.sign_in import Binding
 from raftfs.models.validation import Model
+from raftfs.net.tls import explain
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS
 from raftfs.paths import ROOT
 from raftfs.server.api.access.bindings import binding_json
@@ -28,6 +31,9 @@ from raftfs.server.frontend.upstream import forward_headers, read_small_body
 from raftfs.server.service import ReadOptions
 from raftfs.server.service.authorization import require_role
 from raftfs.server.service.service import Service
+from raftfs.server.state import Reader
+
+_READ_OPTIONS: Final = ReadOptions(timeout_s=limits.DOCTOR_ASK_S_MAX)
 
 
 class DoctorRoute(RouteGroup):
@@ -46,6 +52,12 @@ class DoctorRoute(RouteGroup):
         queries = _NodeQueries(self.service, self._forwarder, request)
         found = await diagnose_cluster(queries, repeat_s=request.remaining_s() / 2)
         return json_response({"node": self.service.cluster.node_id, "findings": list(map(asdict, found.findings))})
+
+
+def _describe_failure(error: BaseException) -> str:
+    if isinstance(error, OSError) and (error.errno or 0) > 0:  # the errors of DNS have negative numbers
+        return os.strerror(error.errno or 0)
+    return str(error) or f"no response within {limits.DOCTOR_ASK_S_MAX:g} s"
 
 
 class _NodeQueries:
@@ -73,7 +85,7 @@ class _NodeQueries:
                 async with response:
                     body = await read_small_body(response)
         except ATTEMPT_ERRORS as error:
-            raise Unavailable(str(error) or f"no response within {limits.DOCTOR_ASK_S_MAX:g} s") from None
+            raise Unavailable(explain(error) or _describe_failure(error)) from None
         try:
             if response.headers.get(header_names.ERROR) == ProviderUnavailable.code:
                 raise ProviderUnavailable(Problem.model_validate_json(body).detail)
@@ -85,14 +97,14 @@ class _NodeQueries:
         return [Binding(**binding_json(one)) for one in self._service.reader.bindings()]
 
     async def diverged_standbys(self) -> list[tuple[str, str]]:
-        return [(one.source, one.target) for one in self._service.reader.lag_reports() if one.lag.is_diverged]
+        reports, _ = await self._service.files.query(None, _READ_OPTIONS, Reader.lag_reports)
+        return [(one.source, one.target) for one in reports if one.lag.is_diverged]
 
     async def lifecycles(self) -> Sequence[Lifecycle]:
         found, after = list[Lifecycle](), ""
         now_ms = self._service.context.consensus.clocks.time_ms()
-        options = ReadOptions(timeout_s=limits.DOCTOR_ASK_S_MAX)
         while True:
-            page, _ = await self._service.files.query(None, options, partial(read_lifecycle_page, after, now_ms))
+            page, _ = await self._service.files.query(None, _READ_OPTIONS, partial(read_lifecycle_page, after, now_ms))
             found += page.directories
             if page.next is None:
                 return found
