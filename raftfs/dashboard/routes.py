@@ -7,6 +7,7 @@ import hashlib
 from pathlib import Path
 from typing import Final
 
+from raftfs.dashboard.download_cookie import COOKIE_ROUTE, cookie_response
 from raftfs.errors import NoSuchRoute
 from raftfs.http.header_names import DASHBOARD_PREFIX
 from raftfs.http.request import Request
@@ -51,9 +52,11 @@ _ASSETS: Final = _load_assets()
 
 
 def page_response(request: Request) -> Response:
-    """Return the requested static file of the dashboard. Raises NoSuchRoute."""
+    """Return the requested static file of the dashboard, or a download cookie. Raises NoSuchRoute."""
     if not request.target:  # links in the page are relative, so its URL must end with a slash
         return Response(status=308, headers={"Location": "/"})
+    if request.path == COOKIE_ROUTE:
+        return cookie_response(request)
     if request.path not in _ASSETS:
         raise NoSuchRoute(f"the dashboard has no file {request.path!r}")
     body, headers = _ASSETS[request.path]

@@ -30,3 +30,18 @@ async def test_download_cookie_authorizes_only_file_and_archive_reads(tmp_path: 
                 assert (
                     await send(url, method, target, body=b"" if method != "GET" else None, Cookie=root)
                 ).status == 401
+
+
+async def test_download_cookie_is_scoped_to_the_url_and_rejects_injected_attributes(tmp_path: Path) -> None:
+    async with InProcessCluster(tmp_path, nodes=1, auth=AUTH) as cluster:
+
+        async def ask(url: str, token: str = ROOT) -> tuple[int, str | None]:
+            response = await send(cluster.urls[0], "GET", "/ui/download-cookie", token, Raftfs_Download_Url=url)
+            return response.status, response.headers.get("Set-Cookie")
+
+        cookie = f"raftfs_download={ROOT}; Path=%s; Max-Age=60; HttpOnly; SameSite=Strict"
+        assert await ask("http://host/v1/files/f") == (204, cookie % "/v1/files/f")
+        assert await ask("https://host/store/v1/files/f") == (204, cookie % "/store/v1/files/f" + "; Secure")
+        assert await ask("http://host/v1/files/deep/" + "%C3%A4" * 200) == (204, cookie % "/v1/files/deep/")
+        for url, token in (("http://host/f;Domain=org", ROOT), ("/f", ROOT), ("http://host/f", "a;Domain=org")):
+            assert await ask(url, token) == (400, None)

@@ -1,34 +1,24 @@
 // Downloads. The browser streams them to disk and shows their progress.
 //
-// A link cannot send an Authorization header, so a click stores the token in a cookie that is scoped to the file's path
-// and expires after a minute. The server accepts the cookie only for reading that file.
+// A link cannot send an Authorization header, so the server returns the token as a cookie that is scoped to the file's
+// path and expires after a minute (download_cookie.py).
 //
 // Fetching the file in the page would hold it in memory, and service workers require TLS. The cookie is SameSite=Strict
 // and accepted only for GET and HEAD, so another site cannot use it to change anything.
 
-import {encodePath, sleep, ApiError, request, token} from "../api/client.js";
+import {encodePath, ApiError, request, token} from "../api/client.js";
 import {make} from "../common/dom.js";
 import {formatItemCount} from "../common/format.js";
 import {tryOrNotify} from "../common/notifications.js";
 import {isInside, join, baseName, parent} from "../api/paths.js";
 
-const COOKIE_NAME = "raftfs_download";
-const COOKIE_LIFETIME_S = 60;
-const COOKIE_POLLS_MAX = 100;
-const COOKIE_POLL_MS = 50;
 const URL_LENGTH_MAX = 16_000; // the longest URL that servers and proxies accept
 
-/** Let the browser read `target` for a minute. Chromium sets cookies asynchronously, and a download that starts too
- *  early is rejected, so poll until the server receives the cookie. */
+/** Let the browser read `target` for a minute. Throws ApiError. */
 export async function setDownloadCookie(target) {
   if (!token.get()) return;
-  const secure = location.protocol === "https:" ? "; Secure" : "";
-  const path = new URL(target, document.baseURI).pathname;
-  document.cookie = `${COOKIE_NAME}=${token.get()}; Path=${path}; Max-Age=${COOKIE_LIFETIME_S}; SameSite=Strict${secure}`;
-  for (let polls = 0; polls < COOKIE_POLLS_MAX; polls++) {
-    if ((await fetch(target, {method: "HEAD", cache: "no-store"})).status !== 401) return;
-    await sleep(COOKIE_POLL_MS);
-  }
+  const {origin, pathname} = new URL(target, document.baseURI);
+  await request("GET", "ui/download-cookie", {headers: {"Raftfs-Download-Url": origin + pathname}});
 }
 
 /** Download a `link`, which is {href, download}. */
