@@ -189,6 +189,8 @@ def _auth_from_download_cookie(request: Request) -> str | None:
     cookies with every request, so another site could otherwise forge writes (CSRF)."""
     if request.route not in _DOWNLOAD_ROUTES or request.write:
         return None
+    if request.headers.get("Sec-Fetch-Site") == "same-site":  # SameSite admits other ports and sibling host names
+        return None
     for cookie in request.headers.get("Cookie", "").split(";"):
         name, _, token = cookie.strip().partition("=")
         if name == header_names.DOWNLOAD_COOKIE:
