@@ -166,7 +166,8 @@ def lemonldap(
     portal = [
         "plackup", "--env", "deployment", "--listen", f"{HOST}:{port}",
         "--server", "Starman", "--workers", "4", "--disable-keepalive",  # a browser opens several connections
-        "-e", f"enable 'Static', path => qr(^/static/), root => '{_PORTAL}/htdocs'", _PORTAL / "htdocs" / "index.psgi",
+        "-e", f"enable 'Static', path => qr(^/static/), root => '{_PORTAL}/htdocs';"
+        "enable 'Static', path => qr(^/javascript/), root => '/usr/share'", _PORTAL / "htdocs" / "index.psgi",
     ]  # fmt: skip
     with (
         _serving(slapd, ldap_port, directory / "slapd.log", {}),

@@ -7,11 +7,13 @@ import {replicationPage} from "../cluster/replication.js";
 import {byId} from "../common/dom.js";
 import {addAdminView, addView, showAdminSection} from "../common/views.js";
 import {backupsPage} from "./backups.js";
+import {bindingsPage} from "./bindings.js";
 import {capacityPage} from "./capacity.js";
 import {healthPage} from "./health.js";
 import {historySettingsPage} from "./history_settings.js";
 import {lifecycleView, openLifecycle} from "./lifecycle.js";
 import {objectLockPage} from "./object_lock.js";
+import {peoplePage} from "./people.js";
 import {openQuotas, quotasView} from "./quotas.js";
 import {openSnapshots, snapshotsView} from "./snapshots.js";
 import {openTokens, tokensView} from "./tokens.js";
@@ -38,6 +40,10 @@ export function addAdministration() {
     addPage("Data", "history-settings", historySettingsPage);
   }
   addAdminView("Access", "tokens", "Tokens", tokensView, openTokens);
+  if (hasRole("admin", "/")) {
+    addPage("Access", "bindings", bindingsPage);
+    addPage("Access", "people", peoplePage);
+  }
 
   showAdminSection();
 }

@@ -6,6 +6,7 @@ import {make} from "../common/dom.js";
 import {formatCount, formatTime, formatTimeAgo} from "../common/format.js";
 import {emptyState} from "../common/empty_state.js";
 import {showForm} from "../common/form_dialog.js";
+import {formatGrants, grantFields} from "../common/grant_fields.js";
 import {notify} from "../common/notifications.js";
 import {hasAccessControl} from "../api/permissions.js";
 import {canGenerateSecrets, generateS3Key, generateToken} from "../api/secrets.js";
@@ -19,8 +20,6 @@ const noAuthWarning = () => hasAccessControl() ? null : make("p", {class: "probl
   "Access control is disabled on this cluster, so every client has full access. Tokens, keys and certificates have no effect " +
   "until you add an [auth] table to the configuration of every node.");
 const warning = make("div");
-
-const formatGrants = grants => grants.map(grant => `${grant.role}:${grant.prefix}`).join(" ") || "cluster status only";
 
 const formatLastUse = ms => ms ? formatTimeAgo(ms) : "no use recorded";
 
@@ -57,34 +56,22 @@ function showSecret(name, kind, secret) {
       : "Copy the token now. It will not be shown again."), copyField("Secret", secret));
 }
 
-/** Create the fields of one grant: a role, and the path to which it applies. */
-function grantFields(role = "reader", prefix = "/") {
-  const roles = make("select", {"aria-label": "Role"}, ...["reader", "writer", "admin"].map(each => make("option", {selected: each === role}, each)));
-  const path = make("input", {"aria-label": "Path", value: prefix, required: true, pattern: "/.*", title: "An absolute path, starting with /"});
-  return make("div", {class: "fields grant"}, roles, " on ", path,
-    make("button", {type: "button", class: "quiet", onclick: event => event.target.parentElement.remove()}, "Remove"));
-}
-
 function askNewCredential() {
   const kinds = canGenerateSecrets() ? KIND_LABELS : {certificate: KIND_LABELS.certificate};
   const name = make("input", {required: true, autocomplete: "off", pattern: "[A-Za-z0-9._@\\-]{1,63}",
     title: "Up to 63 characters: letters, digits and . _ @ -"});
   const kind = make("select", {}, ...Object.entries(kinds).map(([value, label]) => make("option", {value}, label)));
-  const grants = make("div", {role: "group", "aria-label": "Permissions"}, grantFields());
+  const grants = grantFields();
   const {field, seconds} = expiryField();
   async function create() {
     const {secret, fields} = await {token: generateToken, s3: generateS3Key, certificate: () => ({fields: {certificate: true}})}[kind.value]();
-    const given = Array.from(grants.children, each => ({
-      role: each.querySelector("select").value, prefix: each.querySelector("input").value,
-    }));
-    await postJson("v1/tokens", {name: name.value, grants: given, expires_s: seconds(), ...fields});
+    await postJson("v1/tokens", {name: name.value, grants: grants.read(), expires_s: seconds(), ...fields});
     reload();
     if (secret) showSecret(name.value, kind.value, secret); else notify(`Authorized certificate ${name.value}`);
   }
   showForm("New credential", "Create", create, noAuthWarning(),
     canGenerateSecrets() ? null : make("p", {class: "soft"}, "Creating tokens and S3 keys in the browser requires HTTPS. Use raftfs token create instead."),
-    labelled("Name", name), labelled("Type", kind), grants,
-    make("button", {type: "button", onclick: () => grants.append(grantFields())}, "Add permission"), labelled("Expires after (days)", field));
+    labelled("Name", name), labelled("Type", kind), ...grants.fields, labelled("Expires after (days)", field));
   name.focus();
 }
 

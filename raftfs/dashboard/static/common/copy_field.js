@@ -4,8 +4,8 @@ import {copyText} from "./clipboard.js";
 import {make} from "./dom.js";
 import {tryOrNotify} from "./notifications.js";
 
-export function copyField(label, text) {
-  const field = make("input", {id: "secret", "aria-label": label, readonly: true, value: text, onfocus: () => field.select()});
+export function copyField(label, text, id = "secret") {
+  const field = make("input", {id, "aria-label": label, readonly: true, value: text, onfocus: () => field.select()});
   const copy = make("button", {type: "button", onclick: () => tryOrNotify("Could not copy", async () => {
     await copyText(text);
     copy.textContent = "Copied";

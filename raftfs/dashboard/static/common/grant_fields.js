@@ -1,0 +1,22 @@
+// Shows and edits a list of grants, each of which is a role and the path to which it applies.
+
+import {make} from "./dom.js";
+
+const ROLES = ["reader", "writer", "admin"];
+
+export const formatGrants = grants => grants.map(grant => `${grant.role}:${grant.prefix}`).join(" ") || "cluster status only";
+
+function makeRow({role, prefix}) {
+  const roles = make("select", {"aria-label": "Role"}, ...ROLES.map(each => make("option", {selected: each === role}, each)));
+  const path = make("input", {"aria-label": "Path", value: prefix, required: true, pattern: "/.*", title: "An absolute path, starting with /"});
+  return make("div", {class: "fields grant"}, roles, " on ", path,
+    make("button", {type: "button", class: "quiet", onclick: event => event.target.parentElement.remove()}, "Remove"));
+}
+
+/** Return {fields, read}: the elements for a form, and a function that returns the grants in them. */
+export function grantFields(initial = [{role: "reader", prefix: "/"}]) {
+  const rows = make("div", {role: "group", "aria-label": "Permissions"}, initial.map(makeRow));
+  const add = make("button", {type: "button", onclick: () => rows.append(makeRow({role: "reader", prefix: "/"}))}, "Add permission");
+  const read = () => Array.from(rows.children, row => ({role: row.querySelector("select").value, prefix: row.querySelector("input").value}));
+  return {fields: [rows, add], read};
+}
