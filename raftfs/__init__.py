@@ -92,6 +92,9 @@ if TYPE_CHECKING:
     from raftfs.models.sign_in import ProviderDetails as ProviderDetails
     from raftfs.models.transactions import OperationResult as OperationResult
     from raftfs.models.transactions import TransactionResult as TransactionResult
+    from raftfs.models.undo import ChangeList as ChangeList
+    from raftfs.models.undo import UndoneChange as UndoneChange
+    from raftfs.models.undo import UndoResult as UndoResult
     from raftfs.paths import StorePath as StorePath
     from raftfs.server.node import Node as Node
     from raftfs.testing import LocalCluster as LocalCluster
@@ -119,6 +122,7 @@ _PUBLIC_NAMES_BY_MODULE = {
     "raftfs.models.object_lock": "LockedVersion LockedVersionList ObjectLockConfig",
     "raftfs.models.sign_in": "Binding Credential DeviceAuthorization Provider ProviderDetails",
     "raftfs.models.transactions": "OperationResult TransactionResult",
+    "raftfs.models.undo": "ChangeList UndoneChange UndoResult",
 }
 
 _MODULE_BY_NAME = {name: module for module, names in _PUBLIC_NAMES_BY_MODULE.items() for name in names.split()}

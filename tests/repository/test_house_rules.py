@@ -135,6 +135,10 @@ def limits_name_their_unit(source: SourceFile) -> Iterator[str]:
 STATE_MACHINE = "raftfs/server/state/"
 
 READ_ONLY = {
+    "undo/changes",
+    "undo/decisions",
+    "undo/path_states",
+    "undo/planning",
     "queries/export",
     "queries/glob",
     "queries/key_history",

@@ -61,7 +61,7 @@ class UndoDecider:
 
     def state(self, path: str, at: int) -> PathState:
         raise_if_read_cancelled()
-        self.lookups += 1
+        self.lookups += 1 + path.count("/") // 4
         return state_at(self._db, path, at)
 
     def decide(self, path: str, event: Event, before: PathState) -> UndoStep | None:

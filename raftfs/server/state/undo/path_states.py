@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator
-from typing import NamedTuple
+from collections.abc import Iterator, Mapping
+from typing import Final, NamedTuple
 
 from raftfs import limits, paths
 from raftfs.server.state.storage.locked_versions import find_locked_version_at
 from raftfs.server.state.storage.namespace import PRUNED_INODE, VERSION_COLUMNS, VersionRow, decode_metadata
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
+
+_NAME: Final = "parent = :parent AND name = :name"
 
 
 class PathState(NamedTuple):
@@ -55,11 +57,11 @@ class PathState(NamedTuple):
 def state_at(db: sqlite3.Connection, path: str, at: int) -> PathState:
     inode, named, parent_named, until = ROOT_INODE, 0, 0, INTEGER_MAX
     for name in paths.components(path):
-        key, where = {"parent": inode, "name": name, "at": at}, "parent = :parent AND name = :name"
-        row = _last_row(db, "dirent", "inode, rev_from", where, key)
+        key = {"parent": inode, "name": name, "at": at}
+        row = _last_row(db, "dirent", "inode, rev_from", _NAME, key)
         if row is None or row[-1] <= at:
             since = max(named, 0 if row is None else row[-1])
-            return PathState(None, None, since, min(until, _next_start(db, "dirent", where, key)))
+            return PathState(None, None, since, min(until, _next_start(db, "dirent", _NAME, key)))
         inode, named, parent_named, until = row[0], max(named, row[1]), named, min(until, row[-1])
         if inode == PRUNED_INODE:
             return PathState(inode, find_locked_version_at(db, path, at), named, until, named, parent_named)
@@ -73,21 +75,23 @@ def state_at(db: sqlite3.Connection, path: str, at: int) -> PathState:
     return PathState(inode, locked, max(named, since), min(until, end), named, parent_named)
 
 
-def _last_row(db: sqlite3.Connection, table: str, columns: str, where: str, key: object) -> tuple[int, ...] | None:
+def _last_row(
+    db: sqlite3.Connection, table: str, columns: str, where: str, key: Mapping[str, object]
+) -> tuple[int, ...] | None:
     """Return the last live or past row that started by revision ``:at``, followed by the revision at which it ended."""
     row: tuple[int, ...] | None = db.execute(
         f"SELECT {columns}, {INTEGER_MAX} FROM {table} WHERE {where} AND rev_from <= :at UNION ALL"
         f" SELECT {columns}, rev_to FROM {table}_past WHERE {where} AND rev_from <= :at ORDER BY rev_from DESC LIMIT 1",
-        key,  # type: ignore[arg-type]
+        key,
     ).fetchone()
     return row
 
 
-def _next_start(db: sqlite3.Connection, table: str, where: str, key: object) -> int:
+def _next_start(db: sqlite3.Connection, table: str, where: str, key: Mapping[str, object]) -> int:
     row = db.execute(
         f"SELECT rev_from FROM {table} WHERE {where} AND rev_from > :at UNION ALL"
         f" SELECT rev_from FROM {table}_past WHERE {where} AND rev_from > :at ORDER BY rev_from LIMIT 1",
-        key,  # type: ignore[arg-type]
+        key,
     ).fetchone()
     return INTEGER_MAX if row is None else int(row[0])
 
@@ -97,11 +101,12 @@ def walk_names(
 ) -> Iterator[list[str]]:
     """Yield the path components below ``top`` of each entry at revision ``at``, and [] for ``top`` itself. Continue
     after the entry ``last``, unless that is None."""
-    names = [*(last or ())]
-    inodes = [state_at(db, paths.join(top, "/".join(names[:depth])) if depth else top, at).inode
-              for depth in range(len(names) + 1)]  # fmt: skip
+    names, inodes = [*(last or ())], [state_at(db, top, at).inode]
     if inodes[0] is None:
         return
+    for name in names:
+        row = _last_row(db, "dirent", "inode, rev_from", _NAME, {"parent": inodes[-1], "name": name, "at": at})
+        inodes.append(None if row is None else row[0])
     if last is None and not children_first:
         yield []
     after, is_leaving = "", last is not None and children_first

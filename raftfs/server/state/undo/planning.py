@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import sqlite3
+from bisect import bisect_left
 from collections.abc import Iterator
+from functools import cache
 from typing import Annotated, NamedTuple
 
 import msgspec
@@ -14,7 +16,7 @@ from raftfs.server.state.queries.events import Event
 from raftfs.server.state.queries.listing import parse_cursor
 from raftfs.server.state.undo.changes import Selection, require_events_retained, scan_events
 from raftfs.server.state.undo.decisions import UndoDecider, UndoStep
-from raftfs.server.state.undo.path_states import walk_names
+from raftfs.server.state.undo.path_states import state_at, walk_names
 
 _Number = Annotated[int, msgspec.Meta(ge=0, le=limits.REVISIONS_MAX)]
 
@@ -84,7 +86,7 @@ class _Planner:
                 if len(steps) >= limits.UNDO_PAGE_PATHS_MAX or self._decider.lookups >= limits.UNDO_PAGE_LOOKUPS_MAX:
                     return UndoPage([*steps.values()], cursor)
             cursor, is_finished = following, event.since <= self._selection.since
-            self._decider.lookups += event.revision > event.since + 1 and len(event.changes) + 10  # it was decoded
+            self._decider.lookups += (event.revision - event.since) // 10  # large events take long to decode
             if self._decider.lookups >= limits.UNDO_PAGE_LOOKUPS_MAX:
                 break
         return UndoPage([*steps.values()], None if is_finished else cursor)
@@ -108,23 +110,21 @@ class _Planner:
 
     def _walks(self, event: Event) -> list[_Walk]:
         """Return walks that visit each changed path once. Removals come first, as they free names and quota."""
-        trees, singles, lookups = set[str](), set[str](), self._decider.lookups
+        trees, singles = set[str](), set[str]()
+
+        @cache
+        def existed(path: str) -> bool:
+            return not state_at(self._db, path, event.since).is_absent
+
         for change in event.changes:
             if change.kind in ("modified", "metadata"):
                 singles.add(change.path)
                 continue
             if change.kind == "renamed" and change.source is not None:
                 trees.add(change.source)
-            top = change.path
-            while self._decider.state(parent := paths.split(top)[0], event.since).is_absent:  # created implicitly
-                top = parent
-            trees.add(top)
-        self._decider.lookups = lookups  # every page of this event repeats them, and must still advance
-        tops = sorted(
-            path
-            for path in trees | singles
-            if path == paths.ROOT or trees.isdisjoint(paths.ancestors(path))
-        )  # fmt: skip
+            chain = [change.path, *paths.ancestors(change.path)]  # the event omits the parents that it created
+            trees.add(chain[bisect_left(chain, True, 1, key=existed) - 1])
+        tops = sorted(path for path in trees | singles if trees.isdisjoint(paths.ancestors(path)))
         return [_Walk(top, True, True) for top in tops if top in trees] + [
             _Walk(top, top in trees, False) for top in tops
         ]

@@ -20,6 +20,10 @@ from raftfs.server.state.commands import CommitFile, Envelope, Prune, encode
 from tests.follow.standby_checker import EXPECTED_ERRORS, add_random_operation, read_tree
 from tests.system.security.token_requests import AUTH, ROOT, send
 
+with_seeds = pytest.mark.parametrize(
+    "seeds", [range(3), pytest.param(range(3, 150), marks=pytest.mark.deep)], ids=["few", "many"]
+)
+
 
 class Site(NamedTuple):
     cluster: InProcessCluster
@@ -43,6 +47,15 @@ async def write_all(client: AsyncClient, *paths: str, data: bytes = b"") -> int:
     for path in paths:
         await client.write(path, data or path.encode(), parents=True)
     return await client.revision()
+
+
+async def change_randomly(client: AsyncClient, rng: random.Random, count: int) -> None:
+    for _ in range(count):
+        txn = Transaction()
+        for _ in range(rng.choice([1, 1, 1, 2, 3])):
+            add_random_operation(txn, rng)
+        with suppress(*EXPECTED_ERRORS):
+            await client.commit(txn)
 
 
 def results(done: UndoResult) -> dict[str, str]:
@@ -114,23 +127,15 @@ async def test_later_changes_of_others_are_conflicts_and_are_left(site: Site) ->
     assert files == kept | {"/dir/x": b"/dir/x", "/dir/y": b"/dir/y"}
 
 
-@pytest.mark.parametrize("seeds", [range(4), pytest.param(range(4, 150), marks=pytest.mark.deep)], ids=["few", "many"])
+@with_seeds
 async def test_random_changes_are_undone_despite_an_interruption(site: Site, seeds: range) -> None:
     cluster, admin, thief, other = site
 
-    async def change(client: AsyncClient, count: int) -> None:
-        for _ in range(count):
-            txn = Transaction()
-            for _ in range(rng.choice([1, 1, 1, 2, 3])):
-                add_random_operation(txn, rng)
-            with suppress(*EXPECTED_ERRORS):
-                await client.commit(txn)
-
     for seed in seeds:
         rng = random.Random(seed)
-        await change(other, 6)
+        await change_randomly(other, rng, 6)
         since, good = await admin.revision(), await read_tree(admin)
-        await change(thief, 12)
+        await change_randomly(thief, rng, 12)
         bad, before = await read_tree(admin), await admin.revision()
         await send(cluster.urls[0], "POST", "/v1/undo", ROOT, {"author": "thief", "since": since})
         done = await admin.undo("thief", since=since)
@@ -141,6 +146,30 @@ async def test_random_changes_are_undone_despite_an_interruption(site: Site, see
         assert await read_tree(admin) == bad, seed
         for snapshot in await admin.snapshot_list():
             await admin.snapshot_delete(snapshot.name)
+
+
+@with_seeds
+async def test_random_changes_of_others_in_between_are_kept(site: Site, seeds: range) -> None:
+    _, admin, thief, other = site
+    for seed in seeds:
+        rng, since, theirs = random.Random(seed), await admin.revision(), {}
+        for client in rng.choices([thief, other], k=12):
+            await change_randomly(client, rng, 1)
+        tree = await read_tree(admin)
+        for path in (path for path in tree if tree[path][0] == "file"):
+            last = (await admin.history(path, limit=1)).versions[0]
+            if last.since <= since or (last.moved_by or last.author).name == "other":
+                theirs[path] = tree[path]
+        done = await admin.undo("thief", since=since)
+        assert theirs.items() <= (await read_tree(admin)).items(), seed
+        await admin.undo("thief", since=since)
+        assert await admin.revision() == done.revision, seed
+
+
+async def test_a_very_deep_tree_is_undone(site: Site) -> None:
+    await site.thief.mkdir("/a" * 100, parents=True)
+    await site.admin.undo("thief", since=0)
+    assert not await site.admin.exists("/a")
 
 
 async def test_large_changes_are_listed_and_undone_in_pages(site: Site) -> None:
