@@ -31,6 +31,13 @@ def between(start: str, end: str) -> str:
     return "\n" * PAGE.count("\n", 0, first) + PAGE[first:last]
 
 
+async def attack_without_purging(thief: GatewayClient) -> None:
+    await thief.write("/data/report.txt", b"encrypted")
+    await thief.rename("/data/report.txt", "/data/report.txt.locked")
+    await thief.remove("/data", recursive=True)
+    await thief.write("/data/deep/README", b"pay us", parents=True)
+
+
 async def attack_as_writer(thief: GatewayClient) -> None:
     await thief.write("/data/report.txt", b"encrypted", metadata={"mode": "0o100000"})
     await thief.remove("/data/report.txt")
@@ -78,7 +85,7 @@ def test_files_are_recovered_after_a_writer_and_then_an_admin_token_was_stolen(
     examples: Callable[[], ExampleRunner],
 ) -> None:
     reader = examples()
-    reader.run(between("# Recovering", "## Revoke access"), NAME)
+    reader.run(between("# Recovering", "In the rehearsal"), NAME)
     url, root = ClusterLayout.load(reader.folder / "drill").url, f"@{reader.folder}/drill/token"
 
     async def steal(file: str, grant: str, attack: Callable[[GatewayClient], Awaitable[None]]) -> None:
@@ -101,12 +108,21 @@ def test_files_are_recovered_after_a_writer_and_then_an_admin_token_was_stolen(
         reader.run(between("## Find the last", "Stop the example cluster"), NAME)
         assert asyncio.run(remains()) == (["/data", "/data/report.txt"], {"app"}, [], 1)
 
+    reader.run_command("cp app.token first.token", "", NAME)
+    asyncio.run(steal("first.token", "writer:/data", attack_without_purging))
+    (undo,) = re.findall(r"^\$ (raftfs undo .*) \|\|", PAGE, re.MULTILINE)
+    reader.run_command(undo.replace("--yes", "</dev/null || true"), "...pass --yes to confirm...", NAME)
+    reader.run_command(undo.replace("--yes", "--dry-run"), "...\nwould restore /data/report.txt\n...", NAME)
+    reader.run_command(undo, "undid the changes by app: 1 path restored, 2 removed, 0 moved back\n...", NAME)
+    reader.run_command("raftfs cat /data/report.txt", "total: 42", NAME)
+
+    reader.run(between("In the rehearsal", "## Revoke access"), NAME)
     asyncio.run(steal("app.token", "writer:/data", attack_as_writer))
     reader.run(between("## Revoke access", "### If an admin"), NAME)
     roll_back_and_verify()
 
     asyncio.run(steal("new-app.token", "admin:/", attack_as_admin))
-    reader.run(between("## Revoke access", "## Find the last"), NAME)
+    reader.run(between("## Revoke access", "## Undo the token"), NAME)
     for remedy in re.findall(r"`(raftfs [^`]*(?:--promote|none|--off))` \|$", PAGE, re.MULTILINE):
         reader.run_command(remedy, "...", NAME)
     roll_back_and_verify()
