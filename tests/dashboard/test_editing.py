@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from selenium.webdriver.common.keys import Keys
+from selenium.webdriver.support.select import Select
 
 from raftfs.client import Client
 from raftfs.testing import LocalCluster
@@ -14,10 +15,12 @@ NAME = f"{ROW} .name a"
 FIELD = "#viewer textarea"
 
 
-def open_editor(browser: Browser, name: str) -> None:
+def open_editor(browser: Browser, name: str, *, is_guessed: bool = False) -> None:
     """Open a file from the list in the editor, with the cursor at the start."""
     browser.click(NAME, name)
     browser.click("#viewer button", "Edit")
+    if is_guessed:
+        browser.click("dialog[open] button", "Edit as windows-1252")
     browser.find(FIELD)
 
 
@@ -40,7 +43,7 @@ def test_saving_changes_nothing_but_the_edited_text(browser: Browser, cluster: L
         client.write(f"/edited/{name}", before, content_type="text/x-own", metadata=metadata, parents=True)
     log_in(browser, cluster, "/edited")
     for name, (_, after) in texts.items():
-        open_editor(browser, name)
+        open_editor(browser, name, is_guessed=name == "old.txt")
         browser.press("+", Keys.CONTROL + "s")
         wait_until_saved(client, f"/edited/{name}", after)
         entry = client.stat(f"/edited/{name}")
@@ -140,6 +143,66 @@ def test_unencodable_character_offers_saving_as_utf8(browser: Browser, cluster: 
     assert client.stat("/lacks/a.txt").content_type == "text/plain; charset=utf-8"
 
 
+def choose_encoding(browser: Browser, encoding: str) -> None:
+    Select(browser.find("#viewer select")).select_by_value(encoding)
+
+
+def test_guessed_encoding_is_not_edited_without_asking(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    """The file's content type names the wrong encoding. Saving in the chosen one corrects it."""
+    client.write(
+        "/guess/a.txt", "日本語\r\n".encode("shift_jis"), content_type="text/plain; charset=utf-8", parents=True
+    )
+    log_in(browser, cluster, "/guess/a.txt")
+    browser.find("#viewer option:checked", "windows-1252 (guessed)")
+    browser.click("#viewer button", "Edit")
+    browser.click("dialog[open] button", "Cancel")
+    browser.wait_gone("dialog[open]")
+    choose_encoding(browser, "utf-8")
+    browser.find("#viewer .warn", "not valid UTF-8")
+    browser.click("#viewer button", "Edit")
+    browser.find(".nothing", "Cannot edit this file: it is not valid UTF-8")
+    choose_encoding(browser, "shift_jis")
+    browser.find("#viewer pre", "日本語")
+    browser.click("#viewer button", "Edit")
+    browser.find(FIELD).send_keys("表")
+    assert not browser.find("#viewer select").is_enabled(), "another encoding would discard the edit"
+    browser.press(Keys.CONTROL + "s")
+    wait_until_saved(client, "/guess/a.txt", "表日本語\r\n".encode("shift_jis"))
+    assert client.stat("/guess/a.txt").content_type == "text/plain; charset=shift_jis"
+    browser.find(".notice", "Saved a.txt")
+    browser.find(FIELD).send_keys("é", Keys.CONTROL + "s")
+    browser.click("dialog[open] button", "Save as UTF-8")
+    browser.find("#viewer option:checked", "UTF-8 (detected)")
+    assert client.read("/guess/a.txt") == "表é日本語\r\n".encode()
+
+
+def test_encoding_is_chosen_for_one_file(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    client.write("/chosen/a.txt", "no mark".encode("utf-16-be"), parents=True)
+    client.write("/chosen/b.txt", "märk".encode("utf-16"))
+    client.write("/chosen/c.txt", "café".encode("cp1252"))  # in UTF-8, the last byte would start a character
+    client.write("/chosen/d.txt", b"\x87\x90")  # the second of two codes for one character
+    client.write("/chosen/cc.txt", "é".encode(), content_type="text/plain; charset=latin1")
+    log_in(browser, cluster, "/chosen")
+    browser.click(NAME, "a.txt")
+    browser.find(".nothing", "No preview")
+    choose_encoding(browser, "utf-16be")
+    browser.find("#viewer pre", "no mark")
+    guessed = "windows-1252 (guessed)"
+    for text, encoding in (
+        ("märk", "UTF-16LE with BOM (detected)"),
+        ("café", guessed),
+        ("Ã©", guessed),
+        ("‡", guessed),
+    ):
+        browser.click('#viewer [aria-label="Next file"]')
+        browser.find("#viewer pre", text)
+        browser.find("#viewer option:checked", encoding)
+    choose_encoding(browser, "shift_jis")
+    browser.find("#viewer pre", "≒")
+    browser.click("#viewer button", "Edit")
+    browser.find(".nothing", "would change text that you did not edit")
+
+
 def test_leaving_the_editor_asks_about_unsaved_text(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/left/a.txt", b"text", parents=True)
     client.write("/left/b.txt", b"text", parents=True)
@@ -167,7 +230,7 @@ def test_leaving_the_editor_asks_about_unsaved_text(browser: Browser, cluster: L
 def test_new_text_file_is_created_in_the_editor(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.mkdir("/new", parents=True)
     log_in(browser, cluster, "/new")
-    browser.click('[aria-label="New text file"]')
+    browser.click("#tools button", "New file")
     browser.press(Keys.CONTROL + "a")
     browser.press("plan é.md", Keys.ENTER)
     browser.find(FIELD).send_keys("# Plan", Keys.CONTROL + "s")

@@ -1,11 +1,17 @@
-"""The dashboard's Trash and History views, and undo."""
+"""The dashboard's Trash and History views, previews and diffs of old versions, authors, and undo."""
 
 from __future__ import annotations
 
+import io
+import json
+import random
 import time
 
+from PIL import Image
 from selenium.webdriver.common.keys import Keys
+from selenium.webdriver.support.select import Select
 
+from raftfs import connect
 from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
@@ -13,6 +19,7 @@ from tests.dashboard.helpers import ROW, axe_violations, log_in, run_action, sho
 from tests.support.clusters import wait_until
 
 DELETED = ".deleted li"
+NOTE = "#version .diff-note"
 
 
 def deleted_names(browser: Browser) -> list[str]:
@@ -122,3 +129,132 @@ def test_object_lock_is_shown_and_its_rejections_are_explained(
     browser.find(f"{ROW} .name a", "vault").send_keys(Keys.F2)
     browser.press("other", Keys.ENTER)
     browser.find("body", "/records/vault cannot be moved, because it is or contains a directory with object lock")
+
+
+def preview_version(browser: Browser, name: str, number: int) -> None:
+    """Open the version with this number, counting from the newest."""
+    run_action(browser, name, "History")
+    browser.click(f"#versions li:nth-child({number}) button", "Preview")
+
+
+def diff_rows(browser: Browser) -> list[list[str]]:
+    rows: list[list[str]] = browser.run(
+        "return [...document.querySelectorAll('.diff tr')].map(row => [...row.cells].map(cell => cell.textContent))"
+    )
+    return rows
+
+
+def test_old_version_is_previewed_and_compared(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    middle = "".join(f"line {number}\n" for number in range(2, 12))
+    client.write("/drafts/draft.txt", f"costs 10 €\n{middle}".encode(), parents=True)
+    client.rename("/drafts/draft.txt", "/drafts/plan.txt")
+    client.write("/drafts/plan.txt", f"costs 25 €\n{middle}<b>end\n".encode())
+    client.write("/drafts/plan.txt", f"costs 25 €\n{middle}<b>end".replace("\n", "\r\n").encode("utf-16"))
+    log_in(browser, cluster, "/drafts")
+    preview_version(browser, "plan.txt", 2)
+    browser.find("#version pre", "costs 25 €")
+    browser.click("#version button", "Compare with previous")
+    browser.find(NOTE, "2 lines added, 1 removed")
+    assert diff_rows(browser) == [
+        ["1", "", "\N{MINUS SIGN}", "costs 10 €"],
+        ["", "1", "+", "costs 25 €"],
+        *([str(number), str(number), "", f"line {number}"] for number in (2, 3, 4)),
+        ["4 unchanged lines"],
+        *([str(number), str(number), "", f"line {number}"] for number in (9, 10, 11)),
+        ["", "12", "+", "<b>end"],
+    ]
+    assert browser.texts(".diff mark") == ["10", "25"]
+    assert axe_violations(browser) == []
+    browser.click("#version button", "Compare with current")
+    browser.find(NOTE, "The text is the same")
+    assert browser.texts(NOTE)[2:] == [
+        "The encoding changed from UTF-8 to UTF-16LE with BOM.",
+        "Line endings changed from LF to CRLF.",
+        "The final newline was removed.",
+    ]
+    browser.press(Keys.ESCAPE)
+    browser.wait_gone("#version")
+    browser.click("#versions li:last-child button", "Preview")
+    browser.find("#version pre", "costs 10 €")
+    browser.click("#version button", "Compare with previous")
+    browser.find(NOTE, "no earlier version")
+
+
+def test_deleted_files_are_previewed_and_compared(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    image = io.BytesIO()
+    Image.new("RGB", (7, 5)).save(image, "png")
+    files = {
+        "image.png": (b"\0", image.getvalue(), "Binary files cannot be compared"),
+        "huge.log": (b"x" * (2**20 + 1), b"x", "too large to compare here"),
+        "same.txt": (b"x", b"x", "identical"),
+        "rewritten.txt": (b"a\n" * 2600, b"b\n" * 2600, "too many changes"),
+        "koi8.txt": ("да".encode("koi8-r"), "нет".encode("koi8-r"), "1 line added"),
+    }
+    for name, (old, new, _) in files.items():
+        client.write(f"/gone/{name}", old, parents=True)
+        client.write(f"/gone/{name}", new)
+        client.remove(f"/gone/{name}")
+    log_in(browser, cluster, "deleted/gone")
+    for name, (_, _, message) in files.items():
+        browser.press(Keys.ESCAPE)
+        browser.wait_gone("#version")
+        browser.click(".deleted button", name)
+        if name == "image.png":
+            browser.wait(
+                "the image", lambda: browser.run("return document.querySelector('#version img')?.naturalWidth")
+            )
+        browser.click("#version button", "Compare with previous")
+        browser.find(NOTE, message)
+        if name == "rewritten.txt":
+            assert browser.run("return document.querySelector('.diff').rows.length") == 5000
+    Select(browser.find("#version select")).select_by_value("koi8-r")
+    browser.find(".diff .added", "нет")
+    browser.click("#version button", "Compare with current")
+    browser.find(NOTE, "no current version")
+
+
+def common_subsequence_length(one: str, other: str) -> int:
+    lengths = [0] * (len(other) + 1)
+    for letter in one:
+        last = lengths.copy()
+        for i, candidate in enumerate(other):
+            lengths[i + 1] = last[i] + 1 if letter == candidate else max(last[i + 1], lengths[i])
+    return lengths[-1]
+
+
+def test_diff_is_correct_and_minimal(browser: Browser, cluster: LocalCluster) -> None:
+    generator = random.Random(1)
+    pairs = [["".join(generator.choices("abc", k=generator.randrange(12))) for _ in range(2)] for _ in range(1000)]
+    log_in(browser, cluster)
+    scripts = browser.run(
+        f"return import('./ui/history/line_diff.js').then(({{diffLines}}) => {json.dumps(pairs)}"
+        ".map(([before, after]) => diffLines([...before], [...after]).script))"
+    )
+    for (before, after), script in zip(pairs, scripts, strict=True):
+        kept_before, kept_after = (
+            [line for line, sign in zip(lines, script.replace(absent, ""), strict=True) if sign == " "]
+            for lines, absent in ((before, "+"), (after, "-"))
+        )
+        assert kept_before == kept_after
+        assert len(kept_before) == common_subsequence_length(before, after)
+
+
+def test_authors_are_shown_except_on_share_links(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    client.write("/team/plan.txt", b"first", parents=True)
+    client.write("/team/old.txt", b"old")
+    with connect(cluster.url, token=client.token_create("nightly-job", ["writer:/team"])) as job:
+        job.write("/team/plan.txt", b"second")
+        job.remove("/team/old.txt")
+    log_in(browser, cluster, "/team")
+    show_details(browser, "plan.txt")
+    browser.find("#panel .facts", "Last changed by\nnightly-job")
+    assert browser.texts("#panel .versions .author") == ["nightly-job", "root token", "nightly-job"]
+    browser.open(f"{cluster.url}/#deleted/team")
+    browser.find(".deleted li", "by nightly-job")
+    browser.open(f"{cluster.url}/#cluster")
+    browser.find("#events li", "/team/old.txt by nightly-job")
+    browser.open(client.share("/team"))
+    assert "nightly-job" not in browser.chrome.page_source
+    browser.click("li a", "plan.txt")
+    browser.find("h1", "plan.txt")
+    assert "nightly-job" not in browser.chrome.page_source

@@ -6,15 +6,11 @@ import {formatTime} from "../common/format.js";
 import {emptyState} from "../common/empty_state.js";
 import {showForm} from "../common/form_dialog.js";
 import {notify} from "../common/notifications.js";
+import {describeAudience} from "../files/share_marks.js";
 import {fillTable, loadTable, tableView} from "../common/tables.js";
 import {pathUrl} from "../common/views.js";
 
 const body = make("tbody");
-
-function describeAudience({type, password, listing, policy}) {
-  if (type === "link") return `anyone with the link${password ? " and the password" : ""}`;
-  return `anyone${policy ? ", as the bucket policy allows" : ""}${listing === false ? ", without listing" : ""}`;
-}
 
 function makeRow(share) {
   const {path, maker, created_ms, expires_ms} = share;

@@ -25,3 +25,6 @@ export const hasRoleAnywhere = role => grants.some(grant => includesRole(grant, 
 
 /** Return the root if the caller can read it, or else the first path that they have access to. */
 export const homeDirectory = () => hasRole("reader", "/") ? "/" : grants[0]?.prefix ?? "/";
+
+/** Return `path` if the caller can write there, or else the first path where they can. */
+export const writableDirectory = path => hasRole("writer", path) ? path : grants.find(grant => includesRole(grant, "writer")).prefix;

@@ -1,5 +1,6 @@
 // The list of recent changes in the cluster view.
 
+import {byAuthor} from "../common/authors.js";
 import {byId, make, nameElement} from "../common/dom.js";
 import {isLive, onEvent} from "../api/events.js";
 import {formatBytes, formatFullTime, formatTimeAgo} from "../common/format.js";
@@ -12,13 +13,14 @@ const PAINT_DELAY_MS = 250;
 let changes = []; // newest first
 let paintTimer = 0;
 
-function makeRow({change, path, from, type, size, time_ms}) {
+function makeRow({change, path, from, type, size, time_ms, author}) {
   const what = change === "removed" ? nameElement(path) : make("a", {href: pathUrl(path)}, nameElement(path));
   return make("li", {},
     make("time", {class: "soft", datetime: new Date(time_ms).toISOString(), title: formatFullTime(time_ms)}, formatTimeAgo(time_ms)),
     make("span", {class: `change ${change}`}, change),
     make("div", {}, what, from ? make("span", {class: "soft"}, " from ", nameElement(from)) : null,
-      type === "file" && change !== "removed" ? make("span", {class: "soft"}, ` ${formatBytes(size)}`) : null),
+      type === "file" && change !== "removed" ? make("span", {class: "soft"}, ` ${formatBytes(size)}`) : null,
+      make("span", {class: "soft"}, byAuthor(author))),
     change === "removed" ? make("button", {"aria-label": `Restore ${path}`, onclick: () => restore({path, type})}, "Restore") : null);
 }
 

@@ -1,10 +1,12 @@
 // The details panel for the selected entry, or else for the open directory. Other modules add its sections.
 
 import {actionsFor} from "./actions.js";
+import {encodePath, request} from "../api/client.js";
+import {authorElement} from "../common/authors.js";
 import {addOverlay, removeOverlay} from "../common/dialogs.js";
 import {byId, icon, make, nameElement} from "../common/dom.js";
 import {formatBytes, formatFullTime} from "../common/format.js";
-import {fileKind} from "./file_kinds.js";
+import {fileIcon} from "./file_kinds.js";
 
 const TIME_DIFFERENCE_MIN_MS = 1000; // the upload time is shown only if it differs this much from the modification time
 
@@ -28,11 +30,19 @@ export function closePanel() {
 
 const definition = (name, value) => make("div", {}, make("dt", {}, name), make("dd", {}, value));
 
-const propertyList = ({path, type, size, modified_ms, preserved_ms}) => make("dl", {class: "facts"},
+/** Return who last changed a file, or null. A directory's author says nothing about changes to its files. */
+async function fetchAuthor({path, type}) {
+  if (type !== "file") return null;
+  const header = (await request("HEAD", `v1/files${encodePath(path)}`, {headers: {"Raftfs-Authors": "true"}})).headers.get("Raftfs-Author");
+  return header && JSON.parse(decodeURIComponent(header));
+}
+
+const propertyList = ({path, type, size, modified_ms, preserved_ms}, author) => make("dl", {class: "facts"},
   definition("Path", nameElement(path)),
   type === "file" ? definition("Size", `${formatBytes(size)} (${size.toLocaleString()} bytes)`) : null,
   modified_ms ? definition("Modified", formatFullTime(preserved_ms ?? modified_ms)) : null,
-  Math.abs((preserved_ms ?? modified_ms) - modified_ms) >= TIME_DIFFERENCE_MIN_MS ? definition("Uploaded", formatFullTime(modified_ms)) : null);
+  Math.abs((preserved_ms ?? modified_ms) - modified_ms) >= TIME_DIFFERENCE_MIN_MS ? definition("Uploaded", formatFullTime(modified_ms)) : null,
+  author ? definition("Last changed by", authorElement(author)) : null);
 
 /** Repeat the actions in the panel, for narrow screens on which it covers the list. */
 const actionButtons = entry => make("div", {class: "buttons panel-actions"}, ...actionsFor([entry]).map(action =>
@@ -43,10 +53,10 @@ export async function showPanel(entry) {
   const current = ++generation;
   if (panel.hidden && hidesList.matches) addOverlay(closePanel);
   panel.hidden = false;
-  byId("panel-title").replaceChildren(icon(fileKind(entry)), entry.name ? nameElement(entry.name) : "Files");
-  const shown = await Promise.all(sections.map(async show => {
+  byId("panel-title").replaceChildren(fileIcon(entry), entry.name ? nameElement(entry.name) : "Files");
+  const [author, ...shown] = await Promise.all([fetchAuthor(entry).catch(() => null), ...sections.map(async show => {
     try { return await show(entry); } catch (error) { return make("p", {class: "problem"}, error.message); }
-  }));
+  })]);
   if (current === generation) byId("panel-parts").replaceChildren(
-    propertyList(entry), ...(entry.revision === undefined ? [] : [actionButtons(entry)]), ...shown.filter(Boolean));
+    propertyList(entry, author), ...(entry.revision === undefined ? [] : [actionButtons(entry)]), ...shown.filter(Boolean));
 }

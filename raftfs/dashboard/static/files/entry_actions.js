@@ -1,8 +1,9 @@
 // The standard actions on files and directories.
 
 import {addAction} from "./actions.js";
-import {moveInto, deleteEntries, rename} from "./operations.js";
+import {moveInto, deleteEntries, describeEntries, rename} from "./operations.js";
 import {copyText} from "../common/clipboard.js";
+import {copyInto} from "./copy.js";
 import {download} from "./download.js";
 import {currentDirectoryEntry, isWholeDirectory} from "./file_browser.js";
 import {showHistoryDialog} from "../history/versions.js";
@@ -10,7 +11,7 @@ import {askName} from "../common/form_dialog.js";
 import {tryOrNotify, notify} from "../common/notifications.js";
 import {parent} from "../api/paths.js";
 import {askDirectory} from "../common/directory_picker.js";
-import {hasRole} from "../api/permissions.js";
+import {hasRole, hasRoleAnywhere, writableDirectory} from "../api/permissions.js";
 import {pathUrl} from "../common/views.js";
 
 const always = () => true;
@@ -34,8 +35,12 @@ export function addEntryActions() {
   });
   addAction({
     label: "Move", icon: "move", applies: areWritable,
-    run: entries => askDirectory(`Move ${isSingle(entries) ? entries[0].name : `${entries.length} items`} to`, "Move",
-      parent(entries[0].path), directory => moveInto(entries, directory)),
+    run: entries => askDirectory(`Move ${describeEntries(entries)} to`, "Move", parent(entries[0].path), directory => moveInto(entries, directory)),
+  });
+  addAction({
+    label: "Copy", icon: "copy", applies: () => hasRoleAnywhere("writer"),
+    run: entries => askDirectory(`Copy ${describeEntries(entries)} to`, "Copy", writableDirectory(parent(entries[0].path)),
+      directory => copyInto(entries, directory)),
   });
   addAction({label: "History", icon: "history", inRow: true, applies: isSingle, run: ([{path}]) => showHistoryDialog(path)});
   addAction({label: "Delete", icon: "delete", inRow: true, key: "Delete", applies: areWritable, run: deleteEntries});

@@ -20,16 +20,18 @@ import {hasRole} from "../api/permissions.js";
 import {VirtualList} from "./virtual_list.js";
 import {searchGlob} from "./search.js";
 import {Selection} from "./selection.js";
+import {refreshShareMarks} from "./share_marks.js";
 import {thumbnailElement} from "./thumbnails.js";
 import {isGridView, addViewToggle, chooseDefaultView} from "./grid_view.js";
 import {updateViewer, startViewer, openViewer} from "../viewer/viewer.js";
-import {startListNavigation} from "./list_navigation.js";
+import {startContextMenu, startListNavigation} from "./list_navigation.js";
 
 const SEARCH_PAGES = 10; // the server scans at most 100,000 entries per page
 const SEARCH_DEBOUNCE_MS = 250;
 const PAINT_DELAY_MS = 50;
 const RELOAD_DELAY_MS = 1000;
 const TIMES_REFRESH_MS = 20_000;
+const SHARES_REFRESH_MS = 60_000;
 const LOAD_AHEAD_PX = 2000; // load more entries within this distance of the end of the list
 
 const body = byId("rows");
@@ -61,12 +63,12 @@ function showSelection() {
   const selected = selection.of(allEntries()), bar = byId("selection");
   rows.paint();
   bar.hidden = !selected.length;
-  byId("selected").replaceChildren(formatCount(selected.length), make("span", {class: "label"}, " selected"));
+  byId("selected").textContent = `${formatCount(selected.length)} selected`;
   byId("select-all").checked = selected.length > 0 && selected.length === allEntries().length;
   byId("select-all").indeterminate = selected.length > 0 && selected.length < allEntries().length;
   byId("selection-actions").replaceChildren(...actionsFor(selected).map(action =>
-    make("button", {class: "quiet", "aria-label": action.label, title: action.label, onclick: () => action.run(selection.of(allEntries()))},
-      icon(action.icon), make("span", {class: "label"}, action.label))));
+    make("button", {class: "quiet", "aria-label": action.label, onclick: () => action.run(selection.of(allEntries()))},
+      icon(action.icon), action.label)));
   showDetails(selected);
 }
 
@@ -235,6 +237,7 @@ export async function openPath(path) {
   if (known?.type === "file") { showFile(known); return; }
   if (path === currentPath && listing && wasUnderViewer) return;
   closePanel();
+  refreshShareMarks();
   if (path === currentPath && listing && !glob) selection.set([]); else await openDirectory(path);
 }
 
@@ -290,9 +293,10 @@ export function startFileBrowser() {
     files: () => allEntries().filter(({type}) => type === "file"), directory: currentDirectory, details: openPanel,
     closed(entry) { lastViewed = entry; focusLastViewed(); },
   });
-  startListNavigation(body, {rows, selection, entries: allEntries});
-  const withSelection = entry => selection.has(entry.path) ? selection.of(allEntries()) : [entry];
-  startDragAndDrop(body, byId("crumbs"), element => withSelection(rows.entryOf(element)), element => rows.entryOf(element));
+  const targetsOf = entry => selection.has(entry.path) ? selection.of(allEntries()) : [entry];
+  startListNavigation(body, {rows, selection, entries: allEntries, targetsOf});
+  startContextMenu(body, {rows, selection, targetsOf, showDetails: openPanel});
+  startDragAndDrop(body, byId("crumbs"), element => targetsOf(rows.entryOf(element)), element => rows.entryOf(element));
   session.addEventListener("login", reload);
   onEvent(event => {
     for (const list of [listing, nextListing]) list?.apply(event);
@@ -302,4 +306,5 @@ export function startFileBrowser() {
   });
   onStatus(status => { if (listing?.warning ? status.quorum : !isLive() && status.revision > listing?.revision) reload(); });
   setInterval(() => updateRelativeTimes(body), TIMES_REFRESH_MS);
+  setInterval(() => { if (!document.hidden && body.checkVisibility()) refreshShareMarks(); }, SHARES_REFRESH_MS);
 }

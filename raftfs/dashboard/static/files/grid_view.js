@@ -14,10 +14,8 @@ export const isGridView = () => grid.classList.contains("tiles");
 
 function setGridView(tiled) {
   grid.classList.toggle("tiles", tiled);
-  const label = tiled ? "List view" : "Grid view";
-  button.replaceChildren(icon(tiled ? "list" : "grid"));
-  button.setAttribute("aria-label", label);
-  button.title = label;
+  button.replaceChildren(icon(tiled ? "list" : "grid"), tiled ? "List" : "Grid");
+  button.setAttribute("aria-label", tiled ? "List view" : "Grid view");
 }
 
 /** Choose the view that suits these entries, unless the user has chosen one. */

@@ -1,17 +1,36 @@
-// Keyboard and pointer handling for the file list: navigation, selection and type-ahead search.
+// Keyboard and pointer handling for the file list: navigation, selection, type-ahead search and the context menu.
 
 import {actionsFor} from "./actions.js";
+import {showContextMenu} from "./context_menu.js";
 
 const TYPE_AHEAD_MS = 1000; // letters typed within this interval form one prefix
 
 let typedPrefix = "";
 let typeAheadTimer = 0;
 
-/** `entries()` returns the whole list. */
-export function startListNavigation(body, {rows, selection, entries}) {
-  /** Return the entries that an action in this row applies to: the whole selection if the row is selected. */
-  const targetsOf = entry => selection.has(entry.path) ? selection.of(entries()) : [entry];
+/** Open the context menu on a right click, a long press, the Menu key, Shift+F10 or a row's button. `targetsOf` is as
+ *  for `startListNavigation`, and `showDetails(entry)` opens the details panel. */
+export function startContextMenu(body, {rows, selection, targetsOf, showDetails}) {
+  const open = {label: "Open", icon: "open", run: ([{path}]) => { if (rows.focusPath(path)) document.activeElement.click(); }};
+  const details = {label: "Details", icon: "details", run: ([entry]) => showDetails(entry)};
 
+  function show(event, point) {
+    const entry = rows.entryOf(event.target);
+    if (!entry) return;
+    event.preventDefault();
+    if (selection.size && !selection.has(entry.path)) selection.set([]);
+    const targets = targetsOf(entry), actions = targets.length === 1 ? [open, ...actionsFor(targets), details] : actionsFor(targets);
+    showContextMenu(actions, targets, {opener: event.target.closest("a, button, [role=row]"), point, closed: () => rows.focusPath(entry.path)});
+  }
+  body.addEventListener("contextmenu", event => { // with Shift, the browser shows its own menu
+    if (!event.shiftKey) show(event, {x: event.clientX, y: event.clientY});
+  });
+  body.addEventListener("keydown", event => { if (event.key === "ContextMenu" || (event.key === "F10" && event.shiftKey)) show(event); });
+  body.addEventListener("click", event => { if (event.target.closest(".more")) show(event); });
+}
+
+/** `entries()` returns the whole list, and `targetsOf(entry)` the entries that an action in that row applies to. */
+export function startListNavigation(body, {rows, selection, entries, targetsOf}) {
   function go(index, event) {
     if (event.shiftKey && !selection.size) selection.set([rows.current]);
     rows.focus(index);
@@ -38,7 +57,7 @@ export function startListNavigation(body, {rows, selection, entries}) {
   /** Move left or right through the controls of a row, or from tile to tile. */
   function across(event, step) {
     if (rows.columns) { go(rows.index + step, event); return; }
-    const inRow = [...event.target.closest("[role=row]").querySelectorAll("input, a, button")];
+    const inRow = [...event.target.closest("[role=row]").querySelectorAll("input, a, button")].filter(each => each.checkVisibility());
     inRow[inRow.indexOf(event.target) + step]?.focus();
   }
 

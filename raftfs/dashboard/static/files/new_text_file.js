@@ -27,6 +27,5 @@ const askNewTextFile = () => askName("New text file name", "Create", "notes.txt"
 });
 
 export function addNewTextFileButton() {
-  const label = "New text file";
-  byId("make-directory").after(make("button", {id: "make-text", "aria-label": label, title: label, onclick: askNewTextFile}, icon("text")));
+  byId("make-directory").after(make("button", {id: "make-text", title: "Create a text file", onclick: askNewTextFile}, icon("new-file"), "New file"));
 }

@@ -6,7 +6,7 @@ import {join, baseName, parent} from "../api/paths.js";
 import {restore, undoDeletion} from "../history/restore.js";
 import {outermost, removeOperation, transact} from "../api/transactions.js";
 
-const describeEntries = entries => entries.length === 1 ? entries[0].name : `${entries.length} items`;
+export const describeEntries = entries => entries.length === 1 ? entries[0].name : `${entries.length} items`;
 
 const renameOperations = moves => moves.map(([from, to]) => ({op: "rename", from, to}));
 

@@ -4,9 +4,9 @@
 // the exception: the browser scales them better than the server could.
 
 import {encodePath, request} from "../api/client.js";
-import {byId, icon, make} from "../common/dom.js";
+import {byId, make} from "../common/dom.js";
 import {setDownloadCookie} from "./download.js";
-import {fileKind} from "./file_kinds.js";
+import {fileIcon, fileKind} from "./file_kinds.js";
 
 const CONCURRENCY = 4; // a browser has only six connections per host
 const PRELOAD_MARGIN = "150px";
@@ -95,8 +95,8 @@ function tileImageUrl(entry, kind) {
 
 /** Create a tile's image, which shows the entry's icon until the thumbnail has loaded. */
 export function thumbnailElement(entry) {
-  const kind = fileKind(entry), address = tileImageUrl(entry, kind);
-  const element = make("span", {class: "thumbnail", "data-address": address}, icon(kind));
+  const address = tileImageUrl(entry, fileKind(entry));
+  const element = make("span", {class: "thumbnail", "data-address": address}, fileIcon(entry));
   if (address) observer.observe(element);
   return element;
 }

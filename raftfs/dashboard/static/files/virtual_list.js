@@ -70,6 +70,12 @@ export class VirtualList {
     return true;
   }
 
+  /** Focus the row of a path. If it is no longer listed, focus the current row and return false. */
+  focusPath(path) {
+    const index = this.#entries.findIndex(entry => entry.path === path);
+    return this.focus(index < 0 ? this.#index : index) && index >= 0;
+  }
+
   /** Scroll to a row and give it the tab stop. */
   reveal(index) {
     const height = this.#cssLength("--row"), head = this.#body.offsetTop, top = Math.floor(index / (this.columns || 1)) * height;

@@ -3,16 +3,18 @@
 
 import {encodePath, getJson} from "../api/client.js";
 import {preservedTime} from "../api/file_attributes.js";
+import {byAuthor} from "../common/authors.js";
 import {pathLinks} from "../common/breadcrumbs.js";
-import {icon, make, nameElement} from "../common/dom.js";
+import {make, nameElement} from "../common/dom.js";
 import {downloadLink} from "../files/download.js";
 import {formatBytes, formatTime} from "../common/format.js";
 import {emptyState} from "../common/empty_state.js";
-import {fileKind} from "../files/file_kinds.js";
+import {fileIcon} from "../files/file_kinds.js";
 import {tryOrNotify} from "../common/notifications.js";
 import {join} from "../api/paths.js";
 import {restore} from "./restore.js";
 import {homeDirectory, hasRole} from "../api/permissions.js";
+import {versionNameButton} from "./version_dialog.js";
 
 const PAGE_ENTRIES = 1000;
 const HOUR_MS = 3600_000;
@@ -44,17 +46,18 @@ async function goToTime(ms) {
 
 function makeRow(entry) {
   const {name, type, size, modified_ms} = entry, isFile = type === "file";
-  return make("li", {}, icon(fileKind(entry)),
-    make("div", {}, isFile ? make("b", {}, nameElement(name)) : make("a", {href: pointInTimeUrl(entry.path, revision)}, nameElement(name)),
-      make("span", {class: "soft"}, `${isFile ? `${formatBytes(size)}, ` : ""}modified ${formatTime(preservedTime(entry.metadata) ?? modified_ms)}`)),
-    make("a", {...downloadLink(entry.path, revision, type), class: "button", "aria-label": `Download ${name}`, title: "Download"},
-      icon("download")),
-    hasRole("writer", entry.path)
-      ? make("button", {"aria-label": `Restore ${name}`, onclick: () => restore({...entry, at: revision}, {isVersion: true})}, "Restore") : null);
+  return make("li", {}, fileIcon(entry),
+    make("div", {}, isFile ? versionNameButton({...entry, at: revision}) : make("a", {href: pointInTimeUrl(entry.path, revision)}, nameElement(name)),
+      make("span", {class: "soft"}, `${isFile ? `${formatBytes(size)}, ` : ""}modified ${formatTime(preservedTime(entry.metadata) ?? modified_ms)}`, isFile ? byAuthor(entry.author) : null)),
+    make("span", {class: "buttons"},
+      make("a", {...downloadLink(entry.path, revision, type), class: "button", "aria-label": `Download ${name}`}, "Download"),
+      hasRole("writer", entry.path)
+        ? make("button", {"aria-label": `Restore ${name}`, onclick: () => restore({...entry, at: revision}, {isVersion: true})}, "Restore") : null));
 }
 
 async function loadPage(query) {
-  const current = generation, page = await getJson(`v1/dirs${encodePath(path)}?limit=${PAGE_ENTRIES}&${query}`);
+  const current = generation;
+  const page = await getJson(`v1/dirs${encodePath(path)}?limit=${PAGE_ENTRIES}&${query}`, {headers: {"Raftfs-Authors": "true"}});
   if (current !== generation) return;
   list.append(...page.entries.map(makeRow));
   emptyMessage.hidden = list.children.length > 0 || page.next !== null;

@@ -3,7 +3,7 @@
 import {encodePath, ApiError, getJson, request} from "../api/client.js";
 import {statEntry} from "../files/listing.js";
 import {tryOrNotify, notify, notifyDone} from "../common/notifications.js";
-import {baseName} from "../api/paths.js";
+import {pathWithSuffix} from "../api/paths.js";
 import {resolveRestoreConflict} from "./restore_conflicts.js";
 import {outermost, removeOperation, transact} from "../api/transactions.js";
 
@@ -22,13 +22,6 @@ async function undeleteIfAbsent(params) {
   }
 }
 
-/** Return the path for a restored copy: "/plan (restored).txt", "/plan (restored 2).txt" and so on. */
-function restoredCopyPath(path, type, number) {
-  const dot = path.lastIndexOf("."), hasExtension = type === "file" && dot > path.lastIndexOf("/") + 1;
-  const end = hasExtension ? dot : path.length;
-  return `${path.slice(0, end)} (restored${number > 1 ? ` ${number}` : ""})${path.slice(end)}`;
-}
-
 /** Report restored entries. An undo (`isUndo`) cannot itself be undone, which would only delete them again. */
 function notifyRestored(entries, isUndo) {
   const undo = () => tryOrNotify("Could not undo the restore", () => transact(outermost(entries).map(removeOperation)));
@@ -37,7 +30,7 @@ function notifyRestored(entries, isUndo) {
 
 async function restoreAsCopy(path, type, revision, isUndo) {
   for (let number = 1; ; number++) {
-    const found = await undeleteIfAbsent({from: path, revision, to: restoredCopyPath(path, type, number)});
+    const found = await undeleteIfAbsent({from: path, revision, to: pathWithSuffix(path, type, "restored", number)});
     if (found) return notifyRestored([found], isUndo);
   }
 }

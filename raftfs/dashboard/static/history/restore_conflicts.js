@@ -20,7 +20,7 @@ const contentKey = entry => JSON.stringify([entry.path, entry.type, entry.chunks
 
 /** Return the `paths` of the current entries that did not exist at any of these revisions, or of all entries if there
  *  are too many to compare. `more` is true if the list is truncated. */
-async function findAffected(path, revisions) {
+export async function findAffected(path, revisions) {
   const [now, ...then] = await Promise.all([undefined, ...revisions].map(revision => exportTree(path, revision)));
   const comparable = ![now, ...then].some(page => page.next);
   const earlier = new Set(comparable ? then.flatMap(page => page.entries.map(contentKey)) : []);

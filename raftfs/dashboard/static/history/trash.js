@@ -1,18 +1,20 @@
 // The trash view: entries deleted from a directory or its subdirectories, newest first, to download or restore.
 
 import {encodePath, getJson} from "../api/client.js";
+import {byAuthor} from "../common/authors.js";
 import {pathLinks} from "../common/breadcrumbs.js";
-import {icon, make, nameElement} from "../common/dom.js";
+import {make, nameElement} from "../common/dom.js";
 import {downloadLink} from "../files/download.js";
 import {onEvent, watchBelow} from "../api/events.js";
 import {formatBytes, formatItemCount, formatFullTime, formatTimeAgo} from "../common/format.js";
 import {emptyState} from "../common/empty_state.js";
-import {fileKind} from "../files/file_kinds.js";
+import {fileIcon} from "../files/file_kinds.js";
 import {tryOrNotify} from "../common/notifications.js";
 import {parent} from "../api/paths.js";
 import {pointInTimeUrl} from "./point_in_time.js";
 import {restoreDeleted} from "./restore.js";
 import {homeDirectory, hasRole} from "../api/permissions.js";
+import {versionNameButton} from "./version_dialog.js";
 
 const PAGE_ENTRIES = 100;
 const READ_ENTRIES_MAX = 10_000; // the API's page size limit
@@ -58,14 +60,14 @@ function makeRow(entry) {
   const {name, type, size, ended_ms} = entry, isFile = type === "file", directory = parent(entry.path), isWritable = hasRole("writer", entry.path);
   const box = isWritable ? make("input", {type: "checkbox", "aria-label": `Select ${name}`, onchange: showSelection}) : null;
   const inside = {href: pointInTimeUrl(entry.path, entry.at), title: "Browse this deleted folder"};
-  const label = isFile ? make("b", {}, nameElement(name)) : make("a", inside, nameElement(name));
-  const facts = make("span", {class: "soft"}, isFile ? `${formatBytes(size)}, ` : null,
-    make("time", {datetime: new Date(ended_ms).toISOString(), title: formatFullTime(ended_ms)}, formatTimeAgo(ended_ms)),
+  const label = isFile ? versionNameButton(entry) : make("a", inside, nameElement(name));
+  const facts = make("span", {class: "soft"}, isFile ? `${formatBytes(size)}, ` : null, "deleted ",
+    make("time", {datetime: new Date(ended_ms).toISOString(), title: formatFullTime(ended_ms)}, formatTimeAgo(ended_ms)), byAuthor(entry.ended_by),
     ...(directory === path ? [] : [", from ", nameElement(directory)]));
-  return {entry, box, element: make("li", {}, box, icon(fileKind(entry)), make("div", {}, label, facts),
-    make("a", {...downloadLink(entry.path, entry.at, type), class: "button", "aria-label": `Download ${name}`, title: "Download"},
-      icon("download")),
-    isWritable ? make("button", {"aria-label": `Restore ${name}`, onclick: () => restore([entry])}, "Restore") : null)};
+  return {entry, box, element: make("li", {}, box, fileIcon(entry), make("div", {}, label, facts),
+    make("span", {class: "buttons"},
+      make("a", {...downloadLink(entry.path, entry.at, type), class: "button", "aria-label": `Download ${name}`}, "Download"),
+      isWritable ? make("button", {"aria-label": `Restore ${name}`, onclick: () => restore([entry])}, "Restore") : null))};
 }
 
 /** Show these entries. Rows that remain keep their selection and focus. */

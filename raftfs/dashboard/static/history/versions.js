@@ -1,14 +1,16 @@
-// The version history of a path, with buttons to restore or download each version.
+// The version history of a path, with buttons to preview, download or restore each version.
 
 import {encodePath, getJson} from "../api/client.js";
+import {byAuthor} from "../common/authors.js";
 import {showDialog} from "../common/dialogs.js";
-import {byId, icon, make} from "../common/dom.js";
+import {byId, make} from "../common/dom.js";
 import {downloadLink} from "../files/download.js";
 import {formatBytes, formatTime} from "../common/format.js";
 import {tryOrNotify} from "../common/notifications.js";
 import {baseName} from "../api/paths.js";
 import {restore} from "./restore.js";
 import {hasRole} from "../api/permissions.js";
+import {showVersion} from "./version_dialog.js";
 
 const PAGE_VERSIONS = 20;
 
@@ -23,14 +25,17 @@ function describeLock({mode, retain_until_ms, legal_hold}) {
 }
 
 function versionRow(version, restoreVersion) {
-  const when = formatTime(version.modified_ms), isFile = version.type === "file";
+  const when = formatTime(version.modified_ms), isFile = version.type === "file", label = verb => `${verb} the version from ${when}`;
   return make("li", {},
-    make("div", {}, make("b", {}, when), make("span", {class: "soft"}, `${isFile ? formatBytes(version.size) : "folder"}, ${describeEnd(version)}`),
+    make("div", {}, make("b", {}, when), byAuthor(version.author),
+      make("span", {class: "soft"}, `${isFile ? formatBytes(version.size) : "folder"}, ${describeEnd(version)}`, byAuthor(version.ended_by)),
+      version.moved_by ? make("span", {class: "soft"}, "moved or restored here", byAuthor(version.moved_by)) : null,
       version.object_lock ? make("span", {class: "soft"}, describeLock(version.object_lock)) : null),
-    isFile ? make("a", {...downloadLink(version.path, version.at), class: "button", "aria-label": `Download the version from ${when}`},
-      icon("download")) : null,
-    version.until === null || !hasRole("writer", version.path) ? null
-      : make("button", {"aria-label": `Restore the version from ${when}`, onclick: () => restoreVersion(version)}, "Restore"));
+    make("span", {class: "buttons"},
+      isFile ? make("button", {"aria-label": label("Preview"), onclick: () => showVersion(version)}, "Preview") : null,
+      isFile ? make("a", {...downloadLink(version.path, version.at), class: "button", "aria-label": label("Download")}, "Download") : null,
+      version.until === null || !hasRole("writer", version.path) ? null
+        : make("button", {"aria-label": label("Restore"), onclick: () => restoreVersion(version)}, "Restore")));
 }
 
 /** Create the paginated list of versions, newest first. `restored` is called after a version has been restored. */

@@ -4,7 +4,7 @@
 import {encodePath, request} from "../api/client.js";
 import {make} from "../common/dom.js";
 import {setDownloadCookie} from "../files/download.js";
-import {decode} from "./encodings.js";
+import {decode, describeEncoding} from "./encodings.js";
 import {formatBytes} from "../common/format.js";
 import {renderMarkdown} from "./markdown.js";
 import {renderCsv} from "./csv.js";
@@ -27,17 +27,18 @@ function mediaKind(name, type) {
     ?? Object.keys(MEDIA_EXTENSIONS).find(kind => type === "application/octet-stream" && MEDIA_EXTENSIONS[kind].test(name));
 }
 
-async function renderText(entry, type, maxBytes) {
-  const {path, name, size} = entry;
-  if (!size) return make("p", {class: "soft"}, "This file is empty.");
-  const response = await request("GET", `v1/files${encodePath(path)}`, {headers: {Range: `bytes=0-${maxBytes - 1}`}});
-  const found = decode(new Uint8Array(await response.arrayBuffer()), type);
-  if (!found) return null;
-  const text = found.text.replace(/\r\n?/g, "\n");
+async function renderText(entry, target, type, maxBytes, encoding) {
+  const {name, size} = entry, isPartial = size > maxBytes;
+  if (!size) return {element: make("p", {class: "soft"}, "This file is empty.")};
+  const response = await request("GET", target, {headers: {Range: `bytes=0-${maxBytes - 1}`}});
+  const decoded = decode(new Uint8Array(await response.arrayBuffer()), type, {encoding, isPartial});
+  if (!decoded) return null;
+  const text = decoded.text.replace(/\r\n?/g, "\n");
   const [, , show] = TEXT_RENDERERS.find(([extension, contentType]) => extension.test(name) || contentType.test(type)) ?? [];
-  return make("div", {class: "text"},
+  return {decoded, element: make("div", {class: "text"},
+    decoded.isLossy ? make("p", {class: "warn"}, `This file is not valid ${describeEncoding(decoded)}. Invalid bytes are shown as \ufffd.`) : null,
     show ? show(text, entry) : make("pre", {tabindex: 0, role: "region", "aria-label": `Contents of ${name}`}, text),
-    size > maxBytes ? make("p", {class: "soft"}, `Showing the first ${formatBytes(maxBytes)} of ${formatBytes(size)}`) : null);
+    isPartial ? make("p", {class: "soft"}, `Showing the first ${formatBytes(maxBytes)} of ${formatBytes(size)}`) : null)};
 }
 
 const mediaRenderers = {
@@ -47,17 +48,18 @@ const mediaRenderers = {
   pdf: (src, name) => make("iframe", {src, title: name}),
 };
 
-/** Return the URL from which the browser loads a file. The revision bypasses cached earlier versions. */
-const fileUrl = ({path, revision}) => `v1/files${encodePath(path)}?revision=${revision}`;
+/** Return the URL from which the browser loads a file, or its version `at` a revision. The revision also bypasses
+ *  cached earlier versions. */
+export const fileUrl = ({path, revision, at}) => `v1/files${encodePath(path)}?revision=${at ?? revision}`;
 
-/** Return {kind, element} for a file, or null if it cannot be displayed. `kind` is "image", "audio", "video", "pdf" or
- *  "text". At most `textBytes` of a text file are read. */
-export async function renderContents(entry, textBytes) {
-  const target = `v1/files${encodePath(entry.path)}`, type = (await request("HEAD", target)).headers.get("Content-Type");
-  const kind = mediaKind(entry.name, type);
+/** Return {kind, element, decoded} for a file or a version, or null if it cannot be displayed. `kind` is "image", "audio",
+ *  "video", "pdf" or "text". At most `textBytes` of a text file are read, and `decoded` in `encoding` if one is given. */
+export async function renderContents(entry, textBytes, encoding) {
+  const target = entry.at === undefined ? `v1/files${encodePath(entry.path)}` : fileUrl(entry);
+  const type = (await request("HEAD", target)).headers.get("Content-Type"), kind = mediaKind(entry.name, type);
   if (!kind) {
-    const element = await renderText(entry, type, textBytes);
-    return element && {kind: "text", element};
+    const found = await renderText(entry, target, type, textBytes, encoding);
+    return found && {kind: "text", ...found};
   }
   await setDownloadCookie(target);
   const element = mediaRenderers[kind](fileUrl(entry), entry.name);

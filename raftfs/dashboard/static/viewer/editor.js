@@ -2,20 +2,15 @@
 
 import {askChoice} from "../common/choice_dialog.js";
 import {make} from "../common/dom.js";
+import {describeEncoding} from "./encodings.js";
 import {formatTime} from "../common/format.js";
 import {statEntry} from "../files/listing.js";
 import {notify} from "../common/notifications.js";
-import {baseName} from "../api/paths.js";
+import {baseName, pathWithSuffix} from "../api/paths.js";
 import {restore} from "../history/restore.js";
 import {TextFile} from "./text_file.js";
 
 const CONFLICT_CODES = ["precondition_failed", "already_exists"];
-
-/** Return the path for a conflict copy: "/plan (mine).txt", "/plan (mine 2).txt" and so on. */
-function conflictCopyPath(path, number) {
-  const dot = path.lastIndexOf("."), end = dot > path.lastIndexOf("/") + 1 ? dot : path.length;
-  return `${path.slice(0, end)} (mine${number > 1 ? ` ${number}` : ""})${path.slice(end)}`;
-}
 
 export class Editor {
   #file;
@@ -29,8 +24,18 @@ export class Editor {
     this.#field.value = this.#saved = file.text;
   }
 
-  /** Open a file for editing. `changed` is called when the user types. Throws ApiError. */
-  static open = async (path, changed) => new Editor(await TextFile.read(path), changed);
+  /** Open a file for editing, in the given `encoding` or else the detected one. Return null if the user rejects a guessed
+   *  encoding, in which edits could corrupt the file. `changed` is called when the user types. Throws ApiError. */
+  static async open(path, encoding, changed) {
+    const file = await TextFile.read(path, encoding), name = describeEncoding(file.format);
+    const isAccepted = !file.format.isGuess || await askChoice(`Edit as ${name}?`,
+      `The encoding of ${baseName(path)} is a guess, and editing in the wrong encoding corrupts a file. If its text looks wrong, cancel and choose the encoding below the text.`,
+      [["yes", `Edit as ${name}`], ["", "Cancel"]]);
+    return isAccepted ? new Editor(file, changed) : null;
+  }
+
+  /** The encoding in which the text is saved, as `decode` describes it. */
+  get format() { return this.#file.format; }
 
   get element() { return this.#field; }
 
@@ -103,7 +108,7 @@ export class Editor {
   async #writeConflictCopy(text) {
     for (let number = 1; ; number++) {
       try {
-        return await this.#file.write(text, {path: conflictCopyPath(this.#file.path, number), condition: {"If-None-Match": "*"}});
+        return await this.#file.write(text, {path: pathWithSuffix(this.#file.path, "file", "mine", number), condition: {"If-None-Match": "*"}});
       } catch (error) {
         if (!CONFLICT_CODES.includes(error.code)) throw error;
       }

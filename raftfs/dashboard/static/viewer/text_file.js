@@ -2,14 +2,15 @@
 
 import {encodePath, ApiError, request} from "../api/client.js";
 import {metadataAfterEdit} from "../api/file_attributes.js";
-import {decode, encode} from "./encodings.js";
+import {bytesEqual, decode, describeEncoding, encode} from "./encodings.js";
 
 export const EDIT_BYTES_MAX = 1024 * 1024;
 
 const LINE_ENDINGS = /\r\n|\r|\n/g;
 const DEFAULT_CONTENT_TYPE = "application/octet-stream"; // the server's default for a file without a content type
 
-const bytesEqual = (one, other) => one.length === other.length && one.every((byte, i) => byte === other[i]);
+/** Return a content type whose charset, if it has one, is this encoding. */
+const withCharset = (type, encoding) => type.replace(/charset=[^;]+/i, `charset=${encoding}`);
 
 /** Return the length of the common prefix of two arrays, or of their common suffix if `step` is -1. */
 function commonLength(one, other, step, limit) {
@@ -20,7 +21,7 @@ function commonLength(one, other, step, limit) {
 }
 
 export class TextFile {
-  #raw; // {text, encoding, mark}
+  #raw; // the result of `decode`
   #headers; // the content type and metadata to preserve
 
   constructor(path, revision, raw, headers) {
@@ -30,17 +31,20 @@ export class TextFile {
     this.#headers = headers;
   }
 
-  /** Read a file. Throws ApiError if it cannot be edited as text. */
-  static async read(path) {
+  /** Read a file, in the given `encoding` or else the detected one. Throws ApiError if it cannot be edited as text. */
+  static async read(path, encoding) {
     const response = await request("GET", `v1/files${encodePath(path)}`), {headers} = response;
     if (Number(headers.get("Content-Length")) > EDIT_BYTES_MAX) throw new ApiError("it is too large for the built-in editor");
-    const bytes = new Uint8Array(await response.arrayBuffer()), type = headers.get("Content-Type"), raw = decode(bytes, type);
+    const bytes = new Uint8Array(await response.arrayBuffer()), type = headers.get("Content-Type"), raw = decode(bytes, type, {encoding});
     if (!raw) throw new ApiError("it is not a text file");
-    if (!bytesEqual(encode(raw.text, raw), bytes)) throw new ApiError("it contains text in another encoding, which would be lost on saving");
+    if (raw.isLossy) throw new ApiError(`it is not valid ${describeEncoding(raw)}; choose another encoding`);
+    if (!bytesEqual(encode(raw.text, raw), bytes)) throw new ApiError(`saving it as ${describeEncoding(raw)} would change text that you did not edit`);
     const preserved = metadataAfterEdit(headers);
-    if (type !== DEFAULT_CONTENT_TYPE) preserved.push(["Content-Type", type]);
+    if (type !== DEFAULT_CONTENT_TYPE) preserved.push(["Content-Type", encoding ? withCharset(type, raw.encoding) : type]);
     return new TextFile(path, Number(/\d+/.exec(headers.get("ETag"))), raw, Object.fromEntries(preserved));
   }
+
+  get format() { return this.#raw; }
 
   get text() { return this.#raw.text.replace(LINE_ENDINGS, "\n"); }
 
@@ -56,9 +60,9 @@ export class TextFile {
 
   /** Save as UTF-8 from now on. */
   useUnicode() {
-    this.#raw = {...this.#raw, encoding: "utf-8", mark: []};
+    this.#raw = {...this.#raw, encoding: "utf-8", mark: [], isGuess: false};
     const type = this.#headers["Content-Type"];
-    if (type) this.#headers["Content-Type"] = type.replace(/charset=[^;]+/i, "charset=utf-8");
+    if (type) this.#headers["Content-Type"] = withCharset(type, "utf-8");
   }
 
   /** Write the edited text. `condition` holds precondition headers, and by default requires an unchanged file. Throws

@@ -4,13 +4,15 @@
 import {actionsFor} from "../files/actions.js";
 import {askChoice} from "../common/choice_dialog.js";
 import {renderContents, preloadImage} from "./contents.js";
+import {showContextMenu} from "../files/context_menu.js";
 import {replaceUrl} from "../common/dialogs.js";
 import {icon, make, nameElement, escapeInvisible} from "../common/dom.js";
 import {download} from "../files/download.js";
 import {Editor} from "./editor.js";
+import {EncodingPicker} from "./encoding_picker.js";
 import {onEvent} from "../api/events.js";
 import {formatBytes, formatCount} from "../common/format.js";
-import {fileKind} from "../files/file_kinds.js";
+import {fileIcon, fileKind} from "../files/file_kinds.js";
 import {statEntry} from "../files/listing.js";
 import {baseName, parent} from "../api/paths.js";
 import {hasRole} from "../api/permissions.js";
@@ -31,18 +33,22 @@ let fileList; // the argument of startViewer
 
 const iconButton = (symbol, label, onclick, more = {}) =>
   make("button", {class: "quiet", "aria-label": label, title: label, onclick, ...more}, icon(symbol));
+const actionButton = (symbol, label, onclick) =>
+  make("button", {class: "quiet", "aria-label": label, "data-action": label, onclick}, icon(symbol), label);
 const title = make("h2", {id: "viewer-title"}), position = make("span", {class: "soft position"});
-const editButton = make("button", {onclick: () => startEditing()}, icon("rename"), "Edit");
+const editButton = make("button", {onclick: () => startEditing()}, icon("edit"), "Edit");
 const saveButton = make("button", {class: "main", onclick: () => saveText()}, "Save");
 const doneButton = make("button", {onclick: () => stopEditing()}, "Done");
 const actions = make("div", {class: "viewer-actions"});
 const previousButton = iconButton("previous", "Previous file", () => stepBy(-1), {class: "quiet step previous"});
 const nextButton = iconButton("next", "Next file", () => stepBy(1), {class: "quiet step next"});
 const stage = make("div", {class: "stage", tabindex: 0, role: "region", "aria-label": "Contents"});
+const encodingPicker = new EncodingPicker(() => editor ? startEditing() : loadContents());
+const footer = make("footer", {hidden: true}, encodingPicker.element);
 const viewer = make("section", {id: "viewer", role: "dialog", "aria-modal": "true", "aria-labelledby": "viewer-title", hidden: true},
   make("header", {}, iconButton("close", "Close", () => close()), title, position, make("span", {class: "space"}),
     editButton, saveButton, doneButton, actions),
-  make("div", {class: "viewer-body"}, previousButton, stage, nextButton));
+  make("div", {class: "viewer-body"}, previousButton, stage, nextButton), footer);
 
 function drawHeader() {
   const files = fileList.files();
@@ -61,14 +67,16 @@ function drawActions() {
   const shown = editor ? [] : actionsFor([entry]), labels = shown.map(({label}) => label).join();
   if (labels === actions.dataset.labels) return; // one of the buttons may have the focus
   actions.dataset.labels = labels;
-  actions.replaceChildren(...shown.map(({icon: symbol, label, run}) => iconButton(symbol, label, () => run([entry]), {"data-action": label})),
-    editor ? "" : iconButton("details", "Details", showDetails, {"data-action": "Details"}));
+  const showMenu = ({currentTarget: opener}) => showContextMenu(shown, [entry], {opener, closed: () => opener.focus()});
+  actions.replaceChildren(...shown.map(({icon: symbol, label, run}) => actionButton(symbol, label, () => run([entry]))),
+    ...editor ? [] : [actionButton("details", "Details", showDetails), actionButton("more", "More", showMenu)]);
 }
 
 function drawButtons() {
   editButton.hidden = editor !== null || viewer.dataset.kind !== "text" || entry.size > EDIT_BYTES_MAX || !hasRole("writer", entry.path);
   saveButton.hidden = doneButton.hidden = !editor;
   saveButton.disabled = !editor?.isChanged;
+  encodingPicker.disabled = Boolean(editor?.isChanged); // another encoding would reload the file
 }
 
 /** Replace the displayed contents. `kind` is one that renderContents returns, or "none". */
@@ -82,7 +90,7 @@ function setStage(kind, ...elements) {
 
 /** Create the placeholder for contents that cannot be displayed. */
 const placeholder = text => make("div", {class: "nothing"},
-  icon(fileKind(entry)), make("p", {}, text), make("p", {class: "soft"}, formatBytes(entry.size)),
+  fileIcon(entry), make("p", {}, text), make("p", {class: "soft"}, formatBytes(entry.size)),
   make("button", {class: "main", onclick: () => download([entry])}, icon("download"), "Download"));
 
 /** Show an image once it has loaded. Until then, or if the browser cannot decode it, show its thumbnail. */
@@ -102,9 +110,11 @@ async function showImage(image, current) {
 async function loadContents() {
   const current = ++generation, waiting = setTimeout(() => { if (current === generation) setStage("none"); }, BLANK_DELAY_MS);
   try {
-    const found = await renderContents(entry, TEXT_BYTES_MAX);
+    const found = await renderContents(entry, TEXT_BYTES_MAX, encodingPicker.chosen);
     clearTimeout(waiting);
     if (current !== generation) return;
+    footer.hidden = Boolean(found) && found.kind !== "text"; // UTF-16 without a byte order mark looks like binary data
+    encodingPicker.showDetected(found?.decoded);
     if (found?.kind === "image") await showImage(found.element, current);
     else if (found) setStage(found.kind, found.element);
     else setStage("none", placeholder("No preview is available for this file type."));
@@ -117,6 +127,7 @@ async function loadContents() {
 }
 
 function show(shown) {
+  if (shown.path !== entry?.path) encodingPicker.chosen = "";
   entry = shown;
   editor = null;
   drawHeader();
@@ -145,13 +156,23 @@ function hide() {
   fileList.closed(shown);
 }
 
+/** Save the editor's text, which the user may convert to another encoding on the way. See `Editor.save`. */
+async function save() {
+  const saved = await editor?.save();
+  if (saved && editor) {
+    if (encodingPicker.chosen !== editor.format.encoding) encodingPicker.chosen = "";
+    encodingPicker.showDetected(editor.format);
+  }
+  return saved;
+}
+
 /** Return true if it is safe to leave the editor. Ask the user if there are unsaved changes. */
 async function confirmLeave() {
   await editor?.saving;
   if (!editor?.isChanged) return true;
   const choice = await askChoice("Save changes?", `${entry.name} has unsaved changes.`,
     [["save", "Save"], ["drop", "Discard changes"], ["", "Continue editing"]]);
-  if (choice === "save" ? !await editor.save() : !choice) return false;
+  if (choice === "save" ? !await save() : !choice) return false;
   editor = null;
   return true;
 }
@@ -182,20 +203,26 @@ async function stepBy(by) {
 export async function startEditing() {
   const current = ++generation;
   try {
-    const opened = await Editor.open(entry.path, drawButtons);
+    const opened = await Editor.open(entry.path, encodingPicker.chosen, drawButtons);
     if (current !== generation) return;
+    if (!opened) { await show(entry); return; }
     editor = opened;
+    footer.hidden = false;
+    encodingPicker.showDetected(editor.format);
     setStage("text", editor.element);
     drawHeader();
     editor.element.focus();
     editor.element.setSelectionRange(0, 0);
   } catch (error) {
-    if (current === generation) setStage("none", placeholder(`Cannot edit this file: ${error.message}`));
+    if (current !== generation) return;
+    editor = null;
+    setStage("none", placeholder(`Cannot edit this file: ${error.message}`));
+    drawHeader();
   }
 }
 
 async function saveText() {
-  const saved = await editor?.save();
+  const saved = await save();
   if (saved && saved.path !== entry.path) {
     replaceUrl(pathUrl(saved.path));
     await show(saved);
@@ -213,7 +240,7 @@ async function stopEditing() {
 export function updateViewer() {
   if (!entry) return;
   const files = fileList.files(), now = files.find(each => each.path === entry.path);
-  if (editor?.isChanged || (editor && now?.revision === editor.revision)) return; // saving detects any conflict
+  if (editor?.isChanged || (editor && now?.revision <= editor.revision)) return; // saving detects any conflict
   if (now && now.revision !== entry.revision) { editor ? (entry = now, startEditing()) : show(now); return; }
   if (now || index < 0) drawHeader(); else leaveIfGone();
 }
@@ -239,7 +266,7 @@ function followRename({changes = []}) {
 
 function onKeyDown(event) {
   const {key, target} = event, withControl = event.ctrlKey || event.metaKey;
-  const isTyping = target.matches("textarea, audio, video"), action = actionsFor([entry]).find(each => each.key === key);
+  const isTyping = target.matches("textarea, select, audio, video"), action = actionsFor([entry]).find(each => each.key === key);
   if (withControl && key === "z" && !isTyping) return; // the page's undo shortcut handles it
   event.stopPropagation();
   if (withControl && key === "s" && editor) saveText();

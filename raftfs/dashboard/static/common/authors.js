@@ -1,0 +1,16 @@
+// Shows who made a change. An author's name is untrusted text.
+
+import {make, nameElement} from "./dom.js";
+
+/** Return the same label as the command-line client. */
+export function authorLabel({type, name, provider, subject}) {
+  if (type === "person") return `${name || subject} (${provider})`;
+  return type === "token" ? name : type === "root" ? "root token" : `${type} ${name}`;
+}
+
+/** Create an author's label. Two people can have the same name, so the tooltip gives the person's identity. */
+export const authorElement = author =>
+  make("span", {class: "author", title: author.type === "person" ? `${author.provider}:${author.subject}` : null}, nameElement(authorLabel(author)));
+
+/** Create " by NAME", or return null if the author is not known. */
+export const byAuthor = author => author ? make("span", {}, " by ", authorElement(author)) : null;
