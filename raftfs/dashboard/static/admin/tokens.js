@@ -21,7 +21,7 @@ const noAuthWarning = () => hasAccessControl() ? null : make("p", {class: "probl
   "until you add an [auth] table to the configuration of every node.");
 const warning = make("div");
 
-const formatLastUse = ms => ms ? formatTimeAgo(ms) : "no use recorded";
+const formatLastUse = ms => ms ? formatTimeAgo(ms) : ms === null ? "no use recorded" : "unknown"; // older nodes omit it
 
 function makeRow(credential) {
   const kind = credential.s3 ? "s3" : credential.type;
