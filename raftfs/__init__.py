@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from raftfs.client.http.body import Source as Source
     from raftfs.client.http.encoding import Ack as Ack
     from raftfs.config import NodeConfig as NodeConfig
+    from raftfs.models import Author as Author
     from raftfs.models import Bookmark as Bookmark
     from raftfs.models import CertificateReport as CertificateReport
     from raftfs.models import Change as Change
@@ -113,7 +114,7 @@ _PUBLIC_NAMES_BY_MODULE = {
         Bookmark CertificateReport Change Check ClusterStatus Consistency Damage Entry EntryList EntryType
         ExportEntry ExportPage Forgotten FormatRange Grant LeaderRef LeaseEntry Member MemberPlacement NodeReport
         PlacementPlan PlacementReport Quota Removal ScrubReport Settings ShareEntry SnapshotEntry TokenEntry
-        TrafficReport Version VersionList WatchEvent Whoami ObjectLock ObjectLockRequest RetentionMode
+        Author TrafficReport Version VersionList WatchEvent Whoami ObjectLock ObjectLockRequest RetentionMode
     """,
     "raftfs.paths": "StorePath",
     "raftfs.server.node": "Node",
