@@ -9,6 +9,7 @@ import {addAdminView, addView, showAdminSection} from "../common/views.js";
 import {backupsPage} from "./backups.js";
 import {bindingsPage} from "./bindings.js";
 import {capacityPage} from "./capacity.js";
+import {changesPage} from "./changes.js";
 import {healthPage} from "./health.js";
 import {historySettingsPage} from "./history_settings.js";
 import {lifecycleView, openLifecycle} from "./lifecycle.js";
@@ -38,6 +39,7 @@ export function addAdministration() {
     addPage("Operations", "replication", replicationPage);
     addPage("Operations", "backups", backupsPage);
     addPage("Data", "history-settings", historySettingsPage);
+    addPage("Data", "changes", changesPage);
   }
   addAdminView("Access", "tokens", "Tokens", tokensView, openTokens);
   if (hasRole("admin", "/")) {
