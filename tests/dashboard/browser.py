@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import base64
 import os
+import re
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from selenium.common.exceptions import StaleElementReferenceException
+from selenium.common.exceptions import StaleElementReferenceException, WebDriverException
 from selenium.webdriver import Chrome, ChromeOptions
 from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.common.action_chains import ActionChains
@@ -25,6 +26,12 @@ _FLAGS = (
     "--headless=new", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
     "--disable-component-update", "--disable-sync", "--window-size=1360,900", "--lang=en-GB",
 )  # fmt: skip
+_NAVIGATION_ERROR = re.compile(
+    r"aborted by navigation|does not belong to the document|no node with given id|execution context|cannot find context"
+    r"|navigated or closed",
+    re.IGNORECASE,
+)
+"""How the driver reports that the page was replaced during a command."""
 
 
 @contextmanager
@@ -67,13 +74,17 @@ class Browser:
         return found
 
     def wait(self, what: str, check: Callable[[], Any]) -> Any:
-        """Return the first truthy result of ``check``. Retry if an element or file disappears while it runs."""
+        """Return the first truthy result of ``check``. Retry if an element, the page or a file disappears meanwhile."""
 
         def attempt() -> Any:
             try:
                 return check()
             except (StaleElementReferenceException, FileNotFoundError):
                 return None
+            except WebDriverException as error:
+                if _NAVIGATION_ERROR.search(str(error)):
+                    return None
+                raise
 
         return wait_until(what, attempt)
 

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
 import boto3
 import pytest
+from selenium.common.exceptions import WebDriverException
 from selenium.webdriver.common.keys import Keys
 
 from raftfs import connect
@@ -169,10 +170,10 @@ def test_signing_in_again_keeps_the_text_in_the_editor(browser: Browser, cluster
     browser.click("#providers button", "npm")
     (popup,) = browser.wait("a new window", lambda: set(browser.chrome.window_handles) - {first})
     browser.chrome.switch_to.window(popup)
-    browser.find("button", "Continue")  # the provider still knows the user
+    consent = browser.find("button", "Continue")  # the provider still knows the user
     assert browser.run("return opener") is None
-    # After a click, the driver would wait for a page that closes itself.
-    browser.run("setTimeout(() => document.forms[0].submit(), 0)")
+    with suppress(WebDriverException):  # the window may close itself before the driver returns
+        consent.click()
     browser.chrome.switch_to.window(first)
     browser.wait_gone("#login[open]")
     browser.wait("the window to close", lambda: browser.chrome.window_handles == [first])
@@ -188,8 +189,8 @@ def test_pasted_token_lasts_across_tabs_until_sign_out_or_restart(browser: Brows
         browser.find(ROW, "plans")
         browser.click("#logout")
         browser.find("#login[open]")
+    browser.wait_gone(ROW)
     browser.find("#login[open]")
-    assert not browser.find_all(ROW)
 
     with other_tab(browser):
         log_in(browser, cluster)
@@ -234,8 +235,10 @@ def test_stored_pages_and_other_origins_can_neither_read_nor_use_the_session(
             browser.wait("the script's results", lambda: browser.chrome.title.startswith("{"))
             results = json.loads(browser.chrome.title)
             assert "raftfs_running" in results["cookies"], "ports share their cookies"
-            assert token not in results.pop("cookies")
-            assert results == {"storage": "{}", "frame": None, "read": None, "embed": None, "write": "opaque"}
+            results["cookies"] = token in results["cookies"]
+            assert results == {
+                "storage": "{}", "cookies": False, "frame": None, "read": None, "embed": None, "write": "opaque",
+            }  # fmt: skip
         browser.console_errors()  # the browser reports what it has blocked
     assert not client.exists("/team/forged")
 

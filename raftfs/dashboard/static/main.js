@@ -73,7 +73,7 @@ addPanelSection(historyLinksSection);
 addPanelSection(versionsSection);
 const initialPath = await initialDirectory();
 if (hasRoleAnywhere("writer")) addView("shared", "Shared", sharesView, openShares);
-if (hasSession()) addView("keys", "Personal keys", personalKeysView, openPersonalKeys);
+if (hasSession()) addView("keys", "Keys", personalKeysView, openPersonalKeys);
 addAdministration();
 addNewTextFileButton();
 startFileBrowser();

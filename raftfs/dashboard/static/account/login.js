@@ -108,7 +108,8 @@ async function signOut() {
     isChangingSession = true;
     await request("DELETE", "v1/session", {headers, signal: AbortSignal.timeout(SIGN_OUT_TIMEOUT_MS)}).catch(error => {
       if (error.status === 401) return; // it has already ended
-      const problem = `You are signed out in this browser, but the session stays valid on the server until it expires: ${error.message}`;
+      const reason = error.status ? error.message : "the server is not responding";
+      const problem = `You are signed out in this browser, but the session could not be revoked and stays valid until it expires: ${reason}`;
       if (hasUnsavedWork()) showProblem(problem); else sessionStorage.setItem(SIGN_OUT_PROBLEM_KEY, problem);
     });
     isChangingSession = false;

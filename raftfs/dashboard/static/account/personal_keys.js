@@ -45,7 +45,7 @@ function askNewKey() {
   const label = make("input", {required: true, autocomplete: "off", placeholder: "laptop", pattern: "[A-Za-z0-9._@\\-]{1,50}",
     title: "Up to 50 characters: letters, digits and . _ @ -"});
   const use = make("select", {}, make("option", {}, TOKEN_USE), make("option", {}, S3_USE));
-  const grants = grantFields(ownGrants());
+  const grants = grantFields(ownGrants().map(({role, prefix}) => ({role: role === "admin" ? "writer" : role, prefix})));
   showForm("New personal key", "Create", async () => {
     if (!grants.read().length) throw new Error("Add at least one permission.");
     const {secret, fields} = await (use.value === S3_USE ? generateS3Key() : generateToken());
