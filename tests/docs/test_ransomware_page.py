@@ -85,7 +85,7 @@ def test_files_are_recovered_after_a_writer_and_then_an_admin_token_was_stolen(
     examples: Callable[[], ExampleRunner],
 ) -> None:
     reader = examples()
-    reader.run(between("# Recovering", "In the rehearsal"), NAME)
+    reader.run(between("# Recovering", "## Revoke access"), NAME)
     url, root = ClusterLayout.load(reader.folder / "drill").url, f"@{reader.folder}/drill/token"
 
     async def steal(file: str, grant: str, attack: Callable[[GatewayClient], Awaitable[None]]) -> None:
@@ -108,15 +108,15 @@ def test_files_are_recovered_after_a_writer_and_then_an_admin_token_was_stolen(
         reader.run(between("## Find the last", "Stop the example cluster"), NAME)
         assert asyncio.run(remains()) == (["/data", "/data/report.txt"], {"app"}, [], 1)
 
-    reader.run_command("cp app.token first.token", "", NAME)
+    reader.run(between("## Undo the token", "## Find the last"), NAME)
+    reader.run_command("echo 43 | raftfs put - /data/report.txt && cp app.token first.token", "...", NAME)
     asyncio.run(steal("first.token", "writer:/data", attack_without_purging))
-    (undo,) = re.findall(r"^\$ (raftfs undo .*) \|\|", PAGE, re.MULTILINE)
-    reader.run_command(undo.replace("--yes", "</dev/null || true"), "...pass --yes to confirm...", NAME)
-    reader.run_command(undo.replace("--yes", "--dry-run"), "...\nwould restore /data/report.txt\n...", NAME)
-    reader.run_command(undo, "undid the changes by app: 1 path restored, 2 removed, 0 moved back\n...", NAME)
-    reader.run_command("raftfs cat /data/report.txt", "total: 42", NAME)
+    undo = "raftfs undo app --since 5"  # the revision of the put above
+    reader.run_command(f"{undo} </dev/null || true", "...pass --yes to confirm...", NAME)
+    reader.run_command(f"{undo} --dry-run", "...\nwould restore /data/report.txt\n...", NAME)
+    reader.run_command(f"{undo} --yes", "undid the changes by app: 1 path restored, 2 removed, 0 moved back\n...", NAME)
+    reader.run_command("raftfs cat /data/report.txt", "43", NAME)
 
-    reader.run(between("In the rehearsal", "## Revoke access"), NAME)
     asyncio.run(steal("app.token", "writer:/data", attack_as_writer))
     reader.run(between("## Revoke access", "### If an admin"), NAME)
     roll_back_and_verify()

@@ -29,6 +29,7 @@ from raftfs.server.state.commands import (
     Copy,
     MakeDirectory,
     PatchFile,
+    RecordTokenUse,
     Remove,
     Rename,
     SetMetadata,
@@ -375,7 +376,7 @@ async def test_fully_received_upload_is_committed_on_a_full_cluster(tmp_path: Pa
 def test_every_command_is_classified_as_needing_space_or_not() -> None:
     """A new command is rejected on full disks unless it is in ALLOWED_WHEN_FULL. Decide, and record it here."""
     needing = {MakeDirectory, Rename, Copy, SetMetadata, UploadBegin, CommitFile, Append, Undelete, Transaction}
-    needing.add(PatchFile)
+    needing |= {PatchFile, RecordTokenUse}
     assert needing | set(ALLOWED_WHEN_FULL) == set(get_args(Command))
     assert needs_free_space(CommitFile("/f", 1, data=b"1"))
     assert not needs_free_space(CommitFile("/f", 1, upload=1)), "its bytes have found their place"
