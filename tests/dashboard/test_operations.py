@@ -151,6 +151,8 @@ def test_last_use_of_a_token_is_shown(browser: Browser, cluster: LocalCluster, c
         assert last_use() == ["no use recorded"]
         job.exists("/large")
     browser.wait("the use", lambda: re.search("now|ago", last_use()[0]))
+    browser.click(".table th a", "job")
+    browser.find("#admin-views a[aria-current]", "Changes")
 
 
 def test_member_is_drained_and_put_back(browser: Browser, cluster: LocalCluster, client: Client) -> None:

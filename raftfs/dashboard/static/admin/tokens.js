@@ -8,7 +8,7 @@ import {emptyState} from "../common/empty_state.js";
 import {showForm} from "../common/form_dialog.js";
 import {formatGrants, grantFields} from "../common/grant_fields.js";
 import {notify} from "../common/notifications.js";
-import {hasAccessControl} from "../api/permissions.js";
+import {hasAccessControl, hasRole} from "../api/permissions.js";
 import {canGenerateSecrets, generateS3Key, generateToken} from "../api/secrets.js";
 import {fillTable, labelled, expiryField, loadTable, tableView} from "../common/tables.js";
 
@@ -23,9 +23,11 @@ const warning = make("div");
 
 const formatLastUse = ms => ms ? formatTimeAgo(ms) : ms === null ? "no use recorded" : "unknown"; // older nodes omit it
 
+const nameCell = name => hasRole("admin", "/") ? make("a", {href: `#changes/${encodeURIComponent(name)}`, title: `Changes by ${name}`}, name) : name;
+
 function makeRow(credential) {
   const kind = credential.s3 ? "s3" : credential.type;
-  return make("tr", {}, make("th", {scope: "row"}, credential.name), make("td", {}, KIND_LABELS[kind]), make("td", {}, formatGrants(credential.grants)),
+  return make("tr", {}, make("th", {scope: "row"}, nameCell(credential.name)), make("td", {}, KIND_LABELS[kind]), make("td", {}, formatGrants(credential.grants)),
     make("td", {}, formatLastUse(credential.last_used_ms)), make("td", {}, credential.expires_ms === null ? "never" : formatTime(credential.expires_ms)),
     make("td", {}, make("button", {"aria-label": `Revoke ${credential.name}`, onclick: () => askToRevoke(credential.name, kind)}, "Revoke")));
 }
