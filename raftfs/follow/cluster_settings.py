@@ -28,7 +28,7 @@ from raftfs.errors import (
 from raftfs.follow.advice import UPGRADE_THE_TARGET
 from raftfs.follow.batch import is_replicated
 from raftfs.follow.target import Standby
-from raftfs.models import Grant, TokenEntry, TokenList
+from raftfs.models import TokenEntry, TokenList
 from raftfs.models.bucket_policy import PolicyEntry, PolicyRequest
 from raftfs.models.sign_in import Binding
 
@@ -57,8 +57,6 @@ class ClusterConfigReplicator:
     async def _replicate_bindings(self) -> None:
         """Replace the standby's bindings with the source's. One that cannot be copied is deleted on the standby, which
         must not grant more than the source does."""
-        if Grant(role="admin", prefix=paths.ROOT) not in (await self._source.whoami()).grants:  # some would be hidden
-            raise Forbidden("replicating bindings requires the permission admin:/ at the source")
         target = self._target.client
         expected, present = await _list_bindings(self._source), await _list_bindings(target)
         if expected is None:
