@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack
@@ -20,7 +21,7 @@ from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models.monitoring import HealthReport
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
-from tests.support.issuer import DISCOVERY, Issuer
+from tests.support.issuer import DISCOVERY, Issuer, new_key
 from tests.system.security.token_requests import AUTH, ROOT
 
 FLOW = {"code_verifier": "v" * 43, "redirect_uri": "http://127.0.0.1/callback", "nonce": "n1"}
@@ -129,6 +130,24 @@ async def test_issuer_and_audience_select_the_provider_of_a_jwt(site: Site) -> N
         await site.anonymous.provider("compnay")
     await site.admin.person_revoke(f"pods:{claims['sub']}")
     await assert_revoked(site.client(session))
+
+
+async def test_keys_select_the_provider_among_those_with_one_issuer(tmp_path: Path, issuer: Issuer) -> None:
+    keys, providers = {"east": new_key(), "west": new_key()}, []
+    for name, key in keys.items():
+        (tmp_path / name).write_text(json.dumps({"keys": [key.as_dict(private=False)]}))
+        providers.append(issuer.provider(name, client_id=None, keys_file=tmp_path / name))
+    async with AsyncExitStack() as stack:
+        cluster = InProcessCluster(tmp_path, nodes=1, auth=AUTH.model_copy(update={"providers": providers}))
+        site = Site(await stack.enter_async_context(cluster), issuer, stack)
+        for name, key in keys.items():
+            await site.admin.binding_set(name, name, "sub", "u1", [f"writer:/{name}"])
+            session = await site.anonymous.sign_in_with_jwt(issuer.jwt(key=key))
+            assert (session.person, [grant.prefix for grant in session.grants]) == (f"{name}:u1", [f"/{name}"])
+            with pytest.raises(errors.JwtExpired):
+                await site.anonymous.sign_in_with_jwt(issuer.jwt(key=key, exp=1))
+        with pytest.raises(errors.InvalidJwt, match="signature"):
+            await site.anonymous.sign_in_with_jwt(issuer.jwt())
 
 
 async def test_rejected_sign_ins_add_nothing_to_the_log(site: Site) -> None:

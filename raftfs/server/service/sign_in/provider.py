@@ -113,16 +113,20 @@ class IdentityProvider:
         name, issuer = self.config.name, jwt.claims.get("iss")
         if issuer != self.config.issuer:
             raise InvalidJwt(f"the JWT's issuer is {quoted(issuer)}, but that of {name} is {self.config.issuer!r}")
-        if not jwt.is_signed_by((await self.discover()).keys):
-            if self._loading is not None or self._monotonic_s() >= self._reload_s:  # the keys may have been rotated
-                self._reload_s = self._monotonic_s() + limits.PROVIDER_RELOAD_S_MIN
-                await self._load_once()
-            if not jwt.is_signed_by((await self.discover()).keys):
-                if self._failure:
-                    raise ProviderUnavailable(f"{self._failure}; no cached key matches the JWT", outcome="not_applied")
-                raise InvalidJwt(f"the JWT's signature matches no key of {name}; its key ID is {quoted(jwt.key_id)}")
+        if not await self.has_signed(jwt):
+            if self._failure:
+                raise ProviderUnavailable(f"{self._failure}; no cached key matches the JWT", outcome="not_applied")
+            raise InvalidJwt(f"the JWT's signature matches no key of {name}; its key ID is {quoted(jwt.key_id)}")
         jwt.check_claims(audiences, self._time_ms() / 1000)
         return jwt.claims
+
+    async def has_signed(self, jwt: Jwt) -> bool:
+        if jwt.is_signed_by((await self.discover()).keys):
+            return True
+        if self._loading is not None or self._monotonic_s() >= self._reload_s:  # the keys may have been rotated
+            self._reload_s = self._monotonic_s() + limits.PROVIDER_RELOAD_S_MIN
+            await self._load_once()
+        return jwt.is_signed_by((await self.discover()).keys)
 
     async def start_device_flow(self) -> DeviceAuthorization:
         """Some providers require PKCE in this flow too. Its verifier is put before the device code, so that any node

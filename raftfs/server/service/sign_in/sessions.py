@@ -95,11 +95,14 @@ class SignInService:
         if not found:
             known = ", ".join(repr(one.config.issuer) for one in self.providers.values())
             raise InvalidJwt(f"the JWT's issuer is {quoted(issuer)}, but the configured issuers are {known}")
-        provider = max(found, key=lambda one: (jwt.has_audience(one.config.audiences), bool(one.config.audiences)))
-        if not provider.config.audiences:
-            raise InvalidJwt(f"the identity provider {provider.config.name} has no audiences, so it accepts no JWTs")
-        async with provider_deadline(provider, timeout_s):
-            return provider, await provider.verify(jwt, provider.config.audiences)
+        if not (for_workloads := [one for one in found if one.config.audiences]):
+            raise InvalidJwt(f"the identity provider {found[0].config.name} has no audiences, so it accepts no JWTs")
+        candidates = [one for one in for_workloads if jwt.has_audience(one.config.audiences)] or for_workloads[:1]
+        async with provider_deadline(candidates[0], timeout_s):
+            # Kubernetes clusters often have the same issuer, and differ only in their keys.
+            while len(candidates) > 1 and not await candidates[0].has_signed(jwt):
+                del candidates[0]
+            return candidates[0], await candidates[0].verify(jwt, candidates[0].config.audiences)
 
     async def _redeem(self, provider: IdentityProvider, code: AuthorizationCode | str) -> Claims:
         claims, access_token = await provider.redeem(code)
@@ -118,20 +121,20 @@ class SignInService:
             person, matched, bytes.fromhex(request.sha256), request.s3_secret,
             None if request.expires_s is None else max(1, round(request.expires_s * 1000)), is_workload,
         )  # fmt: skip
-        # Without a binding, the log gets an entry only if there are personal keys to revoke.
-        if matched or (not is_workload and self._reader.personal_tokens(person, self._time_ms(), is_session=False)):
-            self._rate_limiter.take(
-                name, f"signing in as {name}", limits.SESSIONS_PER_S_MAX, self._context.clock.monotonic()
-            )
-            with suppress(*() if matched else (Forbidden,)):
+        if matched:
+            now_s = self._context.clock.monotonic()
+            self._rate_limiter.take(name, f"signing in as {name}", limits.SESSIONS_PER_S_MAX, now_s)
+            await self._proposer.propose(command, timeout_s=timeout_s)
+            return
+        if not is_workload and self._reader.personal_tokens(person, self._time_ms(), is_session=False):
+            with suppress(Forbidden):  # the command only revokes the personal keys
                 await self._proposer.propose(command, timeout_s=timeout_s)
-        if not matched:
-            shown, missing = f" ({person.name})" if person.name else "", ", ".join(missing_claims(bindings, claims))
-            hint = f" ({person.provider} reported no {missing})" if missing else ""
-            raise NoBinding(
-                f"{name}{shown} was authenticated, but no binding grants any permission{hint}: ask an administrator "
-                "for access"
-            )
+        shown, missing = f" ({person.name})" if person.name else "", ", ".join(missing_claims(bindings, claims))
+        hint = f" ({person.provider} reported no {missing})" if missing else ""
+        raise NoBinding(
+            f"{name}{shown} was authenticated, but no binding grants any permission{hint}: ask an administrator for "
+            "access"
+        )
 
     def _time_ms(self) -> int:
         return self._context.consensus.clocks.time_ms()
