@@ -154,12 +154,6 @@ argument_specs:
         type: int
         default: 600
         description: Approximate time in seconds that a playbook waits for a member to catch up and become available.
-  s3:
-    short_description: An S3 gateway
-    description:
-      - For hosts in raftfs_s3, after the `install` tasks. The gateway is stateless and connects to all members in
-        raftfs_nodes.
-    options:
       raftfs_providers:
         type: list
         elements: dict
@@ -174,6 +168,12 @@ argument_specs:
         description: >-
           The client secrets of the providers that need one, by provider name. Keep the values in Ansible Vault, for
           example.
+  s3:
+    short_description: An S3 gateway
+    description:
+      - For hosts in raftfs_s3, after the `install` tasks. The gateway is stateless and connects to all members in
+        raftfs_nodes.
+    options:
       raftfs_apply_file:
         type: str
         default: ""

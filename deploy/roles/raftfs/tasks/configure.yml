@@ -30,7 +30,7 @@
 - name: Find the files of former identity providers
   ansible.builtin.find:
     paths: "{{ raftfs_etc }}"
-    patterns: "provider-*"
+    patterns: [provider-*.secret, provider-*.ca, provider-*.keys_file]
     excludes: "{{ raftfs_provider_files or omit }}"
   register: raftfs_former_provider_files
 
