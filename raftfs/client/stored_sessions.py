@@ -77,5 +77,5 @@ def _load(file: Path) -> StoredSession | None:
         session = StoredSession(*(fields[name] for name in StoredSession._fields))
         is_valid = all(isinstance(text, str) for text in (session.cluster, *session.endpoints))
         return session if is_valid and digest_of(session.token) else None
-    except (OSError, LookupError, TypeError, ValueError):
+    except (OSError, LookupError, RecursionError, TypeError, ValueError):
         return None

@@ -68,7 +68,7 @@ def _try_get(
     exposed = token and any(server[2] not in _LOOPBACK_HOSTS for server in servers)
     if len(servers) < len(parts) or exposed or any(map(os.environ.get, _TLS_VARIABLES)):
         return None
-    if not token and (os.environ.get(environment.JWT_VARIABLE) or stored_sessions.load_all()):
+    if not token and (os.environ.get(environment.JWT_VARIABLE) or _has_session_without_tls()):
         return None
     address, host, port = servers[0].groups()
     try:
@@ -79,6 +79,11 @@ def _try_get(
             return _receive_body(connection, required, ends_s)
     except (OSError, OverflowError, ValueError):  # ValueError: an invalid path, port or token
         return None
+
+
+def _has_session_without_tls() -> bool:
+    """Return True if a stored session may apply to one of the endpoints that this module supports."""
+    return any(url.startswith("http://") for session in stored_sessions.load_all() for url in session.endpoints)
 
 
 def _encode_request(target: str, address: str, token: str | None) -> bytes:

@@ -57,6 +57,10 @@ class SessionKeeper:
     def is_due(self) -> bool:
         return time.monotonic() >= self._due_s
 
+    @property
+    def has_stored_session(self) -> bool:
+        return self._options.jwt is None and self.token is not None
+
     async def refresh(self, fetch: Fetch, timeout_s: float) -> None:
         """Get the first token, or renew one that is still valid. A failed renewal is not an error, and is repeated
         later: the session has half of its lifetime left."""
@@ -74,7 +78,8 @@ class SessionKeeper:
             self._lock, self._lock_owner = asyncio.Lock(), owner
         end_s = loop.time() + timeout_s
         try:
-            await asyncio.wait_for(self._lock.acquire(), timeout_s)
+            async with asyncio.timeout_at(end_s):
+                await self._lock.acquire()
         except TimeoutError:
             raise DeadlineExceeded("the deadline passed during the sign-in") from None
         try:
@@ -96,11 +101,6 @@ class SessionKeeper:
                 await fetch(
                     Request("DELETE", "/v1/session", headers=headers, mutation=True, timeout_s=limits.SIGN_OUT_S_MAX)
                 )
-
-    def explain_rejection(self, error: RaftfsError) -> None:
-        """Say what to do about the Unauthorized error of a request for which no other token could be found."""
-        if self._options.jwt is None and self.token is not None:
-            error.detail = SESSION_ENDED
 
     async def _load_stored_session(self, fetch: Fetch, timeout_s: float) -> None:
         options = self._options

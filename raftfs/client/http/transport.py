@@ -33,12 +33,14 @@ from raftfs.client.http.responses import read_response
 from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.http.retry import AttemptFailure, CallDeadline, RetryState
 from raftfs.client.http.send_watchdog import BodySender, IdleWatchdog
-from raftfs.client.http.session_keeper import SessionKeeper, uses_session
+from raftfs.client.http.session_keeper import SESSION_ENDED, SessionKeeper, uses_session
 from raftfs.client.options import Options, check_duration
 from raftfs.errors import (
     BadAnswer,
     ConfigError,
     DeadlineExceeded,
+    Forbidden,
+    NotFound,
     NotTrusted,
     Outcome,
     RaftfsError,
@@ -197,27 +199,35 @@ class Transport:
         """Like ``_attempt``, with the keeper's token. If that is rejected, try once more with a new one."""
         keeper, loop = self._keeper, asyncio.get_running_loop()
         assert keeper is not None
+        attempt = partial(self._attempt, request, endpoint=endpoint, deadline=deadline, consume=consume, direct=direct)
         if not uses_session(request):
-            return await self._attempt(request, headers, endpoint, deadline, consume, direct=direct)
+            return await attempt(headers)
         if keeper.is_due:
             self.get_session()  # raises RuntimeError if the client is closed
             await _sign_in_for(request, keeper.refresh(self.fetch_without_session, deadline.left_s(loop.time())))
         token = keeper.token
+        was_sent = request.pending_read is not None and not request.pending_read.is_claimed  # maybe with an older token
         try:
-            return await self._attempt(
-                request, self._with_session(headers, endpoint), endpoint, deadline, consume, direct=direct
-            )
+            return await attempt(self._with_session(headers, endpoint))
         except AttemptFailure as failure:
             if not isinstance(failure.error, Unauthorized):
                 raise
             replacing = keeper.replace(token, self.fetch_without_session, deadline.left_s(loop.time()))
-            if not await _sign_in_for(request, replacing):
-                keeper.explain_rejection(failure.error)
+            if await _sign_in_for(request, replacing) or was_sent:
+                if request.body is not None and not request.body.can_replay:
+                    raise
+                return await attempt(self._with_session(headers, endpoint))
+            if not keeper.has_stored_session:
                 raise
-            if request.body is not None and not request.body.can_replay:
-                raise
-        headers = self._with_session(headers, endpoint)
-        return await self._attempt(request, headers, endpoint, deadline, consume, direct=direct)
+            if not request.mutation and self.options.cert is None:  # a certificate would be another identity
+                try:
+                    return await attempt(headers)  # the path may be public
+                except AttemptFailure as anonymous:
+                    # A share may hide an entry that the session could read, so NotFound proves nothing.
+                    if not isinstance(anonymous.error, Unauthorized | Forbidden | NotFound):
+                        raise
+            failure.error.detail = SESSION_ENDED
+            raise
 
     @property
     def _session_token(self) -> str | None:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import socket
+from pathlib import Path
 
 import pytest
 
 from raftfs import Client, limits
+from raftfs.client import stored_sessions
 from raftfs.client.http import one_shot
 from tests.support.scripted_server import ScriptedServer, problem, raw
 
@@ -57,6 +59,16 @@ def test_falls_back_for_an_incomplete_or_malformed_listing(scripted_aside: Scrip
     head = f"HTTP/1.1 200 OK\r\nRaftfs-Revision: 9\r\nContent-Type: application/json\r\nContent-Length: {len(page)}"
     scripted_aside.play(raw(head.encode() + b"\r\n\r\n" + page))
     assert one_shot.try_list("/", scripted_aside.url) is None
+
+
+def test_falls_back_only_for_a_session_that_may_apply(
+    scripted_aside: ScriptedServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    scripted_aside.play(raw(VALID_RESPONSE))
+    for endpoint, expected in (("https://files.example.org", b"hello"), (scripted_aside.url, None)):
+        stored_sessions.save(stored_sessions.StoredSession("cluster", [endpoint], None, TOKEN))
+        assert one_shot.try_read("/file", scripted_aside.url) == expected
 
 
 def test_sends_the_same_requests_as_the_full_client(

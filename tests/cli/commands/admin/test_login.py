@@ -16,6 +16,7 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError
+from urllib.parse import parse_qsl, urlsplit
 
 import boto3
 import fsspec
@@ -26,8 +27,11 @@ from botocore.exceptions import ClientError
 from raftfs import AsyncClient, Client, errors
 from raftfs.client import stored_sessions
 from raftfs.client.gateway_client import GatewayClient
+from raftfs.client.http.request import Request
+from raftfs.client.http.responses import read_response
 from raftfs.client.http.session_keeper import SESSION_ENDED, SessionKeeper
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.mount.store_client import MountClient
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import free_ports
 from raftfs.testing.processes import raftfs_command, raftfs_environment
@@ -163,6 +167,17 @@ def test_redirect_to_loopback_with_lemonldap(raftfs: Raftfs, home: Path, ports: 
     assert raftfs("whoami").out.startswith("operator (lemon:operator): writer:/team\n")
 
 
+def test_login_redirects_if_the_provider_denies_the_device_flow(
+    raftfs: Raftfs, issuer: Issuer, person: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(issuer.replies, "/device", (400, {"error": "unauthorized_client"}))
+    assert "unauthorized_client" in raftfs("login", "--provider=company", "--flow=device").err
+    with running("login", "--provider=company", "--no-browser") as login:
+        _, redirect = issuer.reply("/authorize", dict(parse_qsl(urlsplit(shown_url(login)).query)), "")
+        out, err = login.communicate(f"{redirect}\n", timeout=120)
+    assert out.startswith(f"signed in as editor ({person})"), err
+
+
 @pytest.mark.parametrize(
     ("query", "message"),
     [
@@ -236,7 +251,8 @@ def test_gateway_never_uses_a_session(raftfs: Raftfs, issuer: Issuer) -> None:
 
 def test_running_client_follows_logins(raftfs: Raftfs, cluster: LocalCluster, person: str, home: Path) -> None:
     (directory := home / "config/raftfs/sessions").mkdir(parents=True)
-    for number, corrupt in enumerate((b"\xff", b"[]", b'{"cluster": "", "endpoints": 1, "cert": null, "token": 1}')):
+    wrong_types = b'{"cluster": "", "endpoints": 1, "cert": null, "token": 1}'
+    for number, corrupt in enumerate((b"\xff", b"[]", b"[" * 100_000, wrong_types)):
         (directory / f"{number}.json").write_bytes(corrupt)
     with Client() as client:
         with pytest.raises(errors.Unauthorized, match="authentication required"):
@@ -250,6 +266,37 @@ def test_running_client_follows_logins(raftfs: Raftfs, cluster: LocalCluster, pe
         assert raftfs("ls", "/team").err == f"raftfs: {SESSION_ENDED}\n"
         log_in(raftfs)
         client.write("/team/late", b"")
+
+
+def test_public_files_stay_readable_after_the_session_has_ended(raftfs: Raftfs, admin: Client, person: str) -> None:
+    admin.write("/public/hidden/file", b"for all", parents=True)
+    admin.share("/public", public=True, listing=False)
+    log_in(raftfs)
+    admin.person_revoke(person)
+    with Client() as client:
+        assert client.read("/public/hidden/file") == b"for all"
+        for call in (client.exists, client.list, client.history, client.remove):
+            with pytest.raises(errors.Unauthorized, match=SESSION_ENDED):
+                call("/public/hidden")
+    admin.unshare("/public")
+
+
+def test_read_in_flight_survives_a_new_login(raftfs: Raftfs) -> None:
+    """A mount sends reads on its fast path, and passes them to the transport only if they fail."""
+
+    async def read() -> bytes:
+        async with MountClient() as client:
+            transport, target = client._transport, "/v1/files/team/file"
+            async with asyncio.timeout(60):
+                while transport._leader_connection() is None:
+                    await client.read("/team/file")
+            await asyncio.to_thread(log_in, raftfs)
+            pending = transport.start_read("GET", target, None, lambda _: None)
+            await client.whoami()  # switches to the new session
+            return await transport.send(Request("GET", target, pending_read=pending), read_response)
+
+    log_in(raftfs)
+    assert asyncio.run(read()) == b"data"
 
 
 def test_shares_and_tokens_of_a_person_are_revoked_only_on_request(
