@@ -64,7 +64,7 @@ pythons() { # Python 3.14 comes from a newer release of Debian, if this machine 
 }
 
 [ "$(id -u)" = 0 ] || { echo "deep.sh: network namespaces, machines that boot and power cuts need root" >&2; exit 2; }
-scripts/packages.sh || exit 2
+scripts/packages.sh && scripts/clients.sh --sign-in || exit 2
 export RAFTFS_TEST_ALL=1 # tests that this machine cannot run fail instead of being skipped
 failed=()
 for part in "${@:-searches general nemesis planted sites providers power mounts syncs machines packages data versions pythons}"; do

@@ -14,7 +14,6 @@ import secrets
 import shutil
 import socket
 import subprocess
-import sys
 import urllib.request
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -31,6 +30,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from raftfs.testing.ports import HOST, free_ports
 from tests.support.clusters import wait_until
 from tests.support.host_resources import skip_unsupported
+from tests.support.repository import ROOT
 
 CLIENT_ID = "raftfs"
 SCOPES = ("openid", "profile", "groups")
@@ -38,7 +38,7 @@ GROUPS = {"editor": ["staff"], "viewer": ["guests"], "operator": ["staff", "admi
 PASSWORD = "password-of-all-users"
 
 _OWN_REDIRECT_URI = f"http://{HOST}/unused"
-_NODE_MODULES = Path(sys.prefix) / "clients" / "oidc" / "node_modules"
+_NODE_MODULES = ROOT / os.environ.get("RAFTFS_VENV", ".venv") / "clients/oidc/node_modules"  # also under tox
 _PORTAL = Path("/usr/share/lemonldap-ng/portal")
 _PAGES_MAX = 20
 _TIMEOUT_S = 60
