@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from raftfs import limits, paths
 from raftfs.errors import InvalidRequest
-from raftfs.models import Change, WatchEvent
+from raftfs.models import Author, Change, WatchEvent
 from raftfs.paths import StorePath
 
 _BATCH_ITEMS_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 2  # a directory with metadata takes two operations
@@ -69,6 +69,27 @@ def is_large_rename_or_copy(change: Change) -> bool:
 
 def _involved_paths(change: Change) -> list[str]:
     return [change.path] if change.source is None else [change.source, change.path]
+
+
+class Removers:
+    """Attributes the removals that a comparison finds to the first change that can have removed the entry."""
+
+    def __init__(self, changes: Iterable[Change] = ()) -> None:
+        self._by_path: dict[str, Author | None] = {}
+        for change in changes:
+            self.add(change)
+
+    def add(self, change: Change) -> None:
+        is_destructive = change.change in ("removed", "reset") or change.replaced
+        for path in changed_paths(change):
+            if (is_destructive or path != change.path) and self._covering(path) is None:
+                self._by_path[path] = change.author
+
+    def find(self, path: str) -> Author | None:
+        return self._by_path.get(self._covering(path) or "")
+
+    def _covering(self, path: str) -> str | None:
+        return max((one for one in (path, *paths.ancestors(path)) if one in self._by_path), key=len, default=None)
 
 
 class DirtyPath(NamedTuple):

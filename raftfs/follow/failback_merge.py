@@ -83,10 +83,10 @@ class FailbackMerge:
             txn._attribute_to(author)
         return await self._promoted.commit(txn)
 
-    async def _remove(self, operation: RemoveOperation, author: Author | None) -> None:
+    async def _remove(self, operation: RemoveOperation) -> None:
         txn = Transaction()
         txn.operations.append(operation)
-        await self._commit(txn, author)
+        await self._commit(txn, await self._find_remover(operation.path))
 
     async def _find_remover(self, path: str) -> Author | None:
         """Return who deleted a path on the old source, if its history still says so."""
@@ -106,7 +106,7 @@ class FailbackMerge:
         """Remove what the old source removed, except entries that the promoted cluster has changed or added."""
         if self._common is None:
             return
-        directories, removed, author = [], 0, await self._find_remover(path)
+        directories, removed = [], 0
         async with aclosing(self._common.entries(path)) as entries:
             async for entry in entries:
                 if path_too_long_message(entry.path):  # it remains, like a file that the promoted cluster has changed
@@ -115,11 +115,11 @@ class FailbackMerge:
                     directories.append(entry.path)
                     continue
                 with suppress(NotFound, *_CONCURRENT_CHANGE_ERRORS):
-                    await self._remove(RemoveOperation(path=entry.path, type="file", if_match=entry.revision), author)
+                    await self._remove(RemoveOperation(path=entry.path, type="file", if_match=entry.revision))
                     removed += 1
         for directory in reversed(directories):
             with suppress(NotFound, NotADirectory, DirectoryNotEmpty, ObjectLocked):
-                await self._remove(RemoveOperation(path=directory, type="directory"), author)
+                await self._remove(RemoveOperation(path=directory, type="directory"))
         note = ", keeping those that have changed since" if await (await self._current_tree()).entry(path) else ""
         log.info("%s deleted %s: deleted %d files on the other cluster%s", self._name, path, removed, note)
 

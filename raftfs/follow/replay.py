@@ -21,6 +21,7 @@ from raftfs.follow import feed
 from raftfs.follow.batch import (
     DirtyPath,
     EventBatch,
+    Removers,
     changed_paths,
     is_large_rename_or_copy,
     is_replicated,
@@ -30,7 +31,7 @@ from raftfs.follow.batch import (
 from raftfs.follow.contents import UNREADABLE_ERRORS, SourceReader
 from raftfs.follow.step import ReplicationStep
 from raftfs.follow.target import Standby
-from raftfs.models import Author, Bookmark, Change
+from raftfs.models import Bookmark, Change
 from raftfs.models.replication import Marker
 
 TREE_MISMATCH_ERRORS: Final = (NotFound, AlreadyExists, NotADirectory, IsADirectory)
@@ -45,7 +46,7 @@ async def apply_batch(reader: SourceReader, target: Standby, batch: EventBatch) 
     if batch.is_entangled or any(map(target.failures().is_needed_by_change, batch.changes)):
         return await fast_forward_standby(reader, target, batch.last_event.revision)
     step = ReplicationStep(reader, target, batch.last_event.revision)
-    step.changed_by = {path: change.author for change in batch.changes for path in changed_paths(change)}
+    step.removers = Removers(batch.changes)
     try:
         await _add_changes_to_step(reader, target, step, batch.items)
         await step.finish(
@@ -62,36 +63,36 @@ async def apply_batch(reader: SourceReader, target: Standby, batch: EventBatch) 
 async def fast_forward_standby(reader: SourceReader, target: Standby, goal: int) -> None:
     """Bring the standby to the source revision ``goal`` without intermediate versions: replay the renames and copies of
     large files and directories where possible, then copy what still differs. Raises Pruned if events are missing."""
-    marker, named, time_ms, timeline = target.marker, dict[str, Author | None](), None, None
+    marker, named, removers, time_ms, timeline = target.marker, set[str](), Removers(), None, None
     async with aclosing(feed.events_until(reader.source, marker, goal)) as events:
         async for event in events:
             for change in replicated_changes(event, marker.paths):
                 if len(named) <= _CHANGED_PATHS_MAX:
-                    named |= dict.fromkeys(changed_paths(change), change.author)
+                    named.update(changed_paths(change))
+                    removers.add(change)
                 if is_large_rename_or_copy(change):
                     await _try_replay_rename_or_copy(target, change, goal)
             time_ms, timeline = event.time_ms, event.timeline
-    changed_by = named if len(named) <= _CHANGED_PATHS_MAX else dict.fromkeys(marker.paths)
-    await _update_subtrees_by_diff(reader, target, changed_by, target.marker_for_revision(goal, time_ms, timeline))
+    trees = outermost_paths(named if len(named) <= _CHANGED_PATHS_MAX else marker.paths)
+    await _update_subtrees_by_diff(reader, target, trees, target.marker_for_revision(goal, time_ms, timeline), removers)
 
 
 async def retry_skipped_files(reader: SourceReader, target: Standby) -> None:
     """Try again to copy the files that replication skipped earlier from the source to the standby. Raises Pruned."""
     async with pinned_revision(reader.source, target.marker.revision):
-        skipped = dict.fromkeys(one.path for one in target.failures().entries)
-        await _update_subtrees_by_diff(reader, target, skipped, target.copy_marker_with(goal=None))
+        skipped = [one.path for one in target.failures().entries]
+        await _update_subtrees_by_diff(reader, target, skipped, target.copy_marker_with(goal=None), Removers())
 
 
 async def _update_subtrees_by_diff(
-    reader: SourceReader, target: Standby, changed_by: dict[str, Author | None], marker: Marker
+    reader: SourceReader, target: Standby, trees: Sequence[str], marker: Marker, removers: Removers
 ) -> None:
-    """Update the standby's subtrees at the paths in ``changed_by`` to match the source at the revision of ``marker``,
-    then store that marker."""
-    goal, trees = marker.revision, outermost_paths(changed_by)
+    """Update the standby's subtrees to match the source at the revision of ``marker``, then store that marker."""
+    goal = marker.revision
     assert goal is not None
     async with pinned_revision(target.client, target.status.newest):
         step = ReplicationStep(reader, target, goal)
-        step.changed_by = changed_by
+        step.removers = removers
         step.failures.clear(set(trees))
         await _add_changes_to_step(
             reader, target, step, [DirtyPath("tree", goal, Change(change="reset", path=one)) for one in trees]

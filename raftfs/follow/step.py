@@ -8,12 +8,13 @@ from typing import Final
 
 import msgspec
 
-from raftfs import limits, paths
+from raftfs import limits
 from raftfs.client import Held, Slice, Transaction
 from raftfs.client.export_pages import TreeAuthor, TreeEntry
 from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree, diff_trees
 from raftfs.errors import ChunkUnavailable, InvalidPath, ObjectLocked, RaftfsError
 from raftfs.follow.bandwidth_limit import BandwidthLimiter
+from raftfs.follow.batch import Removers
 from raftfs.follow.contents import SourceReader, StagedContent, upload_missing_chunks
 from raftfs.follow.failures import path_too_long_message
 from raftfs.follow.locked_directories import LockedDirectories
@@ -41,7 +42,7 @@ class ReplicationStep:
         self._locked = LockedDirectories(self.initial_tree)
         self._rewritten: set[str] = set()  # queued files that get a new version, although only their attributes differ
         self.newest_ms = self.skipped = 0
-        self.changed_by: dict[str, Author | None] = {}  # by path; attributes the removals that a comparison finds
+        self.removers = Removers()
         self.failures = target.failures()
         self._is_undo = reader.source is target.client and target.status.identity is not None  # needs format 5
         self._queued: list[Change | EntryDiff] = []
@@ -59,11 +60,9 @@ class ReplicationStep:
             return self._skip_file(entry.path, reason, InvalidPath)
         if isinstance(item, EntryDiff) and entry is not None:
             if item.new is None:
-                above = (one for one in (entry.path, *paths.ancestors(entry.path)) if one in self.changed_by)
-                author = self.changed_by.get(next(above, ""))
                 async with aclosing(self._locked.plan_removal(entry)) as removals:
                     async for path in removals:
-                        await self.add(Change(change="removed", path=path, author=author))
+                        await self.add(Change(change="removed", path=path, author=self.removers.find(path)))
                 return None
             if entry.type == "file" and entry.path in self._locked.undeletable:
                 return self._skip_file(entry.path, _UNDELETABLE_DIRECTORY, ObjectLocked)

@@ -7,6 +7,10 @@ from pathlib import Path
 from raftfs import backup, limits
 from raftfs.client import AsyncClient
 from raftfs.follow import fail_back, follow, promote
+from raftfs.follow.bandwidth_limit import BandwidthLimiter
+from raftfs.follow.contents import SourceReader
+from raftfs.follow.replay import fast_forward_standby
+from raftfs.follow.target import Standby
 from tests.follow.clusters import ClusterFactory, read_files
 
 LARGE = bytes(limits.CHUNK_BYTES + 1)
@@ -59,6 +63,31 @@ async def test_versions_and_deletions_keep_their_authors_through_failover_and_fa
         found = await authors(site)
         assert [found[path] for path in ("/unreplicated", "/unreplicated/f", "/d/kept")] == ["ann", "ann", "eve"]
         assert (await story(site, "/d/late"))[0] == ("bob", None, "ann")
+
+
+async def test_a_deletion_found_by_a_comparison_belongs_to_whoever_deleted(clusters: ClusterFactory):
+    source, standby = await clusters.new("a", "/d/f", "/d/g", auth=True), await clusters.new("b", auth=True)
+    ann, bob = await users(clusters, source, "ann", "bob")
+    await follow(source, standby, once=True)
+    await ann.write("/d/f", b"1")
+    await bob.remove("/d", recursive=True)
+    await ann.mkdir("/d")
+    reader = SourceReader(source, BandwidthLimiter(()), 1)
+    await fast_forward_standby(reader, await Standby.load(standby), await source.revision())
+    for path in ("/d/f", "/d/g"):
+        assert (await story(standby, path))[0][2] == "bob"
+
+
+async def test_failback_attributes_each_deletion_in_a_directory_separately(clusters: ClusterFactory):
+    source, standby = await clusters.new("a", "/d/f", "/d/g", auth=True), await clusters.new("b", auth=True)
+    ann, bob = await users(clusters, source, "ann", "bob")
+    await follow(source, standby, once=True)
+    await bob.remove("/d/f")
+    await ann.remove("/d", recursive=True)
+    await promote(standby)
+    await fail_back(standby, source)
+    await follow(standby, source, once=True)
+    assert [(await story(standby, path))[0][2] for path in ("/d/f", "/d/g", "/d")] == ["bob", "ann", "ann"]
 
 
 async def test_one_authors_replicated_changes_can_be_undone_after_failover(clusters: ClusterFactory):
