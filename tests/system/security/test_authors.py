@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -13,7 +14,17 @@ from raftfs import Client, errors, limits
 from raftfs.models import Author
 from raftfs.net.headers import AUTHOR, WANTS_AUTHORS
 from tests.mount.conftest import skip_unless_mountable
-from tests.system.security.test_permissions_by_interface import INTERFACES, S3, Cli, Interface, Key, Mount, Servers
+from tests.system.security.test_permissions_by_interface import (
+    INTERFACES,
+    S3,
+    Api,
+    Cli,
+    Interface,
+    Key,
+    Mount,
+    Servers,
+    Webdav,
+)
 from tests.system.security.test_permissions_by_interface import enter as enter
 from tests.system.security.test_permissions_by_interface import servers as servers
 from tests.system.security.token_requests import ROOT
@@ -41,6 +52,41 @@ def test_every_interface_records_its_caller(way: str, enter: Callable[[str, str]
     found = fs.history(path)
     assert [(one.author, one.ended_by) for one in found.versions] == [(WRITER, ADMINISTRATOR)]
     assert [one.author for one in found.removals] == [ADMINISTRATOR]
+
+
+def test_concurrent_callers_of_one_gateway_are_never_confused(servers: Servers, fs: Client) -> None:
+    def change_everything(key: Key) -> None:
+        s3, dav, api = S3(servers.s3, key)._client, Webdav(servers.webdav, key), Api(servers.frontend, key)
+        bucket, top = {"Bucket": "mixed"}, f"/mixed/{key.name}"
+        for number in range(2):
+            name = f"{key.name}/{number}"
+            s3.put_object(**bucket, Key=f"{name}/put", Body=b"x")
+            s3.copy_object(**bucket, Key=f"{name}/copy", CopySource=f"mixed/{name}/put")
+            s3.put_object_tagging(**bucket, Key=f"{name}/copy", Tagging={"TagSet": [{"Key": "k", "Value": "v"}]})
+            upload = {**bucket, "Key": f"{name}/parts"}
+            upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
+            part = {"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=b"x")["ETag"]}
+            s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
+            s3.delete_objects(**bucket, Delete={"Objects": [{"Key": f"{name}/{one}"} for one in ("put", "copy")]})
+            s3.delete_object(**bucket, Key=f"{name}/parts")
+            dav.send("MKCOL", f"{top}-{number}")
+            dav.write(f"{top}-{number}/put")
+            dav.send("COPY", f"{top}-{number}/put", Destination=f"{top}-{number}/copy")
+            dav.send("MOVE", f"{top}-{number}/copy", Destination=f"{top}-{number}/put")
+            api.write(f"{top}-{number}/api")
+            dav.remove(f"{top}-{number}")
+
+    since = fs.mkdir("/mixed").revision
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(change_everything, (servers.keys["writer"], servers.keys["administrator"])))
+    last, authors = fs.revision(), set[str]()
+    for event in fs.watch("/", since=since):
+        for change in event.changes:
+            assert change.author is not None and change.author.name in change.path, change
+            authors.add(change.author.name)
+        if event.revision >= last:
+            break
+    assert authors == {"writer", "administrator"}
 
 
 @pytest.mark.cluster
