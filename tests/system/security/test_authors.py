@@ -82,7 +82,8 @@ def test_concurrent_callers_of_one_gateway_are_never_confused(servers: Servers, 
     last, authors = fs.revision(), set[str]()
     for event in fs.watch("/", since=since):
         for change in event.changes:
-            assert change.author is not None and change.author.name in change.path, change
+            assert change.author is not None
+            assert change.author.name in change.path
             authors.add(change.author.name)
         if event.revision >= last:
             break

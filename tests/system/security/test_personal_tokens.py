@@ -61,6 +61,19 @@ async def test_revoked_key_stops_working_on_fast_paths_in_webdav_and_in_an_open_
         await asyncio.wait_for(read_to_the_end(), 60)
 
 
+async def test_a_person_remains_the_author_of_what_their_sessions_and_keys_wrote(site: Site) -> None:
+    session = site.client(await site.sign_in(preferred_username="before"))
+    key = site.client(await session.key_create("laptop"))
+    await session.write("/team/f", b"1", parents=True)
+    await key.write("/team/f", b"2")
+    await site.client(await site.sign_in(preferred_username="after")).write("/team/f", b"3")
+    await site.admin.person_revoke("company:u1")
+    authors = [one.author for one in (await site.admin.history("/team/f")).versions]
+    assert [one and (one.id, one.name) for one in authors] == [
+        ("person:company:u1", name) for name in ("after", "before", "before")
+    ]
+
+
 async def test_node_s_cache_sees_the_extension_of_a_key(site: Site) -> None:
     await site.admin.cluster_configure({"personal_key_s": 1000})
     client = site.client(await site.client(await site.sign_in()).key_create("laptop"))
