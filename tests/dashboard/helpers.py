@@ -57,7 +57,12 @@ def row(name: str) -> str:
 
 def run_action(browser: Browser, name: str, action: str) -> None:
     """Select a file or directory, and click the button ``action``."""
-    browser.click(f"{ROW} .name", name)
+
+    def select() -> bool:  # a click on the name cell could hit the link
+        browser.find(f"{ROW} .name", name).find_element("xpath", "following-sibling::*[@class='changed']").click()
+        return True
+
+    browser.wait(f"the selection of {name}", select)
     browser.click("#selection button", action)
 
 
