@@ -12,6 +12,7 @@ from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 import pytest
+import urllib3
 
 import raftfs
 from raftfs import Slice, backup
@@ -100,8 +101,11 @@ def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int,
             fs.copy("/d", "/copied")
             fs.remove("/d/large")
             token = fs.token_create("reader", ["reader:/"])
+            first_attempt = commit_with_fixed_key(cluster)
 
             def check() -> None:
+                if format >= 4:  # that format added a field to the fingerprint of transactions
+                    assert commit_with_fixed_key(cluster) == first_attempt
                 assert (fs.read("/small"), fs.read("/copied/large"), fs.read("/grown")) == (b"new", large, grown)
                 assert fs.read("/small", revision=before - 1) == b"old"
                 assert fs.stat("/small").metadata == {"by": "the first release"}
@@ -152,6 +156,17 @@ def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int,
                 assert fs.read(path) == data[:5] + b"new" + data[8:]
     finally:
         cluster.down()
+
+
+def commit_with_fixed_key(cluster: LocalCluster) -> int:
+    """Return the transaction's revision. Each further call is a retry."""
+    body = {"do": [{"op": "write", "path": "/once", "data": "eA=="}, {"op": "remove", "path": "/once"}]}
+    response = urllib3.request(
+        "POST", f"{cluster.url}/v1/transactions", json=body, headers={"Idempotency-Key": "once"},
+        retries=urllib3.Retry(20, allowed_methods=None, status_forcelist=(502, 503, 504), backoff_factor=0.1),
+    )  # fmt: skip
+    assert response.status == 200, response.data
+    return int(response.json()["revision"])
 
 
 def check_token(cluster: LocalCluster, token: str) -> None:
