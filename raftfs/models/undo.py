@@ -34,8 +34,9 @@ class UndoneChange(_Response):
     - "restored": the path has its earlier content and metadata again.
     - "removed": the author had created it.
     - "moved": a rename was reversed, and ``path`` is the original name.
-    - "conflict": left unchanged, because someone else changed it afterwards.
+    - "conflict": left unchanged, because someone else changed it, or the path it was moved from, afterwards.
     - "lost": left unchanged, because its earlier version is no longer retained.
+    - "skipped": left unchanged, because the change was copied from a backup or another cluster, and may be much older.
     - "failed": left unchanged, because the change was rejected, for example by object lock or a quota.
     """
 

@@ -27,7 +27,7 @@ def test_a_tokens_changes_are_listed_undone_and_redone(browser: Browser, cluster
     client.write("/shared", b"mine")
 
     log_in(browser, cluster, "changes/nobody")
-    browser.find("h3", "No changes")
+    browser.find(".view:not([hidden]) .problem", "unknown author")
     browser.find("[list=authors]").send_keys(Keys.CONTROL + "a")
     browser.find("[list=authors]").send_keys("thief", Keys.ENTER)
     browser.find(".view:not([hidden]) tbody th", "/report")

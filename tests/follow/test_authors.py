@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from raftfs import backup, limits
 from raftfs.client import AsyncClient
 from raftfs.follow import fail_back, follow, promote
@@ -56,9 +58,11 @@ async def test_versions_and_deletions_keep_their_authors_through_failover_and_fa
     await ann.remove("/d/late")
     await promote(standby)
     (eve,) = await users(clusters, standby, "eve")
-    await eve.write("/d/kept", b"4")
+    promoted_at = (await eve.write("/d/kept", b"4")).revision
     await fail_back(standby, source)
     await follow(standby, source, once=True)
+    undone = {one.path: one.result for one in (await standby.undo("ann", since=promoted_at)).changes}
+    assert undone == dict.fromkeys(["/unreplicated", "/unreplicated/f", "/d/late"], "skipped")
     for site in (source, standby):
         found = await authors(site)
         assert [found[path] for path in ("/unreplicated", "/unreplicated/f", "/d/kept")] == ["ann", "ann", "eve"]
@@ -90,11 +94,13 @@ async def test_failback_attributes_each_deletion_in_a_directory_separately(clust
     assert [(await story(standby, path))[0][2] for path in ("/d/f", "/d/g", "/d")] == ["bob", "ann", "ann"]
 
 
-async def test_one_authors_replicated_changes_can_be_undone_after_failover(clusters: ClusterFactory):
+async def test_an_undo_after_failover_covers_replicated_changes_but_not_the_initial_copy(clusters: ClusterFactory):
     source, standby = await clusters.new("a", "/1", "/2", "/3", auth=True), await clusters.new("b", auth=True)
     ann, bob = await users(clusters, source, "ann", "bob")
+    for path in ("/old/kept", "/old/edited"):
+        await ann.write(path, b"old", parents=True)
     await follow(source, standby, once=True)
-    since = await standby.revision()
+    await ann.write("/old/edited", b"bad")
     await ann.write("/1", b"bad")
     await bob.write("/2", b"good")
     await ann.remove("/3")
@@ -102,10 +108,13 @@ async def test_one_authors_replicated_changes_can_be_undone_after_failover(clust
     await bob.write("/new/good", b"good")
     await follow(source, standby, once=True)
     await promote(standby)
-    await standby.undo("ann", since=since)
-    assert await read_files(standby) == {"/1": b"/1", "/2": b"good", "/3": b"/3", "/new/good": b"good"}
+    done = await standby.undo("ann", since="1h")
+    old = {"/old/kept": b"old", "/old/edited": b"old"}
+    assert await read_files(standby) == old | {"/1": b"/1", "/2": b"good", "/3": b"/3", "/new/good": b"good"}
+    assert {one.path for one in done.changes if one.result == "skipped"} == {"/old", *old}
 
 
+@pytest.mark.deep
 async def test_clusters_of_format_4_replicate_without_authors(clusters: ClusterFactory):
     new, old = await clusters.new("a", "/f", auth=True), await clusters.new("b", version=4, auth=True)
     third = await clusters.new("c", auth=True)
@@ -126,6 +135,7 @@ async def test_a_full_restore_by_an_administrator_keeps_the_authors(clusters: Cl
 
     fresh = await clusters.new("b", auth=True)
     assert (await backup.restore(fresh, source)).notes == ()
+    assert {one.result for one in (await fresh.undo("ann", since=0)).changes} == {"skipped"}
     assert (await authors(fresh), await read_files(fresh)) == (await authors(site), await read_files(site))
     await backup.restore_paths(fresh, source, ["/d/small"], to="/copy")
     assert (await authors(fresh))["/copy"] == "root"

@@ -77,8 +77,11 @@ def undo(
             return _report(plan, author, lines)
         for line in lines[:_PREVIEW_PATHS_MAX]:
             output.say(line)
-        left = plural(len(plan.changes) - len(lines), "path")
-        typer.confirm(f"Undo the changes to {plural(len(lines), 'path')}, and leave {left}?", abort=True, err=True)
+        planned = Counter(one.result for one in plan.changes)
+        actions = [f"{verb} {plural(planned[result], 'path')}" for result, verb in _PLANNED.items() if planned[result]]
+        if left := len(plan.changes) - len(lines):
+            actions.append(f"leave {plural(left, 'path')} that cannot be undone")
+        typer.confirm(f"This will {', '.join(actions)}. Continue?", abort=True, err=True)
 
     async def work(client: AsyncClient) -> tuple[UndoResult, str]:
         caller = await client.whoami()
@@ -119,8 +122,11 @@ def _describe(change: UndoneChange) -> str:
 def _report(result: UndoResult, author: str, lines: list[str]) -> None:
     left = [one for one in result.changes if one.result not in _PLANNED]
     output.result(result, *(lines or ([] if left else [f"nothing to undo for {author}"])))
-    for one in left:
+    skipped = [one for one in left if one.result == "skipped"]  # after an initial copy, all files of the author
+    for one in [one for one in left if one.result != "skipped"] + skipped[:_PREVIEW_PATHS_MAX]:
         output.say(f"raftfs: {one.result}: {one.path}: {one.detail}")
+    if (more := len(skipped) - _PREVIEW_PATHS_MAX) > 0:
+        output.say(f"raftfs: skipped: {plural(more, 'more path')}; --json lists all")
     if any(one.result == "lost" for one in left):
         output.say("raftfs: a snapshot or a backup may still have the lost versions: see `raftfs restore --help`")
     if left:

@@ -29,7 +29,8 @@ class UndoMixin(ListingMixin):
         - ``since``, ``until``: revisions, or times as for ``revision_at``. The default for ``until`` is now.
 
         To get the following page, pass a page's ``next`` as ``until``, and its ``since`` as ``since``. A page can be
-        empty without being the last. Raises Pruned if the record of changes does not reach back to ``since``.
+        empty without being the last. Raises Pruned if the record of changes does not reach back to ``since``,
+        and NotFound if the author is unknown.
         """
         query = {"author": author, "since": str(await self._revision_of(since, timeout)), "limit": str(limit)}
         query |= {} if until is None else {"until": str(await self._revision_of(until, timeout))}

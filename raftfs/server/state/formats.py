@@ -251,7 +251,8 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         "DROP INDEX share_for_all",
         "CREATE INDEX share_by_path ON share (digest, path)",
         # See ``storage.authorship`` and ``history.authorship_pruning``. author is MessagePack; nil for none.
-        "CREATE TABLE authorship (revision INTEGER PRIMARY KEY, author BLOB NOT NULL, until INTEGER, marked INTEGER)",
+        """CREATE TABLE authorship (
+            revision INTEGER PRIMARY KEY, author BLOB NOT NULL, delayed INTEGER, until INTEGER, marked INTEGER)""",
         """CREATE TABLE authorship_pruning (
             id INTEGER PRIMARY KEY CHECK (id = 1), horizon INTEGER NOT NULL, inode INTEGER, revision INTEGER)""",
         "INSERT INTO authorship_pruning VALUES (1, 0, NULL, NULL)",

@@ -183,7 +183,7 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
         Row("/v1/forget", ADMIN, 200, {"path": "/zqReplicatedPath/f", "revisions": [1], "as_replicator": True}),
     ],
     ("changes", "GET"): [Row("/v1/changes?author=root:root&since=0", ADMIN)],
-    ("undo", "POST"): [Row("/v1/undo", ADMIN, 200, {"author": "nobody", "since": 0})],
+    ("undo", "POST"): [Row("/v1/undo", ADMIN, 200, {"author": "root:root", "since": 0, "until": 0})],
     ("compose", "POST"): [
         Row("/v1/compose", WRITE, 201, _compose({"path": "/team/moved/f"})),
         Row("/v1/compose", WRITE_ALL, 201, _compose({"path": "/team/moved/f"}, "/tea/w/<n>")),

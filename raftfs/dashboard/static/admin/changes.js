@@ -12,7 +12,7 @@ const DAY_MS = 86400_000;
 const PAGE_CHANGES = 200;
 const SHOWN_PATHS_MAX = 500;
 const DONE = {restored: "restored", removed: "removed", moved: "moved back"};
-const LEFT = {conflict: "Conflict", lost: "Version lost", failed: "Failed"};
+const LEFT = {conflict: "Conflict", lost: "Version lost", skipped: "Skipped", failed: "Failed"};
 
 let generation = 0; // responses for an earlier search are dropped
 

@@ -23,7 +23,7 @@ from raftfs.server.state.undo.planning import UndoCursor, UndoPage, parse_undo_c
 _CONFLICTS: Final = (errors.PreconditionFailed, errors.AlreadyExists, errors.DirectoryNotEmpty)
 _PATH_ERRORS: Final = (
     *_CONFLICTS, errors.NotFound, errors.IsADirectory, errors.NotADirectory, errors.ObjectLocked, errors.Pruned,
-    errors.QuotaExceeded, errors.InvalidRequest, errors.TooLarge, errors.StorageFull,
+    errors.QuotaExceeded, errors.InvalidRequest, errors.TooLarge,
 )  # fmt: skip
 """Rejections that concern one path, and must not prevent the undo of the others."""
 
@@ -40,7 +40,7 @@ class UndoRoutes(RouteGroup):
             LIMIT,
         ),
         responses={200: ResponseSpec("One page of changes.", ChangeList)},
-        raises=(errors.Pruned, errors.UpgradeUnfinished),
+        raises=(errors.NotFound, errors.Pruned, errors.UpgradeUnfinished),
     )
     async def list_changes(self, request: Request) -> Response:
         author, since, until, limit = map(request.query.get, ("author", "since", "until", "limit"))
@@ -68,7 +68,7 @@ class UndoRoutes(RouteGroup):
         "what is already undone is not reported again. Requires the `admin` role on `/`.",
         body=UndoRequest,
         responses={200: ResponseSpec("What this request has undone, or would undo.", UndoResult)},
-        raises=(errors.Pruned,),
+        raises=(errors.NotFound, errors.Pruned),
     )
     async def undo(self, request: Request, write: WriteOptions, body: UndoRequest) -> Response:
         request.subject, reader = body.author, self.service.reader
@@ -116,7 +116,7 @@ class UndoRoutes(RouteGroup):
         )
         try:
             if command.operations:
-                await self.service.proposer.propose(command, timeout_s=request.remaining_s())
+                await self.service.proposer.propose(command, timeout_s=request.remaining_s(), is_restore=True)
         except _PATH_ERRORS as error:
             if (half := len(steps) // 2) == 0:
                 return [_rejected(steps[0], error)]

@@ -113,11 +113,11 @@ class FullDiskPolicy:
     def has_full_member(self) -> bool:
         return bool(self._full_peers) or self._space.full
 
-    def require_space_for(self, command: Command) -> None:
+    def require_space_for(self, command: Command, is_restore: bool = False) -> None:
         """Raise the error of ``disk_full_write_error`` or ``_require_reserve_for_deletion`` if full disks prevent this
         command, or Overloaded if the members' free space must be measured again first."""
         if self._full_peers or self._space.full:
-            needs_space = needs_free_space(command) and not self._may_use_reserve(command)
+            needs_space = needs_free_space(command) and not self._may_use_reserve(command, is_restore)
             if needs_space and (error := self.disk_full_write_error(chunks=isinstance(command, commands.UploadBegin))):
                 raise error
             if _is_deletion(command):
@@ -136,12 +136,12 @@ class FullDiskPolicy:
             detail = "a disk is nearly full, and the leader is waiting for the members to report their free space"
             raise Overloaded(detail, outcome="not_applied", retry_after_s=limits.RETRY_PAUSE_S_MAX)
 
-    def _may_use_reserve(self, command: Command) -> bool:
+    def _may_use_reserve(self, command: Command, is_restore: bool) -> bool:
         if _is_needed_to_promote_standby(command):
             return not self._full_voters_blocking_quorum()
         voters = self._consensus.configuration.voters
         with_reserve = voters.difference(self._low_reserve_members(), self._peers_without_log())
-        return _is_restore(command) and len(with_reserve) > len(voters) // 2
+        return (is_restore or _is_restore(command)) and len(with_reserve) > len(voters) // 2
 
     def _require_reserve_for_deletion(self) -> None:
         """Reject a deletion (not applied) if it could use up the reserve. A deletion takes space until its history is

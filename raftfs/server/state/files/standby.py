@@ -101,6 +101,7 @@ def read_only_reason(marker: StandbyMarker, path: str, *, with_all_below: bool =
 class StandbyState:
     def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db, self._meta = db, meta
+        self.was_initial_copy = False  # true if the last marker change belonged to the initial copy
         self.reload()
 
     def reload(self) -> None:
@@ -158,6 +159,7 @@ class StandbyState:
 
     def apply_marker_change(self, change: StandbyMarkerChange, before: int, done: Sequence[AppliedOperation]) -> None:
         """Store the new standby marker, and set the timestamps of the files written after the revision ``before``."""
+        self.was_initial_copy = self._stored is None or self._stored.marker.revision is None
         self._db.executemany(
             "UPDATE version SET created_ms = ?, modified_ms = ? WHERE inode = ? AND rev_from = ? AND rev_from > ?",
             [

@@ -4,13 +4,15 @@ The ``authorship`` table has one row per *run*: consecutive revisions with the s
 and ends where the next one starts, so a client that keeps writing adds no rows. Rows hold the names themselves, which
 outlive tokens and sessions. ``history.authorship_pruning`` deletes runs that nothing refers to, and stores the end of
 the others in ``until``.
+
+A run is ``delayed`` if its author did the work at an earlier time, and a restore or a replicator only copied it here.
 """
 
 from __future__ import annotations
 
 import json
 import sqlite3
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable
 from contextlib import closing
 from typing import Final
 
@@ -45,7 +47,13 @@ def load_authors(db: sqlite3.Connection, revisions: Iterable[int | None]) -> dic
     return {revision: author for revision, data in rows if (author := _decode(data)) is not None}
 
 
-def iter_runs(db: sqlite3.Connection, after: int) -> Iterator[tuple[int, int, Author]]:
+def is_delayed(db: sqlite3.Connection, revision: int) -> bool:
+    """Return True if a revision that has an author belongs to a delayed run."""
+    query = "SELECT delayed FROM authorship WHERE revision <= ? ORDER BY revision DESC LIMIT 1"
+    return bool(db.execute(query, (revision,)).fetchone()[0])
+
+
+def iter_runs(db: sqlite3.Connection, after: int) -> Generator[tuple[int, int, Author]]:
     """Yield (first, until, author) for the revisions above ``after`` that have an author, oldest first. ``until`` is
     exclusive, and INTEGER_MAX for the last run. Requires format 5."""
     query = (
@@ -73,16 +81,16 @@ def is_valid_author(author: Author, rules: Rules) -> bool:
 class AuthorshipRecorder:
     def __init__(self, db: sqlite3.Connection, rows: InsertBuffer) -> None:
         self._db, self._rows = db, rows
-        self._last: bytes | None = None  # the author of the last run, cached so that a write needs no query
+        self._last: tuple[bytes, bool] | None = None  # the last run, cached so that a write needs no query
 
     def reset_cache(self) -> None:
         self._last = None
 
-    def record(self, first: int, author: Author | None) -> None:
+    def record(self, first: int, author: Author | None, *, delayed: bool = False) -> None:
         """Make ``author`` the author of the revisions from ``first`` on. Requires format 5."""
         if self._last is None:
-            row = self._db.execute("SELECT author FROM authorship ORDER BY revision DESC LIMIT 1").fetchone()
-            self._last = _encode(None) if row is None else row[0]
-        if (encoded := _encode(author)) != self._last:
-            self._rows.add("authorship (revision, author)", (first, encoded))
-            self._last = encoded
+            row = self._db.execute("SELECT author, delayed FROM authorship ORDER BY revision DESC LIMIT 1").fetchone()
+            self._last = row or (_encode(None), False)
+        if (run := (_encode(author), delayed)) != self._last:
+            self._rows.add("authorship (revision, author, delayed)", (first, *run))
+            self._last = run

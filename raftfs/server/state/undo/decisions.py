@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Sequence
+from functools import cache, lru_cache, partial
 from typing import Final, Literal, NamedTuple
 
 from raftfs import limits, paths
@@ -22,14 +23,15 @@ from raftfs.server.state.commands import (
     Undelete,
 )
 from raftfs.server.state.queries.events import Event
-from raftfs.server.state.storage.authorship import load_authors
+from raftfs.server.state.storage.authorship import is_delayed, load_authors
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.forgotten import load_forgotten_versions
 from raftfs.server.state.storage.revision_spans import effective_read_revision, last_revision_before_command
-from raftfs.server.state.undo.changes import Selection, author_id
+from raftfs.server.state.undo.changes import Selection, author_id, load_event
 from raftfs.server.state.undo.path_states import PathState, is_subtree_unchanged, last_changes_of_children, state_at
 
 NOT_EMPTY: Final = "it contains entries that were not undone"
+_DELAYED: Final = "it was copied from a backup or another cluster, and may be older than the range to undo"
 _VERSIONING_KEYS: Final = ("s3:versioning", "s3:versioned")  # the IDs of a bucket's versions depend on them
 
 
@@ -38,7 +40,7 @@ class UndoStep(NamedTuple):
     carry it out, provided that ``conditions`` still hold."""
 
     path: str
-    result: Literal["restored", "removed", "moved", "conflict", "lost", "failed"]
+    result: Literal["restored", "removed", "moved", "conflict", "lost", "skipped", "failed"]
     detail: str = ""
     conditions: Sequence[Condition] = ()
     operations: Sequence[Operation] = ()
@@ -52,11 +54,14 @@ class _Streak(NamedTuple):
 
 
 class UndoDecider:
-    """Decides against the tree at the revision ``current``. ``lookups`` counts the work done."""
+    """Decides against the tree at the revision ``current``. The history starts at ``oldest``. ``lookups``
+    counts the work done."""
 
     def __init__(self, db: sqlite3.Connection, selection: Selection, current: int) -> None:
         self._db, self._selection, self._current = db, selection, current
         self._authors: dict[int, Author | None] = {}
+        self._is_delayed, self._load_event = cache(partial(is_delayed, db)), lru_cache(1)(partial(load_event, db))
+        self.oldest: int = db.execute("SELECT oldest FROM pruning").fetchone()[0]
         self.lookups = 0
 
     def state(self, path: str, at: int) -> PathState:
@@ -66,12 +71,41 @@ class UndoDecider:
 
     def decide(self, path: str, event: Event, before: PathState) -> UndoStep | None:
         """Return the step for a path that had the state ``before`` until ``event``; None if there is nothing to do."""
+        step = self._decide_alone(path, event, before)
+        if step is not None and step.operations and (origin := self._find_blocked_origin(path)):
+            return UndoStep(path, "conflict", f"it was moved from {origin}, and cannot be moved back")
+        return step
+
+    def _find_blocked_origin(self, path: str) -> str | None:
+        """Return the path from which the author moved an existing file to ``path``, if the undo cannot restore it
+        there. Removing or replacing the file would then delete it."""
+        file = state = self.state(path, self._current)
+        if file.version is None or file.is_directory or self._is_own(file.version.rev_from):
+            return None
+        event = None
+        while state.inode == file.inode and self._is_own(state.named):
+            event = self._load_event(state.named)
+            self.lookups += len(event.changes) // 50
+            for change in reversed(event.changes):
+                if change.kind == "renamed" and change.source and paths.is_inside(path, change.path):
+                    path = change.source + path.removeprefix(change.path)
+            if event.since < self.oldest:
+                return path
+            state = self.state(path, event.since)
+        if event is None or state.is_absent or self.state(path, self._current).has_same_data(file):
+            return None
+        step = self._decide_alone(path, event, state)
+        return path if step is not None and not step.operations else None
+
+    def _decide_alone(self, path: str, event: Event, before: PathState) -> UndoStep | None:
         after = self.state(path, event.revision)
         if not self._starts_streak(path, before, after):
             return None
         current = self.state(path, self._current)
         if current.is_equivalent(before):
             return None
+        if self._is_selected(after.since) and self._is_delayed(after.since):
+            return UndoStep(path, "skipped", _DELAYED)
         if not self._is_own_change(before, after):  # a replicator's transaction with several authors
             return self._conflict(path, after.since) if self._is_own(before.until) else None
         if before.is_pruned or self._is_purged(path, before):
@@ -94,7 +128,7 @@ class UndoDecider:
         timestamps, authors and quotas, but is possible only if nothing has changed at these paths since."""
         change = event.changes[0]
         is_reversible = change.kind == "renamed" or (change.kind == "removed" and change.is_directory)
-        if event.revision != event.since + 1 or change.replaced or not is_reversible:
+        if event.revision != event.since + 1 or change.replaced or not (is_reversible and self._is_own(event.revision)):
             return None
         for path in filter(None, (change.source, change.path)):
             before, after = self.state(path, event.since), self.state(path, event.revision)
@@ -145,6 +179,9 @@ class UndoDecider:
         return self._is_own(new.since) and (old.is_absent or self._is_own(old.until))
 
     def _is_own(self, revision: int) -> bool:
+        return self._is_selected(revision) and not self._is_delayed(revision)
+
+    def _is_selected(self, revision: int) -> bool:
         return self._selection.includes(revision, self._author(revision))
 
     def _author(self, revision: int) -> Author | None:
@@ -166,6 +203,8 @@ class UndoDecider:
     def _conflict(self, path: str, revision: int) -> UndoStep:
         if not revision:
             return UndoStep(path, "failed", "it was changed too often to check: restore a version from its history")
+        if self._is_selected(revision) and self._is_delayed(revision):
+            return UndoStep(path, "skipped", _DELAYED)
         author = self._author(revision)
         who = "someone else" if author is None else author_id(author)
         return UndoStep(path, "conflict", f"{who} changed it afterwards, at revision {revision}")

@@ -14,7 +14,13 @@ from msgspec.structs import replace
 from raftfs import limits, paths
 from raftfs.server.state.queries.events import Event
 from raftfs.server.state.queries.listing import parse_cursor
-from raftfs.server.state.undo.changes import Selection, require_events_retained, scan_events
+from raftfs.server.state.undo.changes import (
+    Selection,
+    require_events_retained,
+    require_known_author,
+    require_one_token,
+    scan_events,
+)
 from raftfs.server.state.undo.decisions import UndoDecider, UndoStep
 from raftfs.server.state.undo.path_states import state_at, walk_names
 
@@ -56,8 +62,11 @@ class _Walk(NamedTuple):
 
 
 def plan_undo(db: sqlite3.Connection, selection: Selection, current: int, cursor: UndoCursor) -> UndoPage:
-    """Return the next steps against the tree at the revision ``current``. Raises Pruned, InvalidRequest."""
+    """Return the next steps against the tree at the revision ``current``. Raises Pruned, InvalidRequest, NotFound."""
     require_events_retained(db, selection, current)
+    if cursor == UndoCursor(cursor.started, selection.until):
+        require_known_author(db, selection)
+        require_one_token(db, selection)
     return _Planner(db, selection, current).plan(cursor)
 
 
@@ -65,7 +74,7 @@ class _Planner:
     def __init__(self, db: sqlite3.Connection, selection: Selection, current: int) -> None:
         self._db, self._selection = db, selection
         self._decider = UndoDecider(db, selection, current)
-        self._oldest: int = db.execute("SELECT oldest FROM pruning").fetchone()[0]
+        self._oldest = self._decider.oldest
 
     def plan(self, cursor: UndoCursor) -> UndoPage:
         """Return the next steps. They concern different paths, because each is decided from the current tree."""

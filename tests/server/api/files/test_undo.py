@@ -7,12 +7,13 @@ import random
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, suppress
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import pytest
 
 from raftfs import AsyncClient, Transaction, errors, limits
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.follow.target import read_status
 from raftfs.models import Author
 from raftfs.models.replication import Marker, MarkerChange
 from raftfs.models.undo import UndoResult
@@ -20,8 +21,9 @@ from raftfs.server.state.commands import CommitFile, Envelope, Prune, encode
 from tests.follow.standby_checker import EXPECTED_ERRORS, add_random_operation, read_tree
 from tests.system.security.token_requests import AUTH, ROOT, send
 
+DAY_MS = 86_400_000
 with_seeds = pytest.mark.parametrize(
-    "seeds", [range(3), pytest.param(range(3, 150), marks=pytest.mark.deep)], ids=["few", "many"]
+    "seeds", [range(1), pytest.param(range(1, 150), marks=pytest.mark.deep)], ids=["few", "many"]
 )
 
 
@@ -166,6 +168,91 @@ async def test_random_changes_of_others_in_between_are_kept(site: Site, seeds: r
         assert await admin.revision() == done.revision, seed
 
 
+async def test_a_moved_file_stays_if_it_cannot_be_moved_back(site: Site) -> None:
+    _, admin, thief, other = site
+    since = await write_all(other, "/once", "/twice", "/dir/x", "/over", "/target")
+    for source, target in ("/once", "/1"), ("/twice", "/step"), ("/step", "/2"), ("/dir", "/3"), ("/over", "/target"):
+        await thief.rename(source, target, replace=True)
+    await write_all(other, "/once", "/twice", "/dir/x", "/over", data=b"new")
+    before = await read_tree(admin)
+    done = await admin.undo("thief", since=since)
+    assert await read_tree(admin) == before
+    assert {one.path: one.detail for one in done.changes}["/2"] == "it was moved from /twice, and cannot be moved back"
+
+
+async def test_full_disks_allow_an_undo_until_half_of_the_reserve_is_used(site: Site) -> None:
+    cluster, admin, thief, other = site
+    await other.mkdir("/empty")
+    since, good = await write_all(other, "/renamed", "/overwritten", "/dir/x", "/mode"), await read_tree(admin)
+    await write_all(thief, "/overwritten", "/junk", data=b"bad")
+    await thief.rename("/renamed", "/renamed.locked")
+    await thief.rename("/dir", "/dir.locked")
+    await thief.set_metadata("/mode", {"a": "b"})
+    await thief.remove("/empty", recursive=True)
+    bad, node = await read_tree(admin), cluster.nodes["n1"]
+    space = node.service.context.space
+    node.volume.free_bytes = space.reserve_bytes // 3
+    space.measure()
+    with pytest.raises(errors.StorageFull):
+        await admin.undo("thief", since=since)
+    assert await read_tree(admin) == bad
+    node.volume.free_bytes = space.reserve_bytes * 3 // 4
+    space.measure()
+    with pytest.raises(errors.StorageFull):
+        await other.mkdir("/new")
+    await admin.undo("thief", since=since)
+    assert await read_tree(admin) == good
+
+
+async def test_a_misspelled_author_is_rejected_and_a_reused_name_needs_an_unambiguous_range(site: Site) -> None:
+    cluster, admin, thief, _ = site
+    revoked_at = await write_all(thief, "/bad")
+    await admin.token_revoke("thief")
+    for call in admin.changes_by, admin.undo:
+        with pytest.raises(errors.NotFound, match="unknown author 'theif'"):
+            await call("theif", since=0)
+        await call("other", since=0)
+        await call("thief", since=revoked_at)
+    pass_time(cluster, 1000)
+    async with AsyncClient(cluster.urls[0], token=await admin.token_create("thief", ["writer:/"])) as successor:
+        await write_all(successor, "/good")
+    with pytest.raises(errors.InvalidRequest, match=f"until revision {revoked_at} for the revoked one"):
+        await admin.undo("thief", since=0)
+    assert results(await admin.undo("thief", since=revoked_at, dry_run=True)) == {"/good": "removed"}
+    assert results(await admin.undo("thief", since=0, until=revoked_at)) == {"/bad": "removed"}
+
+
+async def replicate(admin: AsyncClient, txn: Transaction, author: Author, time_ms: int, **dates: Any) -> None:
+    """Commit a replicator's step, and leave the cluster writable."""
+    txn._attribute_to(author)
+    marker = Marker(source="a", paths=["/"], revision=0, time_ms=time_ms, is_promoted=True)
+    txn.marker = MarkerChange(if_match=(await read_status(admin)).version, marker=marker, **dates)
+    await admin.commit(txn)
+
+
+async def test_replicated_changes_are_skipped_if_they_arrived_late(site: Site) -> None:
+    admin, author, now = (
+        site.admin,
+        Author(type="token", name="ann"),
+        site.cluster.nodes["n1"].service.reader.clock_ms(),
+    )
+    old = now - limits.UNDO_REPLICATION_LAG_MS_MAX - 1
+    await replicate(admin, Transaction(), author, now)
+    since = await write_all(admin, "/old-edit", "/new-edit", "/mode", "/late-rename")
+    txn = Transaction()
+    for path in ("/old", "/old-but-edited", "/new", "/old-edit", "/new-edit"):
+        txn.write(path, b"")
+    txn.set_metadata("/mode", {"a": "b"})
+    times = [(old, old), (old, now), (now, now), (old, old), (old, now), (old, old)]
+    await replicate(admin, txn, author, now, dates=[(number, *one) for number, one in enumerate(times)])
+    (txn := Transaction()).rename("/late-rename", "/there")
+    await replicate(admin, txn, author, old)
+    skipped = dict.fromkeys(["/old", "/old-but-edited", "/old-edit", "/late-rename", "/there"], "skipped")
+    undone = {"/new": "removed", "/new-edit": "restored", "/mode": "restored"}
+    assert results(await admin.undo("ann", since=since)) == skipped | undone
+
+
+@pytest.mark.deep
 async def test_a_very_deep_tree_is_undone(site: Site) -> None:
     await site.thief.mkdir("/a" * 100, parents=True)
     await site.admin.undo("thief", since=0)
@@ -209,8 +296,9 @@ async def test_a_write_between_the_decision_and_the_commit_is_kept(site: Site) -
     assert (await admin.read("/raced"), await admin.read("/calm")) == (b"good", b"/calm")
 
 
-def prune_after(cluster: InProcessCluster, days: int) -> None:
-    time_ms = cluster.nodes["n1"].service.reader.clock_ms() + days * 86_400_000
+def pass_time(cluster: InProcessCluster, duration_ms: int) -> None:
+    """Advance the time of the state, and prune what is then due."""
+    time_ms = cluster.nodes["n1"].service.reader.clock_ms() + duration_ms
     while cluster.log.append("n1", encode(Envelope(Prune(), time_ms))).pruned:
         pass
 
@@ -224,12 +312,12 @@ async def test_purged_and_pruned_versions_are_reported_as_lost(site: Site) -> No
     original = await admin.stat("/purged")
     await write_all(thief, "/purged", *["/pruned", "/in-snapshot", "/new"] * 5, data=b"bad")
     await thief.forget("/purged", original.revision)
-    prune_after(cluster, days=1)
+    pass_time(cluster, DAY_MS)
     done = await admin.undo("thief", since=since)
     assert results(done) == {"/purged": "lost", "/pruned": "lost", "/in-snapshot": "restored", "/new": "removed"}
     assert await admin.read("/in-snapshot") == b"/in-snapshot"
 
-    prune_after(cluster, days=31)
+    pass_time(cluster, 31 * DAY_MS)
     late = await admin.undo("thief", since=since)
     assert set(results(late).values()) == {"lost"}
     assert late.changes[0].detail.startswith("the history reaches back only to revision")
@@ -275,7 +363,7 @@ async def test_a_person_is_selected_by_provider_and_subject(site: Site) -> None:
 
 async def test_invalid_requests_and_format_4_are_rejected(site: Site, tmp_path: Path) -> None:
     for body in {"since": 99}, {"since": 0, "cursor": "nonsense"}, {"since": 0, "until": 99}:
-        assert (await send(site.cluster.urls[0], "POST", "/v1/undo", ROOT, {"author": "a", **body})).status == 400
+        assert (await send(site.cluster.urls[0], "POST", "/v1/undo", ROOT, {"author": "thief", **body})).status == 400
     assert (await send(site.cluster.urls[0], "GET", "/v1/changes?author=a", ROOT)).status == 400
     async with InProcessCluster(tmp_path / "old", nodes=1, version=4) as old, AsyncClient(old.urls[0]) as client:
         for call in client.changes_by, client.undo:
