@@ -42,8 +42,8 @@ async def test_every_declared_path_resolves_to_its_route() -> None:
 
 async def test_every_operation_rejects_an_unknown_parameter_and_lists_the_allowed_ones(api: ApiDriver) -> None:
     for one in OPERATIONS:
-        if one.required_access is RequiredAccess.LINK:
-            continue  # other programs append parameters to the share links that people send
+        if one.required_access is RequiredAccess.LINK or one.route == "page":
+            continue  # mail programs append parameters to share links, and identity providers to the dashboard's URL
         response = await api.send(one.method, f"{sample_target(one)}?nobody-knows-this=1")
         known = ", ".join(sorted(parameter.name for parameter in one.query)) or "none"
         assert response.status == 400, describe(one)
