@@ -56,7 +56,8 @@ async def put_body(
     """Store the request body as an object. A body of one chunk is buffered if memory allows: its checksums are then
     known in advance, so one request can create the object."""
     size = content.size
-    if size is not None and size <= CHUNK_BYTES:
+    # With If-Match, each concurrent metadata change causes a retry. A retry that resent the body would rarely win.
+    if size is not None and size <= (CHUNK_BYTES if condition.if_match is None else PLAIN_BODY_BYTES_MAX):
         async with nullcontext(True) if size <= PLAIN_BODY_BYTES_MAX else _body_memory.try_reserve(size) as is_reserved:
             if is_reserved or size <= BUFFERED_BODY_BYTES_MAX:  # staging would buffer as much, for its retries
                 return await put_buffered(call, await read_object(content, content_type, metadata), condition)
