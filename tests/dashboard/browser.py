@@ -11,7 +11,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from selenium.common.exceptions import StaleElementReferenceException, WebDriverException
+from selenium.common.exceptions import (
+    ElementClickInterceptedException,
+    StaleElementReferenceException,
+    WebDriverException,
+)
 from selenium.webdriver import Chrome, ChromeOptions
 from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.common.action_chains import ActionChains
@@ -74,12 +78,13 @@ class Browser:
         return found
 
     def wait(self, what: str, check: Callable[[], Any]) -> Any:
-        """Return the first truthy result of ``check``. Retry if an element, the page or a file disappears meanwhile."""
+        """Return the first truthy result of ``check``. Retry if an element, the page or a file disappears meanwhile,
+        or if a dialog or a notification covers what is clicked."""
 
         def attempt() -> Any:
             try:
                 return check()
-            except (StaleElementReferenceException, FileNotFoundError):
+            except (StaleElementReferenceException, ElementClickInterceptedException, FileNotFoundError):
                 return None
             except WebDriverException as error:
                 if _NAVIGATION_ERROR.search(str(error)):
@@ -175,4 +180,5 @@ class Browser:
         """Return the console messages of scripts and the security policy, without HTTP errors: the page handles
         them."""
         log = self.chrome.get_log("browser")  # type: ignore[no-untyped-call]
-        return [entry["message"] for entry in log if entry["source"] not in ("network", "recommendation")]
+        messages = [entry["message"] for entry in log if entry["source"] not in ("network", "recommendation")]
+        return [text for text in messages if "never had a user gesture" not in text]  # the driver left during an upload

@@ -18,8 +18,8 @@ ROW = "#rows [role=row]"
 
 def log_in(browser: Browser, cluster: LocalCluster, address: str = "/", token: str = "") -> None:
     """Open a view or a directory. If the page asks for a token, enter ``token`` or else the cluster's own."""
+    browser.open("about:blank")  # the previous page may still be going back in its history, after a dialog
     browser.open(f"{cluster.url}/#{address}")
-    browser.run("location.reload()")
     assert cluster.token is not None
     browser.wait("the page or the question who we are", lambda: browser.find_all("dialog[open], #members li"))
     if browser.find_all("dialog[open]"):
@@ -34,6 +34,12 @@ def open_admin_view(browser: Browser, label: str) -> None:
     browser.find("#admin-views a[aria-current]", "Cluster")
     browser.click("#admin-views a", label)
     browser.find("#admin-views a[aria-current]", label)
+
+
+def wait_for_dialog_to_close(browser: Browser) -> None:
+    """A closed dialog goes back in the browser's history, which would undo a navigation that starts meanwhile."""
+    browser.wait_gone("dialog.form")
+    browser.run("return import('./ui/common/dialogs.js').then(dialogs => dialogs.historySettled())")
 
 
 def wait_for_events(browser: Browser) -> None:

@@ -15,7 +15,7 @@ from raftfs.net.tokens import s3_token
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.dashboard.browser import Browser
-from tests.dashboard.helpers import ROW, axe_violations, log_in, run_action, show_details
+from tests.dashboard.helpers import ROW, axe_violations, log_in, run_action, show_details, wait_for_dialog_to_close
 from tests.support.clusters import NO_ELECTIONS
 from tests.support.http_requests import send
 
@@ -31,7 +31,8 @@ return import(new URL("ui/api/client.js", document.baseURI)).then(({getJson, tok
 
 
 OVERFLOW_PIXELS = (
-    "return document.querySelector('.view:not([hidden])').scrollWidth - document.documentElement.clientWidth"
+    "const view = document.querySelector('.view:not([hidden])');"
+    "return view.offsetLeft + view.scrollWidth - document.documentElement.clientWidth"
 )
 
 
@@ -210,6 +211,7 @@ def test_quota_is_created_edited_and_removed(browser: Browser, cluster: LocalClu
     browser.click(f'[aria-label="Remove the quota for {odd}"]')
     browser.click("dialog button", "Remove")
     browser.wait_gone(".table tr", odd)
+    wait_for_dialog_to_close(browser)
     assert odd not in [one.path for one in client.quota_list()]
     browser.click(".table a", "/team")
     browser.find("#crumbs [aria-current]", "team")

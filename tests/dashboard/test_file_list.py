@@ -177,6 +177,8 @@ def test_link_to_a_file_prompts_for_a_token_and_opens_the_file(
     run_action(browser, "this é#.txt", "Copy link")
     browser.find(".notice", "Link copied")
     link = browser.find(NAME, "this é#.txt").get_attribute("href")
+    browser.click("#logout")
+    browser.find("#token")
     page = browser.chrome.current_window_handle
     browser.chrome.switch_to.new_window("tab")
     try:

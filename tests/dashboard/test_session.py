@@ -19,7 +19,7 @@ from raftfs.errors import Forbidden, Unauthorized
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import HOST, free_ports
 from tests.dashboard.browser import Browser
-from tests.dashboard.helpers import ROW, axe_violations, log_in, show_details
+from tests.dashboard.helpers import ROW, axe_violations, log_in, show_details, wait_for_dialog_to_close
 from tests.support.identity_providers import CLIENT_ID, PASSWORD, SCOPES, lemonldap, oidc_provider
 
 INTRUDER = Path(__file__).with_name("intruder.js").read_text(encoding="utf-8")
@@ -90,12 +90,6 @@ def other_tab(browser: Browser) -> Iterator[None]:
 def assert_revoked(cluster: LocalCluster, token: str) -> None:
     with connect(cluster.url, token=token) as client, pytest.raises(Unauthorized):
         client.list("/")
-
-
-def wait_for_dialog_to_close(browser: Browser) -> None:
-    """A closed dialog goes back in the browser's history, which would undo a navigation that starts meanwhile."""
-    browser.wait_gone("dialog.form")
-    browser.run("return import('./ui/common/dialogs.js').then(dialogs => dialogs.historySettled())")
 
 
 def take_secret(browser: Browser) -> str:
@@ -180,6 +174,9 @@ def test_signing_in_again_keeps_the_text_in_the_editor(browser: Browser, cluster
     browser.click("#viewer .main", "Save")
     browser.find(".notice", "Saved draft.txt")
     assert client.read("/team/draft.txt") == b"unsaved"
+    browser.click("#viewer button", "Done")
+    browser.click("#viewer button", "Details")
+    browser.find('#panel .facts .author[title="npm:editor"]', "editor (npm)")
 
 
 def test_pasted_token_lasts_across_tabs_until_sign_out_or_restart(browser: Browser, cluster: LocalCluster) -> None:
