@@ -186,3 +186,22 @@ def test_cancel_all_aborts_and_deletes_every_upload(
 
     wait_until("the store to forget them", lambda: not stored_uploads())
     assert not [entry for entry in client.list("/") if entry.name.startswith("cancelled")]
+
+
+def test_uploads_resume_after_signing_in_again(
+    browser: Browser, cluster: LocalCluster, client: Client, tmp_path: Path
+) -> None:
+    files = {"small": b"small", "large": random.randbytes(MIB)}
+    for name, data in files.items():
+        (tmp_path / name).write_bytes(data)
+    client.mkdir("/expiring")
+    log_in(browser, cluster, "/expiring")
+    browser.run("localStorage['raftfs-token'] = 'raftfs_expired'")
+    choose_files(browser, *(tmp_path / name for name in files))
+    browser.wait("the batch's rejection", lambda: count_requests(browser, "v1/transactions"))
+    browser.find("#uploads li", "waiting for you to sign in")
+    assert warns_before_leaving(browser), "single sign-on would leave the page"
+    assert cluster.token is not None
+    browser.find("#token").send_keys(cluster.token.read_text().strip(), Keys.ENTER)
+    browser.find("#uploads h2", "2 files uploaded")
+    assert {name: client.read(f"/expiring/{name}") for name in files} == files

@@ -1,6 +1,6 @@
 // Sign-in and sign-out, which apply to all tabs. Clusters without access control need no sign-in.
 
-import {getJson, request, session, storageKey, token} from "../api/client.js";
+import {getJson, nextSignIn, request, session, storageKey, token} from "../api/client.js";
 import {homeDirectory, setPermissions} from "../api/permissions.js";
 import {canGenerateSecrets} from "../api/secrets.js";
 import {byId, escapeInvisible, make} from "../common/dom.js";
@@ -141,7 +141,7 @@ async function finishSessionChange() {
 
 async function waitForAccount() {
   for (let problem = await finishSessionChange(); ; problem = "") {
-    const signedIn = new Promise(resolve => session.addEventListener("login", resolve, {once: true}));
+    const signedIn = nextSignIn();
     try {
       await loadAccount();
       if (problem) notify(problem, {bad: true});

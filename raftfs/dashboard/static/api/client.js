@@ -25,6 +25,8 @@ export class ApiError extends Error {
  *  "logout" when another tab removes it. */
 export const session = new EventTarget();
 
+export const nextSignIn = () => new Promise(resolve => session.addEventListener("login", resolve, {once: true}));
+
 export const token = {
   get: () => localStorage.getItem(TOKEN_KEY),
   set(value) {

@@ -39,7 +39,7 @@ async function readFiles(uploads) {
   return {changes: changes.filter(Boolean), uploads: uploads.filter((_, i) => changes[i])};
 }
 
-const checkDestinations = uploads => Promise.all(uploads.map(upload => upload.checkDestination().catch(error => upload.setState("failed", error.message))));
+const checkDestinations = uploads => Promise.all(uploads.map(upload => upload.checkDestination().catch(error => upload.fail(error))));
 
 /** Send a batch; `signal` cancels it. Afterwards each upload is done, failed, awaiting confirmation, or queued
  *  again. */
@@ -54,7 +54,7 @@ export async function sendBatch(given, signal) {
     if (signal.aborted) return;
     const [, number, detail] = /^do\[(\d+)\]: (.*)$/s.exec(error.message) ?? [], culprit = uploads[number];
     if (!culprit || NO_SPACE_STATUSES.includes(error.status)) {
-      for (const upload of uploads) upload.setState("failed", detail ?? error.message);
+      await Promise.all(uploads.map(upload => upload.fail(error, detail)));
       return;
     }
     if (culprit.replaces !== REPLACE_ANYTHING && ["already_exists", "precondition_failed"].includes(error.code)) await checkDestinations(uploads);

@@ -38,7 +38,7 @@ async function sendLarge(upload) {
     }});
     upload.setState("done");
   } catch (error) {
-    if (!upload.signal.aborted) upload.setState("failed", error.message);
+    if (!upload.signal.aborted) await upload.fail(error);
   }
 }
 

@@ -1,6 +1,6 @@
 // The state of one file upload: its destination, what it may overwrite, and its progress.
 
-import {encodePath, request} from "../api/client.js";
+import {encodePath, nextSignIn, request} from "../api/client.js";
 
 /** Values of `Upload.replaces`, which may also be the one revision that the upload may overwrite. */
 export const REPLACE_NOTHING = "nothing", REPLACE_ANYTHING = "anything";
@@ -32,6 +32,14 @@ export class Upload {
     this.state = state;
     this.problem = problem;
     this.#changed(this);
+  }
+
+  /** Handle a request's error. If the session has ended, queue the upload again once the user has signed in. */
+  async fail(error, message = error.message) {
+    if (error.status !== 401) return this.setState("failed", message);
+    this.problem = "waiting for you to sign in";
+    await nextSignIn();
+    this.setState("waiting");
   }
 
   cancel() {
