@@ -203,6 +203,20 @@ def test_encoding_is_chosen_for_one_file(browser: Browser, cluster: LocalCluster
     browser.find(".nothing", "would change text that you did not edit")
 
 
+def test_text_typed_while_the_editor_reloads_is_kept(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    client.write("/reload/a.txt", b"text", parents=True)
+    log_in(browser, cluster, "/reload")
+    open_editor(browser, "a.txt")
+    browser.run("""return import('./ui/viewer/viewer.js').then(viewer => {
+      const reloading = viewer.startEditing();
+      document.execCommand('insertText', false, 'typed ');
+      return reloading;
+    })""")
+    assert browser.find(FIELD).get_attribute("value") == "typed text"
+    browser.press(Keys.CONTROL + "s")
+    wait_until_saved(client, "/reload/a.txt", b"typed text")
+
+
 def test_leaving_the_editor_asks_about_unsaved_text(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/left/a.txt", b"text", parents=True)
     client.write("/left/b.txt", b"text", parents=True)

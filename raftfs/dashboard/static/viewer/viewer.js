@@ -156,13 +156,15 @@ function hide() {
   fileList.closed(shown);
 }
 
+function showEditorEncoding() {
+  if (encodingPicker.chosen !== editor.format.encoding) encodingPicker.chosen = "";
+  encodingPicker.showDetected(editor.format);
+}
+
 /** Save the editor's text, which the user may convert to another encoding on the way. See `Editor.save`. */
 async function save() {
   const saved = await editor?.save();
-  if (saved && editor) {
-    if (encodingPicker.chosen !== editor.format.encoding) encodingPicker.chosen = "";
-    encodingPicker.showDetected(editor.format);
-  }
+  if (saved && editor) showEditorEncoding();
   return saved;
 }
 
@@ -200,25 +202,21 @@ async function stepBy(by) {
   show(to);
 }
 
+/** Open the editor, or load the file again if it is open. */
 export async function startEditing() {
   const current = ++generation;
-  try {
-    const opened = await Editor.open(entry.path, encodingPicker.chosen, drawButtons);
-    if (current !== generation) return;
-    if (!opened) { await show(entry); return; }
-    editor = opened;
-    footer.hidden = false;
-    encodingPicker.showDetected(editor.format);
-    setStage("text", editor.element);
-    drawHeader();
-    editor.element.focus();
-    editor.element.setSelectionRange(0, 0);
-  } catch (error) {
-    if (current !== generation) return;
-    editor = null;
-    setStage("none", placeholder(`Cannot edit this file: ${error.message}`));
-    drawHeader();
-  }
+  const opened = await Editor.open(entry.path, encodingPicker.chosen, drawButtons).catch(error => error);
+  if (current !== generation) return;
+  if (editor?.isChanged) { showEditorEncoding(); return; } // the user has typed meanwhile; saving detects any conflict
+  if (!opened) { await show(entry); return; }
+  editor = opened instanceof Editor ? opened : null;
+  if (editor) setStage("text", editor.element); else setStage("none", placeholder(`Cannot edit this file: ${opened.message}`));
+  drawHeader();
+  if (!editor) return;
+  footer.hidden = false;
+  showEditorEncoding();
+  editor.element.focus();
+  editor.element.setSelectionRange(0, 0);
 }
 
 async function saveText() {
