@@ -18,7 +18,7 @@ from raftfs.client import AsyncClient, Client, connect
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
-from tests.dashboard.helpers import log_in
+from tests.dashboard.helpers import log_in, wait_for_dialog_to_close
 from tests.support.clusters import FAST_HOUSEKEEPING, NO_ELECTIONS
 from tests.support.http_requests import send
 
@@ -45,7 +45,7 @@ def submit(browser: Browser, button: str, warning: str = "") -> None:
     if warning:
         browser.wait(warning, lambda: [warning in text for text in browser.texts("dialog.form")] == [True])
     else:
-        browser.wait_gone("dialog.form")
+        wait_for_dialog_to_close(browser)
 
 
 def test_history_is_shortened_only_after_a_warning(browser: Browser, cluster: LocalCluster, client: Client) -> None:
@@ -71,6 +71,7 @@ def test_snapshots_are_scheduled_and_locked(browser: Browser, cluster: LocalClus
     browser.click('[aria-label="Lock audit"]')
     fill(browser, "Locked for", "3")
     submit(browser, "Next", "Nobody can delete this snapshot for 3 days")
+    browser.find("dialog .warn", "Without the lock, it is kept until you delete it")
     assert [one.locked for one in client.snapshot_list()] == [False]
     submit(browser, "Lock snapshot")
     browser.find('.table tr:not(:has([aria-label^="Delete"]))', "Manual, locked")

@@ -18,7 +18,7 @@ function makeRow({name, revision, created_ms, expires_ms, locked, scheduled}) {
     make("td", {}, expires_ms === null ? "never" : formatTime(expires_ms)),
     make("td", {}, (scheduled ? "Scheduled" : "Manual") + (locked ? ", locked" : "")),
     make("td", {}, hasRole("admin", "/") ? make("div", {class: "buttons"},
-      make("button", {"aria-label": `${lockLabel} ${name}`, onclick: () => askToLock(name, revision, lockLabel)}, lockLabel),
+      make("button", {"aria-label": `${lockLabel} ${name}`, onclick: () => askToLock({name, revision, expires_ms}, lockLabel)}, lockLabel),
       locked ? null : make("button", {"aria-label": `Delete ${name}`, onclick: () => askToDelete(name)}, "Delete")) : null));
 }
 
@@ -38,13 +38,17 @@ async function save(snapshot) {
   await reload();
 }
 
-const confirmLock = snapshot => showForm(`Lock the snapshot ${snapshot.name}?`, "Lock snapshot", () => save({...snapshot, locked: true}),
-  lockWarning("this snapshot", snapshot.expires_s));
+const confirmLock = (snapshot, ...warnings) => showForm(`Lock the snapshot ${snapshot.name}?`, "Lock snapshot", () => save({...snapshot, locked: true}),
+  lockWarning("this snapshot", snapshot.expires_s), ...warnings);
 
-function askToLock(name, revision, label) {
+/** Warn if a lock that ends in `seconds` makes a snapshot expire earlier than it would have. */
+const shorteningWarning = (expiresMs, seconds) => expiresMs !== null && expiresMs <= Date.now() + 1000 * seconds ? null : make("p", {class: "warn"},
+  `The snapshot will be deleted when the lock ends. Without the lock, it is kept until ${expiresMs === null ? "you delete it" : formatTime(expiresMs)}.`);
+
+function askToLock({name, revision, expires_ms}, label) {
   const {field, seconds} = expiryField();
   Object.assign(field, {required: true, placeholder: ""});
-  showForm(`${label}: ${name}`, "Next", () => confirmLock({name, revision, expires_s: seconds()}),
+  showForm(`${label}: ${name}`, "Next", () => confirmLock({name, revision, expires_s: seconds()}, shorteningWarning(expires_ms, seconds())),
     labelled("Locked for (days from now)", field), make("p", {class: "soft"}, "The snapshot expires when its lock ends."));
 }
 
