@@ -5,13 +5,14 @@ from __future__ import annotations
 from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.keys import Keys
 
-from raftfs.client import Client
+from raftfs.client import Client, connect
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
-from tests.dashboard.helpers import ROW, axe_violations, log_in, row, show_details
+from tests.dashboard.helpers import ROW, axe_violations, log_in, row, show_details, wait_for_dialog_to_close
 from tests.support.clusters import wait_until
 
 MENU_ITEM = "#context-menu button"
+MENU_RIGHT_EDGE = "return document.querySelector('#context-menu').getBoundingClientRect().right"
 UNLABELLED = """
 return [...document.querySelectorAll(':is(#tools, #selection-actions, .viewer-actions) button')]
   .filter(each => each.checkVisibility() && !each.innerText.trim()).map(each => each.outerHTML);
@@ -34,13 +35,8 @@ def copy_selection(browser: Browser, directory: str) -> None:
 
 
 def wait_for_copy(browser: Browser, text: str) -> None:
-    browser.wait_gone("dialog.form")
+    wait_for_dialog_to_close(browser)
     browser.find(".notice", text)
-
-
-def wait_for_history(browser: Browser) -> None:
-    """Wait until the page has removed the history entry of a closed dialog, which would undo a navigation."""
-    browser.run("return import('./ui/common/dialogs.js').then(dialogs => dialogs.historySettled())")
 
 
 def right_click(browser: Browser, name: str) -> None:
@@ -118,6 +114,10 @@ def test_context_menu_opens_by_mouse_and_keyboard(browser: Browser, cluster: Loc
     log_in(browser, cluster, "/menu")
     right_click(browser, "b.txt")
     assert axe_violations(browser) == []
+    browser.emulate(phone=True)
+    browser.wait("the menu to follow a resize", lambda: browser.run(MENU_RIGHT_EDGE) < 390)
+    browser.emulate()
+    browser.wait("the wide screen", lambda: browser.run(MENU_RIGHT_EDGE) > 390)
     browser.press(Keys.ARROW_UP)
     assert browser.focused_label() == "Details"
     browser.press(Keys.ESCAPE)
@@ -146,7 +146,7 @@ def test_actions_are_labelled_and_work_by_touch(browser: Browser, cluster: Local
         browser.wait("the narrow screen", lambda: browser.run("return innerWidth") == 390)
         tap(browser, f"{row('a.txt')} .more")
         browser.find(MENU_ITEM, "Delete")
-        assert browser.run("return document.querySelector('#context-menu').getBoundingClientRect().right < innerWidth")
+        assert browser.run(MENU_RIGHT_EDGE) < 390
         tap(browser, f"{row('a.txt')} a")  # only closes the menu
         browser.wait_gone(MENU_ITEM)
         browser.click(f"{row('a.txt')} .size")
@@ -165,7 +165,8 @@ def test_actions_are_labelled_and_work_by_touch(browser: Browser, cluster: Local
 def test_shared_entries_are_marked(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     for path in ("/marks/site/index.html", "/marks/site.pdf", "/marks/pdf"):
         client.write(path, b"x", parents=True)
-    client.share("/marks/site", public=True)
+    with connect(cluster.url, token=client.token_create("colleague", ["writer:/marks"])) as colleague:
+        colleague.share("/marks/site", public=True)
     log_in(browser, cluster, "/marks")
     browser.find(f"{row('site')} .share-mark", "Public")
     assert browser.texts(".share-mark:not([hidden])") == ["Public"]
@@ -177,8 +178,7 @@ def test_shared_entries_are_marked(browser: Browser, cluster: LocalCluster, clie
     browser.find(f"{row('site.pdf')} .share-mark", "Shared")
 
     browser.click("dialog[open] button", "Done")
-    browser.wait_gone("dialog.form")
-    wait_for_history(browser)
+    wait_for_dialog_to_close(browser)
     browser.click(f"{row('site')} a")
     browser.find(f"{row('index.html')} .share-mark", "Public")
     show_details(browser, "index.html")
@@ -186,8 +186,7 @@ def test_shared_entries_are_marked(browser: Browser, cluster: LocalCluster, clie
     browser.click(".sharing a", "Manage shares")
     browser.click('[aria-label="Revoke the share of /marks/site"]')
     browser.click("dialog[open] button", "Revoke")
-    browser.wait_gone("dialog.form")
-    wait_for_history(browser)
+    wait_for_dialog_to_close(browser)
     browser.open(f"{cluster.url}/#/marks")
     browser.find(f"{row('site.pdf')} .share-mark", "Shared")
     browser.wait_gone(".share-mark:not([hidden])", "Public")

@@ -64,7 +64,8 @@ export const capacityPage = new LivePage("Capacity", async () => {
   return [
     panel("Capacity", null,
       figures(["Used by large files", formatBytes(placement.used_bytes)], ["Capacity", bytesOrUnknown(placement.capacity_bytes)],
-        ["With one more member", bytesOrUnknown(placement.with_one_more_bytes)], ["Replication factor", describeCopies(placement.copies)]),
+        ...placement.copies ? [["With one more member", bytesOrUnknown(placement.with_one_more_bytes)]] : [], // a full replica adds none
+        ["Replication factor", describeCopies(placement.copies)]),
       note("These sizes count each file once, without its replicas. Metadata and files of up to 32 KiB are on every member.")),
     panel("Members", null, table(["Member", "State", "Disk", "Large files", "To replicate"], status.members.map(member => memberRow(member, status, placement))),
       status.quorum ? null : note("Draining requires a quorum.")),

@@ -4,7 +4,7 @@ import {getJson, postJson} from "../api/client.js";
 import {make, nameElement} from "../common/dom.js";
 import {emptyState} from "../common/empty_state.js";
 import {showForm} from "../common/form_dialog.js";
-import {formatCount, formatTime} from "../common/format.js";
+import {formatQuantity, formatTime} from "../common/format.js";
 import {labelled} from "../common/tables.js";
 import {note, panel, table} from "./live_page.js";
 
@@ -47,7 +47,7 @@ async function runUndo(selection, onProgress) {
   return {...page, done: all.filter(change => change.result in DONE), left: all.filter(change => !(change.result in DONE))};
 }
 
-const formatPaths = count => `${formatCount(count)} ${count === 1 ? "path" : "paths"}`;
+const formatPaths = count => formatQuantity(count, "path");
 
 const summarize = done => Object.entries(DONE).map(([result, text]) => [done.filter(change => change.result === result).length, text])
   .filter(([count]) => count).map(([count, text]) => `${formatPaths(count)} ${text}`).join(", ");
@@ -61,10 +61,10 @@ async function ownAuthor() {
 }
 
 async function undo(selection, progress) {
-  const [caller, {done, left, started, revision}] = await Promise.all([ownAuthor(),
-    runUndo(selection, count => { progress.textContent = `${formatPaths(count)} processed…`; }).catch(error => {
-      throw new Error(`${error.message}. The undo may be partly done, and is safe to repeat.`);
-    })]);
+  const caller = await ownAuthor(), showProgress = count => { progress.textContent = `${formatPaths(count)} processed…`; };
+  const {done, left, started, revision} = await runUndo(selection, showProgress).catch(error => {
+    throw new Error(`${error.message}. The undo may be partly done, and is safe to repeat.`);
+  });
   const reverse = () => askToUndo({author: caller, since: started, until: revision}, "Reverse the undo?");
   outcome.replaceChildren(make("div", {class: "fields"}, make("p", {}, done.length ? `Undone: ${summarize(done)}.` : "Nothing was undone."),
     caller && done.length ? actionButton("Reverse this undo", {}, reverse) : null), ...leftTable(left));

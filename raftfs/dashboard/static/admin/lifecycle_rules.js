@@ -1,7 +1,7 @@
 // Describes lifecycle rules in words, and changes one rule of a directory.
 
 import {encodePath, getJson, request} from "../api/client.js";
-import {formatBytes, formatCount, formatTime} from "../common/format.js";
+import {formatBytes, formatCount, formatQuantity, formatTime} from "../common/format.js";
 
 export const AGE_UNITS = [["day", 86400], ["hour", 3600], ["minute", 60], ["second", 1]];
 
@@ -9,8 +9,6 @@ export const lifecycleUrl = path => `v1/lifecycle${encodePath(path)}`;
 
 /** Return the largest entry of AGE_UNITS that expresses an age exactly. */
 export const ageUnit = seconds => AGE_UNITS.find(([, length]) => seconds % length === 0);
-
-export const formatQuantity = (value, noun) => `${formatCount(value)} ${noun}${value === 1 ? "" : "s"}`;
 
 export function formatAge(seconds) {
   const [unit, length] = ageUnit(seconds);

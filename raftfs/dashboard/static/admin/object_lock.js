@@ -7,10 +7,10 @@ import {askDirectory} from "../common/directory_picker.js";
 import {make, nameElement} from "../common/dom.js";
 import {emptyState} from "../common/empty_state.js";
 import {showForm} from "../common/form_dialog.js";
+import {formatQuantity} from "../common/format.js";
 import {notify, tryOrNotify} from "../common/notifications.js";
 import {labelled} from "../common/tables.js";
 import {pathUrl} from "../common/views.js";
-import {formatQuantity} from "./lifecycle_rules.js";
 import {fetchNow, LivePage, panel, table} from "./live_page.js";
 
 const MODES = {"": "None", governance: "Governance", compliance: "Compliance"};

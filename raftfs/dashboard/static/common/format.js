@@ -15,9 +15,11 @@ export function formatBytes(value) {
 
 export const formatCount = value => value === null || value === undefined ? "–" : value.toLocaleString();
 
-export const formatItemCount = value => `${formatCount(value)} ${value === 1 ? "item" : "items"}`;
+export const formatQuantity = (value, noun) => `${formatCount(value)} ${noun}${value === 1 ? "" : "s"}`;
 
-export const formatFileCount = value => `${formatCount(value)} ${value === 1 ? "file" : "files"}`;
+export const formatItemCount = value => formatQuantity(value, "item");
+
+export const formatFileCount = value => formatQuantity(value, "file");
 
 export const formatRate = value => `${formatRounded(value)}/s`;
 

@@ -40,9 +40,10 @@ export function showContextMenu(actions, entries, {opener, point, closed}) {
   menu.replaceChildren(make("p", {class: "soft"}, nameElement(name)), ...actions.map(action => menuItem(action, entries)));
   opener.closest("main, #viewer").append(menu);
   menu.showPopover();
-  const {x, y} = point ?? {x: left, y: bottom}, fit = (start, size, limit) => `${Math.max(MARGIN_PX, Math.min(start, limit - size - MARGIN_PX))}px`;
-  menu.style.left = fit(x, menu.offsetWidth, innerWidth);
-  menu.style.top = fit(y, menu.offsetHeight, innerHeight);
+  // The browser evaluates these again when the window is resized, so that the menu stays inside it.
+  const {x, y} = point ?? {x: left, y: bottom}, fit = (start, size) => `clamp(${MARGIN_PX}px, ${start}px, 100% - ${size + MARGIN_PX}px)`;
+  menu.style.left = fit(x, menu.offsetWidth);
+  menu.style.top = fit(y, menu.offsetHeight);
   restoreFocus = closed;
   menu.querySelector("button").focus();
 }

@@ -8,7 +8,7 @@ const TYPE_AHEAD_MS = 1000; // letters typed within this interval form one prefi
 let typedPrefix = "";
 let typeAheadTimer = 0;
 
-/** Open the context menu on a right click, a long press, the Menu key, Shift+F10 or a row's button. `targetsOf` is as
+/** Open the context menu on a contextmenu event, the Menu key, Shift+F10 or a row's button. `targetsOf` is as
  *  for `startListNavigation`, and `showDetails(entry)` opens the details panel. */
 export function startContextMenu(body, {rows, selection, targetsOf, showDetails}) {
   const open = {label: "Open", icon: "open", run: ([{path}]) => { if (rows.focusPath(path)) document.activeElement.click(); }};

@@ -5,7 +5,7 @@ import {request} from "../api/client.js";
 import {fileUrl} from "../viewer/contents.js";
 import {make} from "../common/dom.js";
 import {bytesEqual, decode, describeEncoding} from "../viewer/encodings.js";
-import {formatBytes, formatCount} from "../common/format.js";
+import {formatBytes, formatCount, formatQuantity} from "../common/format.js";
 import {commonEnds, diffLines} from "./line_diff.js";
 
 const DIFF_BYTES_MAX = 1024 * 1024;
@@ -76,7 +76,7 @@ function renderTextDiff(before, after) {
   if (!removed && !added) return ["The text is the same.", ...changes.length ? changes : ["Some line endings or other bytes differ."]].map(note);
   for (const row of diffRows(script, ...lines)) if (rows.push(row) > ROWS_MAX) break;
   return [
-    note(isMinimal ? `${formatCount(added)} ${added === 1 ? "line" : "lines"} added, ${formatCount(removed)} removed.`
+    note(isMinimal ? `${formatQuantity(added, "line")} added, ${formatCount(removed)} removed.`
       : "There are too many changes to match the lines. Everything from the first to the last change is shown as replaced."),
     ...changes.map(note),
     make("table", {class: "diff", "aria-label": "Changed lines"}, make("tbody", {}, rows.slice(0, ROWS_MAX))),
