@@ -93,7 +93,9 @@ def test_rename_never_replaces_a_concurrently_filled_directory(place: SharedDire
         assert filled is not None or (target / "only copy").exists()
 
 
-def test_concurrent_overwrites_leave_one_complete_version(place: SharedDirectory) -> None:
+def test_concurrent_overwrites_have_a_result_that_a_local_disk_could_have(place: SharedDirectory) -> None:
+    """Each writer truncates when it opens the file. If both do so before either writes, the short write can land on top
+    of the long one."""
     (place.here / "file").write_bytes(b"old" * 100)
     contents = [b"long" * 50_000, b"short"]
     for _ in range(ROUNDS):
@@ -101,7 +103,7 @@ def test_concurrent_overwrites_leave_one_complete_version(place: SharedDirectory
             lambda: (place.here / "file").write_bytes(contents[0]),
             lambda: (place.there / "file").write_bytes(contents[1]),
         )
-        assert (place.here / "file").read_bytes() in contents
+        assert (place.here / "file").read_bytes() in (*contents, b"short" + contents[0][5:])
         assert (place.there / "file").read_bytes() == (place.here / "file").read_bytes()
 
 
