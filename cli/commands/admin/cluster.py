@@ -436,7 +436,8 @@ def _placement_lines(found: PlacementReport) -> list[str]:
                 "warning: the stored data exceeds this capacity, so disks will fill up; add a member or delete files"
             )
     if found.with_one_more_bytes is not None:
-        lines.append(f"with one more member: capacity {output.human_bytes(found.with_one_more_bytes)}")
+        assumed = "" if found.copies else f" (with replication factor {limits.COPIES_DEFAULT})"
+        lines.append(f"with one more member: capacity {output.human_bytes(found.with_one_more_bytes)}{assumed}")
     return lines
 
 
