@@ -85,10 +85,10 @@ class FuseChannel:
             self._dispatch(abi.parse_request(self._buffer_view, length))
 
     def _stop_reading(self, error: OSError) -> None:
-        """Stop reading, because the directory was unmounted (ENODEV) or the connection broke."""
+        """Stop reading, because the directory was unmounted or the connection broke."""
         self._loop.remove_reader(self._descriptor)
         if not self.ended.done():
-            if error.errno == errno.ENODEV:
+            if error.errno in (errno.ENODEV, errno.ECONNABORTED):  # the latter if it was unmounted during a read
                 self.ended.set_result(None)
             else:
                 self.ended.set_exception(error)
