@@ -12,6 +12,7 @@ from functools import cache, lru_cache, partial
 from typing import Final, Literal, NamedTuple
 
 from raftfs import limits, paths
+from raftfs.disk.file_attributes import S3_VERSIONING, S3_VERSIONING_TOGGLES
 from raftfs.server.state.commands import (
     Author,
     Condition,
@@ -32,7 +33,7 @@ from raftfs.server.state.undo.path_states import PathState, is_subtree_unchanged
 
 NOT_EMPTY: Final = "it contains entries that were not undone"
 _DELAYED: Final = "it was copied from a backup or another cluster, and may be older than the range to undo"
-_VERSIONING_KEYS: Final = ("s3:versioning", "s3:versioned")  # the IDs of a bucket's versions depend on them
+_VERSIONING_KEYS: Final = (S3_VERSIONING, S3_VERSIONING_TOGGLES)  # the IDs of a bucket's versions depend on them
 
 
 class UndoStep(NamedTuple):
