@@ -32,7 +32,7 @@ log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-_VERIFY_INTERVAL_S: Final = 1.0  # no recovery completes within this time
+VERIFY_INTERVAL_S: Final = 1.0  # a rollback that completes within this time can go undetected
 _FILE_ROUTES: Final = ("/v1/files/", "/v1/dirs/", "/v1/transactions")  # others may name revisions that a standby hides
 _is_verifying: Final = ContextVar("is_verifying", default=False)
 
@@ -80,7 +80,7 @@ class RollbackGuardedClient(MountClient):
         if _is_verifying.get():
             return
         for _ in range(2):  # the first response may be from before this process was frozen
-            if self._diverged is None and _now_s() > self._verified_s + _VERIFY_INTERVAL_S:
+            if self._diverged is None and _now_s() > self._verified_s + VERIFY_INTERVAL_S:
                 if self._verify_task is None:
                     self._verify_task = asyncio.create_task(self._verify_history_with_store(), name="mount-history")
                     self._verify_task.add_done_callback(lambda task: task.cancelled() or task.exception())

@@ -7,12 +7,14 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
 
 from raftfs import LocalCluster
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.mount.cache.rollback_detection import VERIFY_INTERVAL_S
 from raftfs.mount.content.unsaved_files import list_unsaved
 from tests.mount.conftest import MountProcess, skip_unless_mountable
 
@@ -53,6 +55,7 @@ def test_a_mount_neither_reads_nor_writes_after_a_rollback(tmp_path: Path, monke
             mounted.process.send_signal(signal.SIGSTOP)
 
             cluster.stop("n1")
+            time.sleep(VERIFY_INTERVAL_S)  # the mount trusts its last check for this long, and a test node starts faster
             shutil.rmtree(cluster.data_dir("n1"))
             shutil.copytree(tmp_path / "copy", cluster.data_dir("n1"))
             cluster.start("n1")
