@@ -55,7 +55,7 @@ def test_a_mount_neither_reads_nor_writes_after_a_rollback(tmp_path: Path, monke
             mounted.process.send_signal(signal.SIGSTOP)
 
             cluster.stop("n1")
-            time.sleep(VERIFY_INTERVAL_S)  # the mount trusts its last check for this long, and a test node starts faster
+            time.sleep(VERIFY_INTERVAL_S)  # the mount trusts its last check this long; test nodes start faster
             shutil.rmtree(cluster.data_dir("n1"))
             shutil.copytree(tmp_path / "copy", cluster.data_dir("n1"))
             cluster.start("n1")
