@@ -2,7 +2,8 @@
 # Install the S3 clients and servers of tests/system/s3_clients that come from npm and conda-forge into .venv/clients; with --deep,
 # also SeaweedFS. If npm or micromamba is missing, the tests that need it are skipped with a message, or fail with
 # RAFTFS_TEST_ALL=1. With --bench, install the servers and programs that bench/ needs instead, and with --sign-in the
-# identity provider of tests/support/identity_providers.py.
+# identity provider of tests/support/identity_providers.py. With --helm, install only Helm, and with --kubernetes all
+# programs that tests/kubernetes needs.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 folder="${RAFTFS_VENV:-.venv}/clients"
@@ -22,9 +23,20 @@ install() {
     echo "$*" >"$stamp"
 }
 
-# conda NAME PACKAGE
+# conda NAME PACKAGE...
 conda() {
-    install "$1" micromamba create --yes --quiet --prefix "$folder/$1" --override-channels --channel conda-forge "$2"
+    install "$1" micromamba create --yes --quiet --prefix "$folder/$1" --override-channels --channel conda-forge "${@:2}"
+}
+
+# unpack NAME PACKAGE...: Debian's packages are not installed, so they start no service and change no setting.
+unpack() {
+    local into="$folder/$1" package
+    mkdir -p "$into"
+    (cd "$into" && apt-get download -qq -o APT::Sandbox::User="$(id -un)" "${@:2}")
+    for package in "$into"/*.deb; do
+        dpkg-deb --extract "$package" "$into"
+        rm "$package"
+    done
 }
 
 # javascript NAME PACKAGE...
@@ -36,6 +48,13 @@ javascript() {
 mkdir -p "$folder"
 if [ "${1:-}" = --sign-in ]; then
     javascript oidc oidc-provider@9.16.1
+    exit
+fi
+if [ "${1:-}" = --helm ] || [ "${1:-}" = --kubernetes ]; then
+    conda helm kubernetes-helm
+    [ "$1" = --kubernetes ] || exit 0
+    conda kubernetes kubernetes-{server,node,client}=1.34 etcd coredns
+    install containerd unpack containerd containerd runc containernetworking-plugins busybox-static
     exit
 fi
 conda minio minio-server
