@@ -77,6 +77,7 @@ _COMMANDS_BY_HEADING: Final = {
         "shell": "dispatch.shell",
         "s3": "commands.servers.s3.app",
         "webdav": "commands.servers.webdav.app",
+        "csi": "commands.servers.csi.app",
     },
     "Servers": {
         "serve": "commands.servers.serve.serve",

@@ -1,0 +1,52 @@
+"""What the provisioner and the node plugin agree on: volume IDs, their paths, and mount options.
+
+A PersistentVolume has no volume attributes. The endpoints and the root directory are options of the driver, so whoever
+writes a PersistentVolume can choose neither a path nor the server that receives the token.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Final
+
+from raftfs import paths
+from raftfs.errors import InvalidRequest
+
+ROOT_DEFAULT: Final = "/volumes"
+TOKEN_KEY: Final = "token"
+"""The key of a volume's access token in its Secret, and so in the ``secrets`` of ``NodeStageVolume``."""
+
+_VOLUME_ID: Final = re.compile(r"pvc-[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_MOUNT_OPTION: Final = re.compile(
+    r"ro|noexec|nosuid|nodev|hard|soft|writeback|link=copy|(uid|gid|timeo)=[0-9]{1,9}|umask=[0-7]{1,4}"
+)
+
+
+def is_volume_id(text: str) -> bool:
+    return _VOLUME_ID.fullmatch(text) is not None
+
+
+def check_volume_id(text: str) -> str:
+    """Return ``text`` if it is a volume ID, which is safe to use as a file name. Raises InvalidRequest."""
+    if not is_volume_id(text):
+        raise InvalidRequest(f"{text[:100]!r} is not a raftfs volume ID, which is pvc- followed by a lowercase UUID")
+    return text
+
+
+def volume_path(root: str, volume_id: str) -> str:
+    """Return the volume's directory in the store. Raises InvalidRequest."""
+    return paths.join(paths.normalize(root), check_volume_id(volume_id))
+
+
+def check_mount_options(options: Iterable[str]) -> list[str]:
+    """Return the options one by one; an item may hold several, separated by commas. Raises InvalidRequest for any that
+    is not known to be safe: the privileged node plugin must not be told which files to read."""
+    found = [option.strip() for item in options for option in item.split(",")]
+    for option in found:
+        if _MOUNT_OPTION.fullmatch(option) is None:
+            raise InvalidRequest(
+                f"the mount option {option[:100]!r} is not supported: use ro, noexec, nosuid, nodev, hard, soft, "
+                "timeo=N, writeback, link=copy, uid=N, gid=N or umask=N"
+            )
+    return found
