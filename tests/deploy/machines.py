@@ -23,12 +23,11 @@ from raftfs.errors import NotFound, RaftfsError
 from raftfs.fault_injection.nemesis.machine import is_run_alive
 from tests.deploy.harness import interpreter
 from tests.deploy.harness.base_system import ADMINISTRATOR
-from tests.deploy.harness.fleet import TOOL, Fleet, remove_leftovers
+from tests.deploy.harness.fleet import ADDRESSES, TOOL, Fleet, remove_leftovers
 
 NODES: Final = ("n1", "n2", "n3")
 FRONTENDS: Final = ("f1",)
-SPARES: Final = ("n4", "n5", "n6", "r1", "r2", "r3", "l1", "l2", "l3", "l4", "l5", "l6", "s1", "s2", "s3")
-ALL: Final = (*NODES, *FRONTENDS, *SPARES)
+ALL: Final = tuple(ADDRESSES)
 _DEFAULT: Final = " ".join([*NODES, *FRONTENDS])
 _UP_S_MAX: Final = 1200.0
 _CANNOT_RUN: Final = 2

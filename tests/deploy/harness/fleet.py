@@ -28,6 +28,7 @@ TOOL: Final = ResourceNaming(CACHE / "runs", "rfd")
 PACKAGE_BY_PROGRAM: Final = {
     "debootstrap": "debootstrap",
     "ip": "iproute2",
+    "mkfs.ext4": "e2fsprogs",
     "mount": "mount",
     "nft": "nftables",
     "ss": "iproute2",
@@ -36,8 +37,9 @@ PACKAGE_BY_PROGRAM: Final = {
 }
 ADDRESSES: Final = {"n1": 11, "n2": 12, "n3": 13, "f1": 21, "n4": 14, "n5": 15, "n6": 16, "r1": 31, "r2": 32, "r3": 33,
                     "l1": 41, "l2": 42, "l3": 43, "l4": 44, "l5": 45, "l6": 46,
-                    "s1": 51, "s2": 52, "s3": 53}  # fmt: skip
-"""The last octet of each machine's address. The first four match ``deploy/inventories/example-3``."""
+                    "s1": 51, "s2": 52, "s3": 53, "w1": 61, "w2": 62, "w3": 63, "w4": 64}  # fmt: skip
+"""The last octet of each machine's address. The first four match ``deploy/inventories/example-3``, and w1 to w3 match
+``example-witness``."""
 _SUBNET: Final = "192.0.2"
 HUB_ADDRESS: Final = f"{_SUBNET}.1"
 DATA: Final = "/var/lib/raftfs"
@@ -91,13 +93,15 @@ def remove_leftovers() -> list[str]:
 
 
 class FleetMachine:
-    """One machine of a fleet. It is powered off until ``boot`` is called."""
+    """One machine of a fleet. It is powered off until ``boot`` is called. Its data disk is a directory of the host,
+    unless ``disk_bytes`` is set before the first boot: then it is an ext4 file system of that size."""
 
     def __init__(self, name: str, fleet: Fleet) -> None:
         self.name, self.address = name, f"{_SUBNET}.{ADDRESSES[name]}"
         self._fleet = fleet
         self.folder = fleet.folder / name
         self.root = self.folder / "root"
+        self.disk_bytes: int | None = None
         self._nspawn: subprocess.Popen[bytes] | None = None
 
     @property
@@ -194,7 +198,8 @@ class FleetMachine:
         run_program("umount", "--lazy", str(self.root))
 
     def _provision(self) -> None:
-        """Write what an installer would: host names, host keys and the administrator's key. Add Ansible's Python."""
+        """Write what an installer would: host names, host keys and the administrator's key. Add Ansible's Python, and
+        the data disk."""
         etc, home = self.root / "etc", self.root / "home" / ADMINISTRATOR / ".ssh"
         (etc / "hostname").write_text(f"{self.name}\n")
         (etc / "hosts").write_text(f"127.0.0.1 localhost\n{self.address} {self.name}\n")
@@ -207,6 +212,10 @@ class FleetMachine:
         for path in (home, home / "authorized_keys"):
             os.chown(path, owner.st_uid, owner.st_gid)
         interpreter.install(self.root)
+        if self.disk_bytes is not None:
+            image = str(self.folder / "disk.img")
+            run_program("mkfs.ext4", "-q", "-m", "0", "-b", "4096", image, f"{self.disk_bytes // 1024}k")
+            run_program("mount", "-o", "loop", image, str(self.folder / "data"))
 
 
 class Fleet:

@@ -114,12 +114,14 @@ class ManagedCluster:
         self.trust.refresh()
         return recap
 
-    async def play_example(self, path: Path) -> None:
-        """Deploy an unmodified example inventory. Extra variables adapt it to the machines, and add the apply file."""
-        given = ("raftfs_wheelhouse", "raftfs_check_time_sync", *APPLY_VARIABLES)
-        extra = {name: self.variables[name] for name in given}
-        await self._controller.play_inventory(path, "site.yml", extra=extra)
+    async def play_example(
+        self, path: Path, playbook: str = "site.yml", *, must_fail: bool = False, **variables: object
+    ) -> PlaybookResult:
+        """Run a playbook with an example inventory. Extra variables adapt it to the machines."""
+        extra = {name: self.variables[name] for name in ("raftfs_wheelhouse", "raftfs_check_time_sync")} | variables
+        recap = await self._controller.play_inventory(path, playbook, extra=extra, must_fail=must_fail)
         self.trust.refresh()
+        return recap
 
     async def run(self, name: str, command: str, *, check: bool = True) -> str:
         """Run a shell command as root on a host's machine, and return its output. Raise ``CheckFailed`` if it fails."""

@@ -14,7 +14,7 @@ from botocore.config import Config
 from raftfs.client.doctor import diagnose
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from tests.deploy.harness.controller import PlaybookResult
-from tests.deploy.harness.managed_cluster import APP_SECRET, PROMETHEUS_DIR
+from tests.deploy.harness.managed_cluster import APP_SECRET, APPLY_VARIABLES, PROMETHEUS_DIR
 from tests.deploy.scenario import (
     backup_phases,
     membership_phases,
@@ -86,7 +86,7 @@ async def dry_run_before_deploy(trial: Scenario) -> None:
 
 async def first_deploy(trial: Scenario) -> None:
     """Deploy the unmodified example inventory on bare machines. The clients run from here on."""
-    await trial.site.play_example(trial.example)
+    await trial.site.play_example(trial.example, **APPLY_VARIABLES)
     async with trial.site.connect() as client:
         if await client.token_s3_secret("my_app") != APP_SECRET or not (await client.lifecycle("/logs")).rules:
             raise CheckFailed("the apply file was not applied")

@@ -29,13 +29,15 @@ State = Literal["passed", "failed", "not run"]
 
 class PhaseSpec(NamedTuple):
     """The definition of a phase. ``needs`` names its prerequisites besides the first deploy. A phase that
-    ``is_concurrent`` uses another cluster, and runs alongside the next phase that is not concurrent."""
+    ``is_concurrent`` uses another cluster, and runs alongside the next phase that is not concurrent. One that
+    ``is_standalone`` does not need the first deploy."""
 
     name: str
     title: str
     run: Callable[[Scenario], Awaitable[None]]
     needs: Sequence[str] = ()
     is_concurrent: bool = False
+    is_standalone: bool = False
 
 
 @dataclass
@@ -111,11 +113,11 @@ def _group_concurrent(sequence: _Sequence) -> list[list[_Sequence]]:
     return [*found, [concurrent]]
 
 
-def _copy_example(deploy: Path, wheels: Wheels) -> Path:
-    """Copy the example inventory, with the wheel where it expects it, to a separate directory: the playbooks write
+def _copy_example(name: str, deploy: Path, wheels: Wheels) -> Path:
+    """Copy an example inventory, with the wheel where it expects it, to a separate directory: the playbooks write
     certificates and tokens next to it."""
-    where = deploy / "inventories" / "example-3"
-    shutil.copytree(DEPLOY / "inventories" / "example-3", where, ignore=shutil.ignore_patterns("pki"))
+    where = deploy / "inventories" / name
+    shutil.copytree(DEPLOY / "inventories" / name, where, ignore=shutil.ignore_patterns("pki"))
     (deploy / "wheels").mkdir()
     shutil.copy(wheels.first, deploy / "wheels")
     return where
@@ -127,12 +129,12 @@ def log_progress(text: str) -> None:
 
 
 class Scenario:
-    """The state that all phases share: the machines, the cluster, and the clients."""
+    """The state that all phases share: the machines, the cluster of an example inventory, and the clients."""
 
-    def __init__(self, fleet: Fleet, wheels: Wheels, folder: Path, seed: int) -> None:
+    def __init__(self, fleet: Fleet, wheels: Wheels, folder: Path, seed: int, example: str = "example-3") -> None:
         self.fleet, self.wheels, self.folder = fleet, wheels, folder
         self.report = DeployReport(seed)
-        self.example = _copy_example(folder / "deploy", wheels)
+        self.example = _copy_example(example, folder / "deploy", wheels)
         self.site = ManagedCluster(
             fleet, wheels, folder, "files",
             members=NODES, frontends=FRONTENDS, backups=FRONTENDS, pki=self.example / "pki",
