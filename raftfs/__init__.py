@@ -79,6 +79,7 @@ if TYPE_CHECKING:
     from raftfs.models import VersionList as VersionList
     from raftfs.models import WatchEvent as WatchEvent
     from raftfs.models import Whoami as Whoami
+    from raftfs.models import WitnessReport as WitnessReport
     from raftfs.models.lifecycle import Lifecycle as Lifecycle
     from raftfs.models.lifecycle import LifecyclePass as LifecyclePass
     from raftfs.models.lifecycle import LifecyclePreview as LifecyclePreview
@@ -115,6 +116,7 @@ _PUBLIC_NAMES_BY_MODULE = {
         ExportEntry ExportPage Forgotten FormatRange Grant LeaderRef LeaseEntry Member MemberPlacement NodeReport
         PlacementPlan PlacementReport Quota Removal ScrubReport Settings ShareEntry SnapshotEntry TokenEntry
         Author TrafficReport Version VersionList WatchEvent Whoami ObjectLock ObjectLockRequest RetentionMode
+        WitnessReport
     """,
     "raftfs.paths": "StorePath",
     "raftfs.server.node": "Node",

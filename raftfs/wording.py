@@ -16,6 +16,15 @@ def plural(count: int, noun: str, nouns: str | None = None) -> str:
     return f"{count} {noun if count == 1 else nouns or noun + 's'}"
 
 
+def human_bytes(count: int) -> str:
+    size = float(count)
+    for unit in ("B", "KiB", "MiB", "GiB"):
+        if size < 1024:
+            return f"{size:.0f} {unit}" if unit == "B" else f"{size:.1f} {unit}"
+        size /= 1024
+    return f"{size:.1f} TiB"
+
+
 def describe_decode_error(error: BaseException) -> str:
     """Describe a msgspec error in plain English instead of its notation ("Expected `int`, got `str` - at `$.x`")."""
     text, _, path = str(error).partition(" - at `")

@@ -19,6 +19,7 @@ import typer
 from raftfs.client.environment import ENDPOINT_DEFAULT
 from raftfs.errors import ConfigError, RaftfsError
 from raftfs.wording import describe_decode_error
+from raftfs.wording import human_bytes as human_bytes
 from raftfs_cli.terminal import exit_codes
 from raftfs_cli.terminal.file_names import printable as printable
 
@@ -144,15 +145,6 @@ def align_columns(rows: Sequence[Sequence[object]], right: Iterable[int] = ()) -
 def format_table(heads: Sequence[str], rows: Sequence[Sequence[object]], right: Iterable[int] = ()) -> list[str]:
     """Return ``align_columns`` of the rows below the headings ``heads``, or an empty list if there are no rows."""
     return align_columns([heads, *rows], right) if rows else []
-
-
-def human_bytes(count: int) -> str:
-    size = float(count)
-    for unit in ("B", "KiB", "MiB", "GiB"):
-        if size < 1024:
-            return f"{size:.0f} {unit}" if unit == "B" else f"{size:.1f} {unit}"
-        size /= 1024
-    return f"{size:.1f} TiB"
 
 
 def local_time(ms: int | None) -> str:

@@ -44,6 +44,12 @@ def is_out_of_space(error: OSError) -> bool:
     return isinstance(error, StorageFull) or error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
 
+def witness_headroom_bytes(total_bytes: int) -> int:
+    """Return the space, besides the reserve, that chunks must leave free on a witness's disk of this size."""
+    proportion = total_bytes * limits.WITNESS_HEADROOM_PERCENTS // 100
+    return max(limits.ROOM_BYTES_MIN, min(proportion, limits.WITNESS_HEADROOM_BYTES_MAX))
+
+
 class Volume:
     """The file system operations that ``Space`` uses. The simulator substitutes its own."""
 
@@ -163,6 +169,8 @@ class Space:
         self._in_flight_bytes = 0  # of writes that have started, but may not count as used space yet
         self.full = False
         """True while new data is rejected."""
+        self.is_witness = False
+        """True on the witness, which rejects chunks before its disk is full, so that small writes can continue."""
         self._logged_full = False  # the last value of ``full`` that was logged
         self.is_reserve_exhausted = False
         """True while the log or the state is out of space although the whole reserve has been released."""
@@ -298,13 +306,17 @@ class Space:
                     raise
 
     @contextmanager
-    def admit_write(self, size: int) -> Iterator[None]:
-        """Account for ``size`` bytes written in the ``with`` block. Raise StorageFull if they would use the reserve."""
+    def admit_write(self, size: int, *, may_use_headroom: bool = False) -> Iterator[None]:
+        """Account for ``size`` bytes written in the ``with`` block. Raise StorageFull if they would use the reserve, or
+        the headroom of a witness."""
         with self._lock:
             self._refresh_usage_and_full_flag()
-            self.full = self.full or self.free_bytes - self._in_flight_bytes - size < self.reserve_bytes
+            left_bytes = self.free_bytes - self._in_flight_bytes - size - self.reserve_bytes
+            self.full = self.full or left_bytes < 0
             if self.full:
                 raise StorageFull(self.describe(), outcome="not_applied")
+            if self.is_witness and not may_use_headroom and left_bytes < witness_headroom_bytes(self.total_bytes):
+                raise StorageFull("the witness has no space left for large files", outcome="not_applied")
             self._in_flight_bytes += size
         try:
             yield

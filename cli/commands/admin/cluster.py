@@ -49,7 +49,7 @@ def capacity() -> None:
 
     Metadata, small files and the Raft log are stored on every member. The chunks of large files are divided into 256
     placement slots. SLOTS: number of slots assigned to the member. MISSING: data in those slots that the member has yet
-    to fetch.
+    to fetch. If the cluster has a witness, the last line says how long an outage of a data node may last.
     """
     found = connection.run_with_client(lambda client: client.cluster_placement())
     output.result(found, *_placement_lines(found))
@@ -68,26 +68,43 @@ def place(
         list[str] | None, typer.Option("--with", metavar="ID", help="Cancel the drain of this member; repeatable.")
     ] = None,
     with_all: Annotated[bool, typer.Option("--with-all", help="Cancel all drains.")] = False,
+    witness: Annotated[
+        list[str] | None,
+        typer.Option(metavar="ID", help="Make this member the witness, which stores large files only in an outage."),
+    ] = None,
+    no_witness: Annotated[bool, typer.Option("--no-witness", help="Make the witness a data node.")] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Show the rebalancing plan without applying it.")] = False,
 ) -> None:
-    """Set the replication factor of large files, drain members, and rebalance data.
+    """Set the replication factor of large files, choose a witness, drain members, and rebalance data.
 
     With a replication factor below the number of members, the cluster can store more than its smallest disk. Run this
     command after adding members and before removing one. Rebalancing runs in the background, and files remain readable
     and writable. Settings that you omit are unchanged: a member keeps draining until you cancel that with --with or
     --with-all.
+
+    For two large machines and a small one, use --copies 2 and make the small one the witness. It votes and stores
+    metadata and small files. While a data node is down, it also stores the second replica of new large files.
     """
     if without and with_all:
         raise typer.BadParameter("--without and --with-all cannot be used together")
     number, draining = _parse_replication_factor(copies), [] if with_all else without or None
+    staying, chosen = with_members or (), _parse_witness(witness or [], no_witness)
     report = connection.run_with_client(
         lambda client: (
-            client.cluster_placement(copies=number, without=draining, with_members=with_members or (), plan=True)
+            client.cluster_placement(copies=number, without=draining, with_members=staying, witness=chosen, plan=True)
             if dry_run
-            else client.cluster_place(copies=number, without=draining, with_members=with_members or ())
+            else client.cluster_place(copies=number, without=draining, with_members=staying, witness=chosen)
         )
     )
     output.result(report, *_placement_lines(report))
+
+
+def _parse_witness(names: list[str], no_witness: bool) -> str | None:
+    if names and no_witness:
+        raise typer.BadParameter("--witness and --no-witness cannot be used together")
+    if len(names) > 1 or "" in names:
+        raise typer.BadParameter("--witness takes the ID of one member")
+    return "" if no_witness else next(iter(names), None)
 
 
 def _parse_replication_factor(text: str | None) -> int | None:
@@ -343,6 +360,7 @@ def _cluster_status_lines(found: ClusterStatus) -> list[str]:
         f"format {'-' if found.format is None else found.format}, quorum {health}"
         + (f", identity {found.identity}" if found.identity else ""),
         *output.align_columns([_STATUS_HEADINGS, *rows], right=[3, 4, 5]),
+        *([found.witness.describe()] if found.witness else []),
         *_cluster_problem_lines(found),
     ]
 
@@ -406,7 +424,7 @@ def _placement_lines(found: PlacementReport) -> list[str]:
     def size(count: int | None) -> str:
         return "unknown (a member is not responding)" if count is None else output.human_bytes(count)
 
-    plan = found.plan
+    plan, witness = found.plan, found.witness and found.witness.id
     where = plural(found.copies, "member") if found.copies else "every member"
     rows: list[tuple[object, ...]] = [
         (
@@ -415,7 +433,7 @@ def _placement_lines(found: PlacementReport) -> list[str]:
             member.slots,
             "-" if member.missing_bytes is None else output.human_bytes(member.missing_bytes),
             *(() if plan is None else (member.planned_slots, output.human_bytes(member.fetch_bytes or 0))),
-            "draining" if member.leaving else "",
+            "draining" if member.leaving else "witness" if member.id == witness else "",
         )
         for member in found.members
     ]
@@ -426,8 +444,9 @@ def _placement_lines(found: PlacementReport) -> list[str]:
         *output.align_columns([head, *rows], right=[*range(1, len(head) - 1)]),
     ]
     if plan is not None:
+        role = f" and the witness {plan.witness}" if plan.witness else " and no witness" if witness else ""
         lines.append(
-            f"with replication factor {plan.copies or 'all'}: capacity {size(plan.capacity_bytes)}; "
+            f"with replication factor {plan.copies or 'all'}{role}: capacity {size(plan.capacity_bytes)}; "
             f"rebalancing moves {output.human_bytes(plan.moved_bytes)} and takes about "
             f"{timedelta(seconds=plan.moved_s)}"
         )
@@ -438,6 +457,8 @@ def _placement_lines(found: PlacementReport) -> list[str]:
     if found.with_one_more_bytes is not None:
         assumed = "" if found.copies else f" (with replication factor {limits.COPIES_DEFAULT})"
         lines.append(f"with one more member: capacity {output.human_bytes(found.with_one_more_bytes)}{assumed}")
+    if found.witness and plan is None:
+        lines.append(found.witness.describe())
     return lines
 
 

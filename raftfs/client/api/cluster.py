@@ -183,46 +183,59 @@ class ClusterAdminMixin(BaseClientMixin):
 
     async def cluster_placement(
         self, *, plan: bool = False, copies: int | None = None, without: Collection[str] | None = None,
-        with_members: Collection[str] = (), timeout: float | None = None,
+        with_members: Collection[str] = (), witness: str | None = None, timeout: float | None = None,
     ) -> PlacementReport:  # fmt: skip
         """Return the placement (which members store the replicas of large files) and the cluster's capacity.
 
-        With ``plan``, ``copies`` or ``without``, the report also includes a dry run of ``cluster_place``: the data that
-        would move, and the resulting capacity.
+        With ``plan``, ``copies``, ``without`` or ``witness``, the report also includes a dry run of ``cluster_place``:
+        the data that would move, and the resulting capacity.
 
         - ``copies``: the replication factor. 0 means a replica on every member.
         - ``without``: members to drain before their removal, in addition to those already draining. An empty list
           cancels all drains.
         - ``with_members``: members whose drain is cancelled.
+        - ``witness``: the member that votes, but stores large files only while a data node is down. An empty string
+          makes the current witness a data node.
 
-        Raises InvalidRequest for unknown members, and Conflict if there is not enough capacity for the replication
-        factor.
+        Raises InvalidRequest for unknown members, Conflict if there is not enough capacity for the replication factor,
+        and UpgradeUnfinished for a witness if the cluster's data format is older than 5.
         """
         query = encoding.flag_query_params(plan=plan) | ({} if copies is None else {"copies": str(copies)})
         query |= {} if without is None else {"without": ",".join(without)}
         query |= {"with_members": ",".join(with_members)} if with_members else {}
+        query |= {} if witness is None else {"witness": witness}
         request = Request("GET", "/v1/cluster/placement", query=query, timeout_s=timeout)
-        return await self._fetch_json(request, PlacementReport)
+        return await self._send_placement_request(request, witness)
 
     async def cluster_place(
         self, *, copies: int | None = None, without: Collection[str] | None = None, with_members: Collection[str] = (),
-        number: int | None = None, timeout: float | None = None,
+        witness: str | None = None, number: int | None = None, timeout: float | None = None,
     ) -> PlacementReport:  # fmt: skip
         """Change the placement of large files. Returns the previous placement, with the new one as its plan.
         Rebalancing runs in the background; use ``cluster_wait`` to wait until all members have their replicas.
 
-        - ``copies``, ``without``, ``with_members``: the same as for ``cluster_placement``. None keeps the current
-          value.
+        - ``copies``, ``without``, ``with_members``, ``witness``: the same as for ``cluster_placement``. None keeps the
+          current value.
         - ``number``: apply the change only if the current placement still has this number.
 
-        Raises InvalidRequest for unknown members, PreconditionFailed if ``number`` does not match, Conflict if there is
-        not enough capacity for the replication factor, and Unavailable if a member does not respond.
+        Raises the errors of ``cluster_placement``, PreconditionFailed if ``number`` does not match, and Unavailable if
+        a data node does not respond.
         """
         members = None if without is None else [*without]
         body = build_model(
-            PlacementRequest, copies=copies, without=members, with_members=[*with_members] or None, number=number
-        )
-        return await self._fetch_json(json_request("POST", "/v1/cluster/placement", body, timeout), PlacementReport)
+            PlacementRequest, copies=copies, without=members, with_members=[*with_members] or None, witness=witness,
+            number=number,
+        )  # fmt: skip
+        return await self._send_placement_request(json_request("POST", "/v1/cluster/placement", body, timeout), witness)
+
+    async def _send_placement_request(self, request: Request, witness: str | None) -> PlacementReport:
+        try:
+            return await self._fetch_json(request, PlacementReport)
+        except InvalidRequest:  # an older node does not understand the request
+            if witness is not None and (await self.cluster_status(timeout=request.timeout_s)).format in range(1, 5):
+                detail = "a witness requires data format 5: upgrade all members"
+                raise UpgradeUnfinished(detail, outcome="not_applied") from None
+            raise
 
     async def cluster_settings(self, *, timeout: float | None = None) -> Settings:
         """Return the cluster-wide settings, which control history retention."""

@@ -60,6 +60,15 @@ class EvictedReplicas:
         # Even with that much free, a disk can be full: if it is small, has a quota, or is out of inodes.
         return max(shortfall_bytes, limits.TRIM_PAGE_BYTES) if self._space.full else shortfall_bytes
 
+    @property
+    def must_purge(self) -> bool:
+        """True if replicas must be deleted early. A witness retains none, because the next outage needs the space."""
+        return self.is_low_on_space or self._is_on_witness
+
+    @property
+    def _is_on_witness(self) -> bool:
+        return self._space is not None and self._space.is_witness
+
     def delete_expired_or_excess(self) -> int:
         """Delete replicas older than a day and, while disk space is low, the oldest others. Return the count."""
         now_s, deleted = time.time(), 0
@@ -71,7 +80,7 @@ class EvictedReplicas:
         for file, found in sorted(files, key=lambda one: one[1].st_mtime):
             if found.st_mtime > now_s:
                 os.utime(file)  # the clock was wrong at the time of the eviction
-            if now_s - found.st_mtime >= limits.TRIMMED_S or shortfall_bytes > 0:
+            if now_s - found.st_mtime >= limits.TRIMMED_S or shortfall_bytes > 0 or self._is_on_witness:
                 file.unlink(missing_ok=True)
                 deleted, shortfall_bytes = deleted + 1, shortfall_bytes - found.st_size
         if deleted and self._space is not None:

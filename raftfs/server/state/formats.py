@@ -111,12 +111,16 @@ FAILED_PATHS_SINCE: Final = 5
 AUTHORS_SINCE: Final = 5
 """The first format that records the author of each revision; see ``storage.authorship``."""
 
+WITNESS_SINCE: Final = 5
+"""The first format whose placement table can name a witness."""
+
 FIELDS_SINCE: Final[Mapping[type[Command], Mapping[str, int]]] = {
     CommitFile: {"sources": 2, "lock": 5},
     Append: {"lock": 5},
     Copy: {"lock": 5},
     UploadChunk: {"held_by": 4},
     CompactAppends: {"held_by": 4},
+    SetPlacement: {"witness": WITNESS_SINCE},
     TokenCreate: {"s3_secret": 2, "is_secret_chosen": 5, "replace": 5},
     Transaction: {"marker": 4, "authors": AUTHORS_SINCE},
     SnapshotCreate: {"locked": 5},

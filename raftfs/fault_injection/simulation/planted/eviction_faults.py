@@ -10,8 +10,9 @@ from raftfs.fault_injection.simulation.environment.chunk_files import SimChunkSt
 from raftfs.server.service.placement import eviction_rule
 from raftfs.server.service.placement.eviction_rule import CONDITIONS, Condition
 from raftfs.server.service.service import Service
-from raftfs.server.state import Code, Placement, Result, SetPlacement, StateMachine, encode
+from raftfs.server.state import Code, Placement, Result, SetPlacement, StateMachine
 from raftfs.server.state.chunks.placement import load_placement
+from raftfs.server.state.commands import encode_placement
 
 
 def _eviction_conditions_except(*omitted: Condition) -> tuple[Condition, ...]:
@@ -98,7 +99,7 @@ def accept_ownerless_slots(machine: StateMachine) -> None:
         if result.code is Code.OK:
             table = load_placement(placement._db)
             slots = [row if number % 2 else [] for number, row in enumerate(table.slots)]
-            data = encode(Placement(table.number, table.replicas, slots, table.draining))
+            data = encode_placement(Placement(table.number, table.replicas, slots, table.draining, table.witness))
             placement._db.execute("REPLACE INTO placement VALUES (1, ?, ?)", (table.number, data))
         return result
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from raftfs import limits
-from raftfs.errors import Conflict, PreconditionFailed
+from raftfs.errors import Conflict, PreconditionFailed, UpgradeUnfinished
 from raftfs.http import Request, Response, json_response
 from raftfs.models import PlacementReport, PlacementRequest
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
@@ -24,38 +24,39 @@ _DRAIN_MEMBERS: Final = Parameter(
     "without", "Plan to drain these members (comma-separated IDs) so that they can be removed."
 )
 _UNDRAIN_MEMBERS: Final = Parameter("with_members", "Plan to stop draining these members (comma-separated IDs).")
+_WITNESS: Final = Parameter("witness", "Plan with this member as the witness; an empty value plans without a witness.")
 
 
 class PlacementRoutes(RouteGroup):
     @operation(
         "GET /v1/cluster/placement",
         "Get the placement of large files on the members, and the cluster's capacity.",
-        text="With `plan`, `copies` or `without`, the response also shows how much data the change would move and the "
-        "resulting capacity. Nothing is changed.",
-        query=(_PLAN, _REPLICATION_FACTOR, _DRAIN_MEMBERS, _UNDRAIN_MEMBERS),
+        text="With `plan`, `copies`, `without` or `witness`, the response also shows how much data the change would "
+        "move and the resulting capacity. Nothing is changed.",
+        query=(_PLAN, _REPLICATION_FACTOR, _DRAIN_MEMBERS, _UNDRAIN_MEMBERS, _WITNESS),
         responses={200: ResponseSpec("The placement, as seen by the responding node.", PlacementReport)},
-        raises=(Conflict,),
+        raises=(Conflict, UpgradeUnfinished),
     )
     async def get_placement(self, request: Request) -> Response:
         copies, without = request.query.get("copies"), request.query.get("without")
         undrain = _split_member_ids(request.query.get("with_members") or "")
-        if not (request.query.get("plan") or copies is not None or without is not None or undrain):
-            return json_response(await self.service.placement_control.report())
         members = None if without is None else _split_member_ids(without)
-        return json_response(await self.service.placement_control.report(PlacementChange(copies, members, undrain)))
+        desired = PlacementChange(copies, members, undrain or (), request.query.get("witness"))
+        is_plan = request.query.get("plan") or desired != PlacementChange()
+        return json_response(await self.service.placement_control.report(desired if is_plan else None))
 
     @json_write_endpoint(
         "POST /v1/cluster/placement",
-        "Change the replication factor, drain members, or rebalance large files.",
+        "Change the replication factor or the witness, drain members, or rebalance large files.",
         headers=(),
         text="Each member then fetches the chunks that are assigned to it, and evicts its surplus replicas once the "
         "other members have them.",
         body=PlacementRequest,
-        raises=(Conflict, PreconditionFailed),
+        raises=(Conflict, PreconditionFailed, UpgradeUnfinished),
         responses={200: ResponseSpec("The previous placement, with the new placement as its `plan`.", PlacementReport)},
     )
     async def change_placement(self, request: Request, write: WriteOptions, body: PlacementRequest) -> Response:
-        desired = PlacementChange(body.copies, body.without, body.with_members or ())
+        desired = PlacementChange(body.copies, body.without, body.with_members or (), body.witness)
         return json_response(
             await self.service.placement_control.apply(desired, body.number, timeout_s=write.timeout_s)
         )

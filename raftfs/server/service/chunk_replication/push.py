@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence, Set
 from contextlib import suppress
 
 import msgspec
@@ -75,6 +75,8 @@ class ChunkPusher:
         self._members_with_open_group: set[str] = set()  # their fsync groups may be waiting for more chunks
         self._chunks_in_group = 0  # chunks sent since those groups opened
         self.on_under_replicated: Callable[[bytes, int], None] = lambda digest, length: None
+        # Given the members that reported a full disk, returns an error if waiting for the others is pointless.
+        self.get_witness_error: Callable[[Set[str]], StorageFull | None] = lambda full: None
         self._in_flight = defaultdict[str, dict[asyncio.Task[None], ChunksByDigest]](dict)  # keyed by peer
         self._transport.set_handler("chunk.coming", self._on_in_flight_query)
 
@@ -139,6 +141,8 @@ class ChunkPusher:
                 self.health.adapt_silence_timeout(loop.time() - started_s)
             if quorum.is_reached():
                 return
+            if put.full and (error := self.get_witness_error(put.full)):
+                raise error
             in_flight = set[str]()
             for task, (member, _) in put.tasks.items():
                 if not task.done():

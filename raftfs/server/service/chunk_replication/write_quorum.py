@@ -2,8 +2,8 @@
 
 Without a placement table, every member gets every chunk, and a majority of the voters, including the leader, must have
 it before the log references it. With a table, a chunk goes to its replica owners. If an owner is offline, full or
-silent, the chunk goes to a *substitute*: another voter that is not draining. Any ``copies_min`` members then form a
-quorum, and ``copies`` replicas are the target.
+silent, the chunk goes to a *substitute*: another voter that is not draining, and the witness only as the last
+choice. Any ``copies_min`` members then form a quorum, and ``copies`` replicas are the target.
 """
 
 from __future__ import annotations
@@ -137,10 +137,13 @@ def _sharded_quorum(table: Placement, members: Configuration, me: str, digest: b
     owners = [one for one in table.slots[digest[0]] if one in members.ids]
     others = sorted(members.voters.difference(owners, table.draining))
     shift = digest[1] % len(others) if others else 0  # rotate to spread the load over the substitutes
+    substitutes = [] if goal == "holders" else others[shift:] + others[:shift]
+    if table.witness:
+        substitutes.sort(key=lambda member: member == table.witness)
     size = {"enough": table.write_quorum, "copies": table.replicas, "holders": max(len(owners), table.write_quorum)}[
         goal
     ]
     return _ChunkQuorum(
-        owners, [] if goal == "holders" else others[shift:] + others[:shift], members.ids.difference(table.draining),
+        owners, substitutes, members.ids.difference(table.draining),
         frozenset(owners) if goal == "holders" else frozenset(), size, table.replicas,
     )  # fmt: skip

@@ -7,6 +7,8 @@ space, because the commands that free space must still fit in the log and be app
 Small files and names need only the log, so full members may spend half of their reserve on it in two cases: with a
 placement table, where disks fill one after another, and while a full minority is needed for the quorum because other
 members are unreachable. Large files also need a write quorum of members with free space.
+
+A witness rejects chunks before its disk is full. That affects writes only while it has to stand in for a data node.
 """
 
 from __future__ import annotations
@@ -24,6 +26,7 @@ from raftfs.disk.space import FULL_DISK_ADVICE
 from raftfs.errors import Overloaded, RaftfsError, StorageFull, Unavailable
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
 from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.placement import witness
 from raftfs.server.state import Placement, commands
 from raftfs.server.state.commands import Command
 
@@ -99,6 +102,7 @@ class FullDiskPolicy:
         self._low_reserve_peers: set[str] = set()
         self._critical_reserve_peers: set[str] = set()
         self._peers_needing_snapshot: set[str] = set()  # they cannot acknowledge entries, whatever space they have
+        self._is_witness_full = False  # it accepts no more chunks, although it may have space for the log
         # The inline bytes accepted so far, and the totals at which the next poll starts and writes wait for its result.
         self._accepted_bytes = 0
         self._poll_at_bytes = (self._space.total_bytes or math.inf) / limits.SPACE_POLL_DISK_PARTS
@@ -177,6 +181,8 @@ class FullDiskPolicy:
         """Return the error (not applied) with which this leader rejects a write now, or None. ``chunks``: the write
         stores chunks as well as a log entry. The error is StorageFull if too few members have free space, and
         Unavailable if only the leader's disk is full, because another member will take over soon."""
+        if chunks and self._is_witness_full and (error := self.witness_full_error()):
+            return error
         me, voters = self._cluster.node_id, self._consensus.configuration.voters
         full = self._full_members() & voters
         if not full:
@@ -185,6 +191,8 @@ class FullDiskPolicy:
         may_use_reserve = bool(table.slots) or len(voters - full) >= majority
         for_log = voters.difference(self._low_reserve_members() if may_use_reserve else full, self._peers_without_log())
         for_chunks = voters.difference(full, unreachable, table.draining)
+        if table.witness:  # the replacement of a data node accepts chunks before it votes
+            for_chunks |= witness.data_nodes(table, self._consensus.configuration) - self._full_peers - unreachable
         if len(for_log) < majority or (chunks and len(for_chunks) < (table.write_quorum or majority)):
             where = self._space.describe() if full == {me} else f"the disks of {', '.join(sorted(full))} are full"
             where = where.removesuffix(f". {FULL_DISK_ADVICE}")
@@ -196,6 +204,28 @@ class FullDiskPolicy:
             return None
         detail = f"the disk of the leader {me} is full: the leadership is being transferred to a member with free space"
         return Unavailable(detail, outcome="not_applied", retry_after_s=limits.FAILOVER_S)
+
+    def witness_full_error(self, found_full: Set[str] = frozenset()) -> StorageFull | None:
+        """Return an error (not applied) if new chunks need the witness and it has no space for them. ``found_full``:
+        the members that have just rejected a chunk, which the last poll may not show."""
+        table, unreachable = self._reader.placement(), self._unreachable_peers()
+        if not (self._is_witness_full or table.witness in found_full):
+            return None
+        unavailable = unreachable | self._full_members() | found_full
+        if not (absent := witness.stands_in_for(table, self._consensus.configuration, unavailable)):
+            return None
+        name = absent[0]
+        cause, advice = f"the disk of {name} is full", FULL_DISK_ADVICE
+        if name in unreachable:
+            cause = f"{name} cannot be reached"
+            advice = (
+                f"Start {name}, replace it if it is lost (raftfs cluster replace {name}), or enlarge the witness's disk"
+            )
+        return StorageFull(
+            f"the witness {table.witness} has no space left for the second replica of large files, and {cause}. Files "
+            f"over {limits.INLINE_BYTES_MAX // 1024} KiB are rejected rather than stored on one machine. {advice}",
+            outcome="not_applied",
+        )
 
     def _full_members(self) -> set[str]:
         return self._full_peers | {self._cluster.node_id} if self._space.full else self._full_peers
@@ -226,6 +256,9 @@ class FullDiskPolicy:
         reported = await self._cluster.query_statuses()
         statuses = {name: status and self._project_after_backlog(status) for name, status in reported.items()}
         self._schedule_next_poll(accepted_bytes, {name: one for name, one in statuses.items() if one is not None})
+        name = witness.active_witness(self._reader.placement(), self._consensus.configuration)
+        status = statuses.get(name or "")
+        self._is_witness_full = status is not None and not witness.free_bytes_for_chunks(status)
         del statuses[self._cluster.node_id]
 
         def matching_peers(before: set[str], applies: Callable[[NodeStatus], bool]) -> set[str]:
@@ -261,9 +294,13 @@ class FullDiskPolicy:
     def _schedule_next_poll(self, accepted_bytes: int, statuses: dict[str, NodeStatus]) -> None:
         """Set the limits that follow from a poll that started at ``accepted_bytes``. A poll takes as long as its
         slowest response; meanwhile, writes must not take a member far below half of its reserve."""
+        voters = self._consensus.configuration.voters
+        table = self._reader.placement()
+        data_nodes = {name: one for name, one in statuses.items() if name != table.witness}
+        if sum(name in voters and not _is_reserve_low(one) for name, one in data_nodes.items()) > len(voters) // 2:
+            statuses = data_nodes  # a witness that the quorum does not need must not slow writes down
         interval = min(one.total_bytes or math.inf for one in statuses.values()) / limits.SPACE_POLL_DISK_PARTS
         self._poll_at_bytes = accepted_bytes + interval
-        voters = self._consensus.configuration.voters
         responding = [one for name, one in statuses.items() if name in voters]
         spare = [(one.free_bytes or 0) - _reserve_bytes(one) // 2 for one in responding if not _is_reserve_low(one)]
         if len(spare) < len(responding) and len(spare) <= len(voters) // 2:

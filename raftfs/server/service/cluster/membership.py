@@ -24,6 +24,7 @@ from raftfs.config import MemberConfig
 from raftfs.errors import Conflict, InvalidRequest, NotFound, RaftfsError, Unavailable
 from raftfs.server.consensus import Configuration, MemberRecord
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
+from raftfs.server.service.cluster.witness_role import fit_data_nodes
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.placement.last_replica_check import LastReplicaCheck
 from raftfs.server.service.placement.slot_coverage import count_replicas_per_slot, has_assigned_chunks
@@ -198,7 +199,8 @@ class MembershipManager:
                 )
 
     async def transfer_leadership(self, to: str | None = None, *, timeout_s: float | None = None) -> None:
-        """Make ``to``, or else the voter with the newest log, the leader. Raise NotFound, Conflict or Unavailable."""
+        """Make ``to``, or else the voter with the newest log, the leader; the witness is the last choice. Raise
+        NotFound, Conflict or Unavailable."""
         self._proposer.require_leader()
         if to == self._cluster.node_id:
             return
@@ -206,6 +208,9 @@ class MembershipManager:
             raise Conflict(f"{to} is not a voter yet, so it cannot become the leader", outcome="not_applied")
         if not self._consensus.configuration.voters - {self._cluster.node_id}:
             raise Conflict("cannot transfer leadership: there is no other voting member", outcome="not_applied")
+        if to is None and (table := self._reader.placement()).witness:
+            others = self._consensus.configuration.voters - {self._cluster.node_id}
+            to = next(iter(fit_data_nodes(table, others, await self._cluster.query_statuses())), None)
         if not await self._consensus.transfer_leadership(timeout_s=self._proposer.timeout_s(timeout_s), to=to):
             detail = f"the leadership transfer to {to or 'another member'} timed out"
             raise Unavailable(detail, outcome="not_applied", retry_after_s=1.0)

@@ -14,9 +14,11 @@ from raftfs.errors import Conflict, InvalidRequest, PreconditionFailed, Unavaila
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.placement import rebalance_plan
+from raftfs.server.service.placement.witness import report_witness
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state import Placement, SetPlacement
 from raftfs.server.state.chunks.placement import PLACEMENT_SINCE
+from raftfs.server.state.formats import WITNESS_SINCE
 
 _USED_BYTES_CACHE_S: Final = 60.0
 
@@ -24,11 +26,12 @@ _USED_BYTES_CACHE_S: Final = 60.0
 class PlacementChange(msgspec.Struct, frozen=True):
     """An administrator's request to change the placement. ``copies``: the replication factor; 0 for all members, None
     for no change. ``without``: additional members to drain; an empty list cancels all drains. ``with_members``: members
-    whose drain is cancelled."""
+    whose drain is cancelled. ``witness``: the new witness; "" for none, None for no change."""
 
     copies: int | None = None
     without: Sequence[str] | None = None
     with_members: Sequence[str] = ()
+    witness: str | None = None
 
 
 class PlacementController:
@@ -44,7 +47,7 @@ class PlacementController:
         table, used, statuses = self._reader.placement(), await self._used_bytes(), await self._cluster.query_statuses()
         sizes = _chunk_capacity_per_member(table, used, statuses)
         planned = None if request is None else await self.plan(request, table, sizes)
-        return _build_report(table, planned, used, sizes, statuses, self._backfill_bytes_per_s)
+        return self._build_report(table, planned, used, sizes, statuses)
 
     async def apply(
         self, request: PlacementChange, present: int | None, *, timeout_s: float | None = None
@@ -61,14 +64,24 @@ class PlacementController:
             )
         sizes = _chunk_capacity_per_member(table, used, statuses)
         planned = await self.plan(request, table, sizes)
-        if (planned.replicas, planned.slots, planned.draining) != (table.replicas, table.slots, table.draining):
-            command = SetPlacement(table.number, planned.replicas, planned.slots, planned.draining)
+        if msgspec.structs.replace(planned, number=table.number) != table:
+            command = SetPlacement(table.number, planned.replicas, planned.slots, planned.draining, planned.witness)
             await self._proposer.propose(command, timeout_s=timeout_s)
-        return _build_report(table, planned, used, sizes, statuses, self._backfill_bytes_per_s)
+        return self._build_report(table, planned, used, sizes, statuses)
+
+    def _build_report(
+        self, table: Placement, planned: Placement | None, used: int, sizes: Mapping[str, int | None],
+        statuses: Mapping[str, NodeStatus | None],
+    ) -> models.PlacementReport:  # fmt: skip
+        report = _describe_placement(table, planned, used, sizes, statuses, self._backfill_bytes_per_s)
+        report.witness = report_witness(table, self._consensus.configuration, statuses)
+        return report
 
     async def plan(self, request: PlacementChange, table: Placement, sizes: Mapping[str, int | None]) -> Placement:
         """Return the placement table that satisfies a request. Raise InvalidRequest for unknown members, Unavailable if
-        a member's disk size is unknown, and Conflict if the disks cannot hold all replicas."""
+        a member's disk size is unknown, Conflict if the disks cannot hold all replicas, and UpgradeUnfinished."""
+        if request.witness:
+            self._proposer.require_data_format(WITNESS_SINCE)
         if self._reader.applied_position().format < PLACEMENT_SINCE:
             raise Conflict(
                 "cannot change the placement of replicas: "
@@ -76,6 +89,7 @@ class PlacementController:
             )
         copies = request.copies if request.copies is not None else table.replicas or limits.COPIES_DEFAULT
         draining_ids = _draining_members(request, table, sizes.keys())
+        witness = _witness(request, table, sizes.keys(), draining_ids)
         if copies == 1:
             raise InvalidRequest(
                 "a replication factor of 1 would lose data when a disk fails: use at least 2, or 0 for a replica on "
@@ -87,13 +101,22 @@ class PlacementController:
                     "a member cannot be drained while every member holds a full replica; to cancel the drain of "
                     f"{', '.join(sorted({*draining_ids} & sizes.keys()))}, pass --with-all"
                 )
+            if witness in sizes:
+                raise InvalidRequest(
+                    f"the witness {witness} cannot hold a full replica: pass --copies 2, or --no-witness to make it a "
+                    "data node"
+                )
             return Placement(table.number + 1)
-        remaining = {name: size for name, size in sizes.items() if name not in draining_ids}
+        remaining = {name: size for name, size in sizes.items() if name not in draining_ids and name != witness}
+        if witness in sizes and len(remaining) < copies:
+            drained = [name for name in draining_ids if name in sizes and name != witness]
+            raise _too_few_data_nodes_error(copies, witness, sorted(remaining), drained)
         if silent := sorted(name for name, size in remaining.items() if size is None):
+            way_out = f"pass {' '.join(f'--without {name}' for name in silent)}"
+            if witness in sizes and len(remaining) - len(silent) < copies:
+                way_out = f"replace it if it is lost (raftfs cluster replace {silent[0]})"
             raise Unavailable(
-                f"the disk size of {', '.join(silent)} is unknown: start the node, or pass "
-                f"{' '.join(f'--without {name}' for name in silent)}",
-                outcome="not_applied",
+                f"the disk size of {', '.join(silent)} is unknown: start the node, or {way_out}", outcome="not_applied"
             )
         known = {name: size for name, size in remaining.items() if size is not None}
         try:
@@ -102,7 +125,7 @@ class PlacementController:
             draining = ", ".join(name for name in table.draining if name in sizes and name in draining_ids)
             hint = f"; {draining} is draining (use --with to cancel the drain)" if draining else ""
             raise Conflict(f"{error}{hint}", outcome="not_applied") from None
-        return Placement(table.number + 1, copies, slots, draining_ids)
+        return Placement(table.number + 1, copies, slots, draining_ids, witness)
 
     async def _used_bytes(self) -> int:
         """Return the total size of all distinct chunks. The result is cached, because it takes a full scan."""
@@ -124,6 +147,32 @@ def _draining_members(request: PlacementChange, table: Placement, members: Set[s
     # Removed members stay in the list, because an upload in progress may still count their replicas.
     removed = [name for name in table.draining if name not in members]
     return [*removed, *sorted(drained & members)][-limits.MEMBERS_LEAVING_MAX :]
+
+
+def _witness(request: PlacementChange, table: Placement, members: Set[str], draining: Sequence[str]) -> str:
+    """Return the witness of the new table, or raise InvalidRequest. A removed witness keeps its role, so that it gets
+    no slots if it is added again."""
+    name = table.witness if request.witness is None else request.witness
+    if request.witness and name not in members:
+        raise InvalidRequest(f"not a member: {name}; the members are {', '.join(sorted(members))}")
+    if request.witness and name in draining and name != table.witness:
+        raise InvalidRequest(f"{name} cannot become the witness while it is draining: pass --with {name}")
+    return name
+
+
+def _too_few_data_nodes_error(copies: int, witness: str, data_nodes: Sequence[str], drained: Sequence[str]) -> Conflict:
+    if drained:
+        advice = (
+            f"Add a member before you drain {drained[0]}, or replace it without draining: stop it and run raftfs "
+            f"cluster replace {drained[0]}"
+        )
+    else:
+        advice = f"Pass --copies {len(data_nodes)}, or add a member" if len(data_nodes) > 1 else "Add a member first"
+    return Conflict(
+        f"a replication factor of {copies} requires {copies} data nodes besides the witness {witness}; available: "
+        f"{', '.join(data_nodes) or 'none'}. {advice}",
+        outcome="not_applied",
+    )
 
 
 def _chunk_capacity_per_member(
@@ -156,7 +205,7 @@ def _cluster_capacity_bytes(table: Placement, sizes: Mapping[str, int | None]) -
     )
 
 
-def _build_report(
+def _describe_placement(
     table: Placement, planned: Placement | None, used: int, sizes: Mapping[str, int | None],
     statuses: Mapping[str, NodeStatus | None], rate: float,
 ) -> models.PlacementReport:  # fmt: skip
@@ -175,7 +224,8 @@ def _build_report(
     plan = None
     if planned is not None:
         plan = models.PlacementPlan(
-            copies=planned.replicas, capacity_bytes=_cluster_capacity_bytes(planned, sizes),
+            copies=planned.replicas, witness=planned.witness or None,
+            capacity_bytes=_cluster_capacity_bytes(planned, sizes),
             moved_bytes=used * sum(fetches.values()) // rebalance_plan.SLOT_COUNT, moved_s=round(most / rate),
         )  # fmt: skip
     return models.PlacementReport(
@@ -196,7 +246,8 @@ def _gained_slot_counts(table: Placement, planned: Placement, members: Mapping[s
 
 def _capacity_with_extra_member(table: Placement, sizes: Mapping[str, int | None]) -> int | None:
     """Return the cluster's capacity with one more member that has the median disk size."""
-    known = {name: size for name, size in sizes.items() if size is not None and name not in table.draining}
+    excluded = {*table.draining, table.witness}
+    known = {name: size for name, size in sizes.items() if size is not None and name not in excluded}
     if not known or len(known) >= limits.MEMBERS_MAX:
         return None
     copies = table.replicas or limits.COPIES_DEFAULT

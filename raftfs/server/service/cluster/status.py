@@ -22,6 +22,7 @@ from raftfs.server.service.cluster.erasure_status import ErasureReport, ErasureS
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.placement.rebalance_plan import cluster_capacity
 from raftfs.server.service.placement.slot_coverage import count_under_replicated_slots
+from raftfs.server.service.placement.witness import report_witness
 from raftfs.wording import plural
 
 
@@ -57,6 +58,7 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     cannot_connect: dict[str, str] | None = None  # member → reason why the connection to it fails
     undecided_chunks: tuple[bytes, ...] = ()  # digests that its proposals may yet reference; see UndecidedChunks
     reserve_bytes: int | None = None  # the configured size of its disk reserve
+    write_bytes_per_s: int | None = None  # the recent rate of new chunks in the cluster; only a witness measures it
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -82,6 +84,7 @@ class ClusterView:
         self.traffic, self._revision_holds, self.erasure = TrafficCounters(), context.holds, ErasureStatus()
         self.count_corrupt_contents: Callable[[], int] = lambda: 0
         self.undecided_chunks: Callable[[], tuple[bytes, ...]] = tuple
+        self.write_bytes_per_s: int | None = None
         context.transport.set_handler("status", self._on_status_request)
 
     @property
@@ -136,6 +139,7 @@ class ClusterView:
             node=self.node_report(),
             snapshot_overdue_ms=overdue_ms if overdue_ms > limits.SNAPSHOT_OVERDUE_S_MAX * 1000 else 0,
             forgotten_in_snapshots=self.erasure.versions_in_snapshots,
+            witness=report_witness(table, self._consensus.configuration, statuses),
         )
 
     @property
@@ -226,7 +230,7 @@ class ClusterView:
             held_revisions=self._revision_holds.revisions(), undecided_chunks=self.undecided_chunks(),
             erasure=self.erasure.local_report(applied, self._reader.erasure_log_indexes()),
             reserve_low=self._space.is_reserve_low, reserve_critical=self._space.is_reserve_critical,
-            reserve_bytes=self._space.reserve_bytes,
+            reserve_bytes=self._space.reserve_bytes, write_bytes_per_s=self.write_bytes_per_s,
         )  # fmt: skip
 
     async def _on_status_request(self, peer: str, payload: memoryview) -> bytes:

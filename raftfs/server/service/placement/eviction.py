@@ -111,7 +111,7 @@ class ReplicaEvictor:
             self._next_urgent_round_s = self._clock.monotonic() + self._urgent_period_s
 
     async def _purge_evicted_if_space_low(self) -> None:
-        if self._store.evicted.is_low_on_space:
+        if self._store.evicted.must_purge:
             await self._workers.run(self._store.evicted.delete_expired_or_excess)
 
     # --- peer requests -------------------------------------------------------------------------------------------

@@ -152,7 +152,7 @@ class StateSnapshotSource:
         shutil.rmtree(self._directory, ignore_errors=True)
         path = self._directory / f"{number}.db"
         try:
-            with self._space.admit_write(copy_size_upper_bound(self._database_path)):
+            with self._space.admit_write(copy_size_upper_bound(self._database_path), may_use_headroom=True):
                 self._directory.mkdir(mode=0o700)
                 is_complete = copy_database(self._database_path, path)
             applied = verify_database_copy(path)

@@ -10,7 +10,7 @@ from __future__ import annotations
 import sqlite3
 from typing import Final
 
-from raftfs.server.state.commands import Code, Placement, Result, SetPlacement, decode_placement, encode
+from raftfs.server.state.commands import Code, Placement, Result, SetPlacement, decode_placement, encode_placement
 from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.rejections import Rejected, check_range
 from raftfs.server.state.rules import Rules
@@ -46,10 +46,10 @@ class PlacementCommandHandler:
                 f"cannot apply the new placement, because "
                 f"the placement table has changed: its number is now {current}, not {command.expected_number}",
             )
-        if command.replicas or command.slots or command.draining:
+        if command.replicas or command.slots or command.draining or command.witness:
             _validate_placement_table(command, self._meta.rules)
-        new = Placement(current + 1, command.replicas, command.slots, command.draining)
-        self._db.execute("REPLACE INTO placement VALUES (1, ?, ?)", (new.number, encode(new)))
+        new = Placement(current + 1, command.replicas, command.slots, command.draining, command.witness)
+        self._db.execute("REPLACE INTO placement VALUES (1, ?, ?)", (new.number, encode_placement(new)))
         return Result(Code.OK, self._meta.revision)
 
     def require_enough_replicas(self, held_by: list[str]) -> None:
@@ -67,10 +67,12 @@ class PlacementCommandHandler:
 
 
 def _validate_placement_table(command: SetPlacement, rules: Rules) -> None:
-    """Reject a table that could lose chunks: each slot needs ``copies`` distinct owners that are not draining."""
+    """Reject a table that could lose chunks: each slot needs ``copies`` distinct owners that are neither draining
+    nor the witness."""
     check_range("copies", command.replicas, rules.copies_min, rules.members_max)
     check_range("number of slots", len(command.slots), rules.slots, rules.slots)
-    for member in {*command.draining, *(member for owners in command.slots for member in owners)}:
+    witnesses = [command.witness] if command.witness else []
+    for member in {*command.draining, *witnesses, *(member for owners in command.slots for member in owners)}:
         if rules.member_id.fullmatch(member) is None:
             raise Rejected(Code.INVALID, f"{member!r} is not a valid member id")
     for number, owners in enumerate(command.slots):
@@ -80,6 +82,8 @@ def _validate_placement_table(command: SetPlacement, rules: Rules) -> None:
                 f"slot {number} must be assigned to {command.replicas} different members, but is assigned to "
                 f"{', '.join(owners) or 'none'}",
             )
+        if command.witness in owners:
+            raise Rejected(Code.INVALID, f"{command.witness} is the witness and cannot be assigned slot {number}")
         if draining := {*owners} & {*command.draining}:
             raise Rejected(
                 Code.INVALID, f"{', '.join(sorted(draining))} is draining and cannot be assigned slot {number}"

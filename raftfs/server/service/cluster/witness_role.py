@@ -1,0 +1,90 @@
+"""What a node does while it is the witness: it keeps disk space for the log, measures the write rate, and passes the
+leadership on to a data node, since a leader receives and serves most file data."""
+
+from __future__ import annotations
+
+import logging
+import math
+from collections import deque
+from collections.abc import Mapping
+
+from raftfs import limits
+from raftfs.server.service.cluster.status import ClusterView, NodeStatus
+from raftfs.server.service.context import ServiceContext
+from raftfs.server.state import Placement, Reader
+
+log = logging.getLogger(__name__)
+
+
+def fit_data_nodes(table: Placement, voters: frozenset[str], statuses: Mapping[str, NodeStatus | None]) -> list[str]:
+    """Return the data nodes that have no reason to give the leadership up again, the most up to date first. Each must
+    reach every member that responded: otherwise the witness connects more of the cluster than it would."""
+    responding = {name: status for name, status in statuses.items() if status is not None}
+    commit = max(status.commit_index for status in responding.values())
+    fit = {
+        name: status.applied_index
+        for name, status in sorted(responding.items())
+        if name in voters.difference([table.witness], table.draining)
+        and not status.full
+        and status.rejoining is None
+        and abs(status.clock_ahead_ms or 0) <= limits.CLOCK_WRONG_MS
+        and commit - status.applied_index <= limits.PROMOTION_LAG_ENTRIES_MAX
+        and responding.keys().isdisjoint(status.cannot_connect or ())
+    }
+    return sorted(fit, key=lambda name: -fit[name])
+
+
+class WitnessRole:
+    def __init__(self, context: ServiceContext, cluster: ClusterView) -> None:
+        self._consensus, self._reader, self._space = context.consensus, context.reader, context.space
+        self._thread, self._clock, self._cluster = context.housekeeping, context.clock, cluster
+        self._fit_rounds: dict[str, int] = {}  # data node → consecutive rounds in which it was fit to lead
+        self._backoff_s, self._next_transfer_s = 0.0, -math.inf
+        self._samples = deque[tuple[float, int]]()  # (monotonic time, total bytes of new chunks)
+        self._sampled_seq: int | None = None
+
+    def __repr__(self) -> str:
+        return f"<WitnessRole, fit to lead: {sorted(self._fit_rounds)}>"
+
+    async def run_round(self) -> None:
+        table = self._reader.placement()
+        self._space.is_witness = table.witness == self._cluster.node_id
+        if not (self._space.is_witness and self._consensus.is_leader):
+            self._fit_rounds = {}
+            return
+        statuses = await self._cluster.query_statuses()
+        fit = fit_data_nodes(table, self._consensus.configuration.voters, statuses)
+        self._fit_rounds = {name: self._fit_rounds.get(name, 0) + 1 for name in fit}
+        steady = [name for name, rounds in self._fit_rounds.items() if rounds >= limits.WITNESS_FIT_ROUNDS]
+        if steady and self._clock.monotonic() >= self._next_transfer_s:
+            await self._transfer_leadership(steady[0])
+
+    async def _transfer_leadership(self, to: str) -> None:
+        """Back off after every attempt: a data node may take the leadership and lose it for a reason that its status
+        does not show."""
+        now_s = self._clock.monotonic()
+        is_repeated = now_s < self._next_transfer_s + limits.WITNESS_BACKOFF_RESET_S
+        doubled_s = min(2 * self._backoff_s, limits.WITNESS_BACKOFF_S_MAX)
+        self._backoff_s = doubled_s if is_repeated else limits.WITNESS_BACKOFF_S_MIN
+        self._next_transfer_s, self._fit_rounds = now_s + self._backoff_s, {}
+        log.info("this node is the witness: transferring the leadership to the data node %s", to)
+        await self._consensus.transfer_leadership(timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=to)
+
+    async def measure_write_rate(self) -> None:
+        """Update the average rate at which the state has gained chunks, on whichever members they are stored."""
+        if not self._space.is_witness or self._consensus.leader_id is None:
+            return
+        # Without the barrier, catching up after a restart would look like a burst of writes.
+        await self._consensus.barrier(timeout_s=limits.WITNESS_ROUND_S)
+        self._sampled_seq, new_bytes = await self._thread.call(self._read_new_chunks)
+        now_s, samples = self._clock.monotonic(), self._samples
+        samples.append((now_s, samples[-1][1] + new_bytes if samples else 0))
+        while len(samples) > 2 and now_s - samples[1][0] >= limits.WITNESS_RATE_WINDOW_S:
+            samples.popleft()
+        if elapsed_s := now_s - samples[0][0]:
+            self._cluster.write_bytes_per_s = math.ceil((samples[-1][1] - samples[0][1]) / elapsed_s)
+
+    def _read_new_chunks(self, reader: Reader) -> tuple[int, int]:
+        if self._sampled_seq is None:
+            return reader.last_chunk_seq(), 0
+        return reader.chunk_bytes_after_seq(self._sampled_seq)
