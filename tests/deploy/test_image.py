@@ -12,8 +12,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.deploy.harness.image import CONTAINERS_DIR, MACHINE_BY_SERVICE, ComposeProject, build
-from tests.deploy.harness.wheels import ROOT
+from tests.deploy.harness.image import CONTAINERS_DIR, MACHINE_BY_SERVICE, ComposeProject, build, build_wheels
 
 pytestmark = pytest.mark.deep
 
@@ -34,8 +33,7 @@ members = [{ id = "n1", peer = "127.0.0.1:7411", url = "http://127.0.0.1:7401" }
 
 def test_compose_services_retain_a_file_across_a_restart(fleet, tmp_path):
     """Uses the commands of ``docs/operations/containers.md``."""
-    pip = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check"]
-    subprocess.run([*pip, "wheel", "--wheel-dir", tmp_path / "wheels", ROOT, "hatchling"], check=True)
+    build_wheels(tmp_path / "wheels")
     image = build(fleet, tmp_path / "wheels")
 
     folder = tmp_path / "containers"

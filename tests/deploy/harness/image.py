@@ -12,6 +12,7 @@ import re
 import shlex
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 from string import Template
 from typing import Any, Final
@@ -53,6 +54,12 @@ class ImageStage:
         words = ["env", "--unset=NOTIFY_SOCKET", *words]
         command = nspawn_command(f"{TOOL.prefix}-{self.fleet.run}-{name}", self.root, *options, *words)
         return ["env", "SYSTEMD_NSPAWN_TMPFS_TMP=0", *command]
+
+
+def build_wheels(folder: Path) -> None:
+    """Put the wheels into ``folder`` that pip needs in the steps of the Containerfile."""
+    pip = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check"]
+    subprocess.run([*pip, "wheel", "--wheel-dir", folder, f"{ROOT}[csi]", "hatchling"], check=True)
 
 
 def build(fleet: Fleet, wheels: Path) -> ImageStage:

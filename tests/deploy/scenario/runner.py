@@ -12,6 +12,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Final, Literal, NamedTuple
 
+from raftfs import AsyncClient
 from raftfs.fault_injection.checkers import history
 from tests.deploy.harness.controller import DEPLOY
 from tests.deploy.harness.fleet import Fleet
@@ -19,10 +20,11 @@ from tests.deploy.harness.managed_cluster import APPLY_VARIABLES, SETTLE_S_MAX, 
 from tests.deploy.harness.wheels import Wheels
 from tests.deploy.machines import FRONTENDS, NODES
 from tests.deploy.scenario import history_checker
-from tests.deploy.scenario.traffic import Traffic
+from tests.deploy.scenario.traffic import ClusterEndpoints, Traffic
 
 OPERATIONS_PER_S_MIN: Final = 5.0  # the clients reach about 20
 _POLL_S: Final = 0.2
+_TEST: Final = "deploy test"
 
 State = Literal["passed", "failed", "not run"]
 
@@ -34,7 +36,7 @@ class PhaseSpec(NamedTuple):
 
     name: str
     title: str
-    run: Callable[[Scenario], Awaitable[None]]
+    run: Callable[[Any], Awaitable[None]]
     needs: Sequence[str] = ()
     is_concurrent: bool = False
     is_standalone: bool = False
@@ -61,6 +63,7 @@ class DeployReport:
     """The results of a deploy test."""
 
     seed: int
+    test: str = _TEST
     phases: list[PhaseResult] = field(default_factory=list)
     complaints: list[str] = field(default_factory=list)
     outcomes: dict[str, int] = field(default_factory=dict)
@@ -92,7 +95,7 @@ class DeployReport:
         ]
         lines += [f"COMPLAINT: {complaint}" for complaint in self.complaints]
         lines.append(f"logs and history: {self.folder}" if self.folder else "nothing was kept")
-        lines.append(f"deploy test: {'passed' if self.passed else 'FAILED'} (seed {self.seed})")
+        lines.append(f"{self.test}: {'passed' if self.passed else 'FAILED'} (seed {self.seed})")
         return "\n".join(lines)
 
 
@@ -123,33 +126,26 @@ def _copy_example(name: str, deploy: Path, wheels: Wheels) -> Path:
     return where
 
 
-def log_progress(text: str) -> None:
+def log_progress(text: str, test: str = _TEST) -> None:
     """Print a progress message."""
-    print(f"deploy test: {text}", file=sys.stderr, flush=True)
+    print(f"{test}: {text}", file=sys.stderr, flush=True)
 
 
-class Scenario:
-    """The state that all phases share: the machines, the cluster of an example inventory, and the clients."""
+class PhaseRunner:
+    """Runs phases while clients work, and checks the clients' history. Each phase gets this object as its argument."""
 
-    def __init__(self, fleet: Fleet, wheels: Wheels, folder: Path, seed: int, example: str = "example-3") -> None:
-        self.fleet, self.wheels, self.folder = fleet, wheels, folder
-        self.report = DeployReport(seed)
-        self.example = _copy_example(example, folder / "deploy", wheels)
-        self.site = ManagedCluster(
-            fleet, wheels, folder, "files",
-            members=NODES, frontends=FRONTENDS, backups=FRONTENDS, pki=self.example / "pki",
-        )  # fmt: skip
-        self.site.variables |= APPLY_VARIABLES
-        self.second: ManagedCluster | None = None
+    def __init__(self, folder: Path, report: DeployReport) -> None:
+        self.folder, self.report = folder, report
         self.traffic: Traffic | None = None
         self._traffic_since_s = 0.0
 
-    async def start_traffic(self) -> None:
-        """Start the clients, with a token that has only the writer role."""
-        async with self.site.connect() as administrator:
+    async def start_clients(self, cluster: ClusterEndpoints, connect: Callable[..., AsyncClient]) -> None:
+        """Start the clients, with a token that has only the writer role. ``connect`` takes a token, and defaults to the
+        administrator's."""
+        async with connect() as administrator:
             token = await administrator.token_create("clients", ["writer:/"])
-        self.site.cluster.headers["Authorization"] = f"Bearer {token}"
-        self.traffic = Traffic(self.site.cluster, self.report.seed, lambda: self.site.connect(token))
+        cluster.headers["Authorization"] = f"Bearer {token}"
+        self.traffic = Traffic(cluster, self.report.seed, lambda: connect(token))
         await self.traffic.start()
         self._traffic_since_s = time.monotonic()
 
@@ -204,9 +200,9 @@ class Scenario:
                 return False
         return True
 
-    async def _run_phase(self, phase: PhaseResult, do: Callable[[Scenario], Awaitable[None]]) -> bool:
+    async def _run_phase(self, phase: PhaseResult, do: Callable[[Any], Awaitable[None]]) -> bool:
         begin, had_traffic = time.monotonic(), self.traffic is not None
-        log_progress(f"{phase.name} ...")
+        log_progress(f"{phase.name} ...", self.report.test)
         try:
             await do(self)
         except Exception as error:  # any error ends the scenario, but the history is still checked
@@ -220,7 +216,7 @@ class Scenario:
             seen = self.workload.interruption(begin, end)
             phase.write_s, phase.read_s = seen.write_s, seen.read_s
         waits = f"no write for {_format_seconds(phase.write_s)} s, no read for {_format_seconds(phase.read_s)} s"
-        log_progress(f"{phase.name}: {phase.state} in {phase.duration_s:.1f} s; {waits}")
+        log_progress(f"{phase.name}: {phase.state} in {phase.duration_s:.1f} s; {waits}", self.report.test)
         return phase.state == "passed"
 
     async def _check_history(self) -> None:
@@ -241,6 +237,24 @@ class Scenario:
         self.report.outcomes = dict(traffic.notes.outcomes)
         history.save(traffic.notes.history, self.folder / "history.jsonl")
         history.save(traffic.notes.rejected, self.folder / "refused.jsonl")
+
+
+class Scenario(PhaseRunner):
+    """The state that all phases share: the machines, the cluster of an example inventory, and the clients."""
+
+    def __init__(self, fleet: Fleet, wheels: Wheels, folder: Path, seed: int, example: str = "example-3") -> None:
+        super().__init__(folder, DeployReport(seed))
+        self.fleet, self.wheels = fleet, wheels
+        self.example = _copy_example(example, folder / "deploy", wheels)
+        self.site = ManagedCluster(
+            fleet, wheels, folder, "files",
+            members=NODES, frontends=FRONTENDS, backups=FRONTENDS, pki=self.example / "pki",
+        )  # fmt: skip
+        self.site.variables |= APPLY_VARIABLES
+        self.second: ManagedCluster | None = None
+
+    async def start_traffic(self) -> None:
+        await self.start_clients(self.site.cluster, self.site.connect)
 
     def save_journals(self) -> None:
         """Save the journal of every machine that ever ran, for diagnosing failures."""
