@@ -1,4 +1,4 @@
-"""``raftfs csi``: the two programs of the CSI driver, which the Helm chart runs."""
+"""``raftfs csi``: the programs of the CSI driver, which the Helm chart runs, and a list of its volumes."""
 
 from __future__ import annotations
 
@@ -7,7 +7,12 @@ from typing import Annotated
 
 import typer
 
+from raftfs import limits
+from raftfs.csi.volumes import ROOT_DEFAULT
 from raftfs.errors import ConfigError
+from raftfs_cli.arguments import connection
+from raftfs_cli.commands.servers.node_and_frontend import LogFormat
+from raftfs_cli.terminal import output
 
 DriverName = Annotated[str, typer.Option(metavar="NAME", help="Name of the CSIDriver object.")]
 Root = Annotated[str, typer.Option(metavar="PATH", help="Directory of the store that contains the volumes.")]
@@ -18,3 +23,52 @@ app = typer.Typer(help="Run the CSI driver, which provides ReadWriteMany volumes
 def require_extra() -> None:
     if importlib.util.find_spec("grpclib") is None:
         raise ConfigError("the CSI node plugin requires grpclib: pip install 'raftfs[csi]'")
+
+
+@app.command()
+@connection.with_connection_options
+def provision(
+    driver_name: DriverName,
+    secret_namespace: Annotated[str, typer.Option(metavar="NAME", help="Namespace for the Secrets of volumes.")],
+    root: Root = ROOT_DEFAULT,
+    log_format: LogFormat = "plain",
+) -> None:
+    """Create, expand and delete volumes as their claims request, until SIGTERM or SIGINT.
+
+    It runs in a Kubernetes pod, and needs a token with the admin role for the root directory. You can run several.
+    """
+    from raftfs.client import AsyncClient
+    from raftfs.csi.kubernetes import Kubernetes
+    from raftfs.csi.provision_loop import ProvisionLoop
+    from raftfs.csi.provisioner import Provisioner
+    from raftfs.csi.volume_store import VolumeStore
+    from raftfs_cli.process import termination
+    from raftfs_cli.process.serving import set_up_logging
+
+    async def run() -> None:
+        options = {"deadline_s": limits.PROVISION_REQUEST_S} | connection.client_kwargs()
+        async with Kubernetes.in_cluster() as kubernetes, AsyncClient(**options) as client:
+            await ProvisionLoop(Provisioner(kubernetes, VolumeStore(client, root), driver_name, secret_namespace)).run()
+
+    set_up_logging("INFO", log_format, "provisioner")
+    termination.run_cancelling_on_signal(run())
+
+
+@app.command()
+@connection.with_client_options
+def volumes(
+    namespace: Annotated[str | None, typer.Argument(help="List only the volumes of this namespace.")] = None,
+    root: Root = ROOT_DEFAULT,
+) -> None:
+    """List the volumes with their claims, including deleted ones that can still be restored."""
+    from raftfs.csi.volume_store import VolumeStore
+
+    records = connection.run_with_client(lambda client: VolumeStore(client, root).records())
+    found = [one for one in records if namespace in (None, one.namespace)]
+    rows = [
+        (one.namespace, one.claim, one.volume_id, output.local_time(one.created_ms),
+         output.format_local_time_or_dash(one.deleted_ms or 0))
+        for one in found
+    ]  # fmt: skip
+    table = output.format_table(("NAMESPACE", "CLAIM", "VOLUME", "CREATED", "DELETED"), rows)
+    output.result({"volumes": [vars(one) for one in found]}, *table)
