@@ -61,6 +61,7 @@ _COMMANDS_BY_HEADING: Final = {
         "follow": "commands.admin.follow.follow",
         "token": "commands.admin.tokens.app",
         "certs": "commands.admin.certs.app",
+        "kubernetes": "commands.admin.kubernetes.app",
         "fsck": "commands.admin.fsck.fsck",
         "recover": "commands.admin.recover.recover",
         "bench": "commands.admin.bench.bench",

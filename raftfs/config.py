@@ -68,14 +68,16 @@ class ConfigModel(BaseModel):
         return type(self)(**{name: getattr(copy, name) for name in copy.model_fields_set})
 
     @classmethod
-    def load(cls, path: Path) -> Self:
-        """Read a TOML file. Raises ConfigError, which names the file, the key and the problem."""
+    def load(cls, path: Path, **overrides: Any) -> Self:
+        """Read a TOML file; ``overrides`` that are not None replace its keys. Raises ConfigError, which names the file,
+        the key and the problem."""
         try:
             values = tomllib.loads(text_files.read(path))
         except OSError as error:
             raise ConfigError(f"cannot read configuration {path}: {error.strerror}") from error
         except ValueError as error:
             raise ConfigError(f"configuration {path} is not valid TOML: {error}") from error
+        values |= {key: value for key, value in overrides.items() if value is not None}
         return cls.from_keys(values, lambda problem: ConfigError(f"configuration {path}: {problem}"))
 
     @classmethod
@@ -285,7 +287,8 @@ class NodeConfig(PublicConfig):
     """Configuration of a node."""
 
     id: str
-    """Name of this node. It must be the `id` of an entry in `members`."""
+    """Name of this node. It must be the `id` of an entry in `members`. `raftfs node run --id` overrides it, so that
+    members can share one file."""
     cluster_id: _Name
     """Name of the cluster. Connections from nodes of other clusters are rejected."""
     data_dir: Path
@@ -342,6 +345,9 @@ class NodeConfig(PublicConfig):
     """When this node is the leader, switch to a newer data format as soon as all members support it."""
     log_level: LogLevel = "INFO"
     """`DEBUG`, `INFO`, `WARNING` or `ERROR` (case-insensitive)."""
+    formed_marker: Path | None = None
+    """A file outside `data_dir` that you create once the cluster has formed. If it exists at startup, a node without
+    data never forms a new cluster, even if all members have lost their data; it waits to be added or replaced."""
 
     def _check(self) -> None:
         super()._check()
@@ -403,6 +409,11 @@ class NodeConfig(PublicConfig):
     def me(self) -> MemberConfig:
         """This node's entry in ``members``."""
         return next(member for member in self.members if member.id == self.id)
+
+    @property
+    def is_marked_as_formed(self) -> bool:
+        """Whether the file ``formed_marker`` exists."""
+        return self.formed_marker is not None and self.formed_marker.exists()
 
     @property
     def client_address(self) -> str:

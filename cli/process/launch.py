@@ -16,12 +16,14 @@ if TYPE_CHECKING:
     from raftfs.server.frontend import Frontend
 
 
-def run_node(config: Path, log_format: str = "plain", exit_with_stdin: bool = False) -> None:
+def run_node(
+    config: Path, log_format: str = "plain", exit_with_stdin: bool = False, node_id: str | None = None
+) -> None:
     """Run a node until a signal arrives. Raises ConfigError, or the error that stopped the node."""
     with speed_up_server_imports():
         from raftfs.config import NodeConfig
 
-        values = NodeConfig.load(config)
+        values = NodeConfig.load(config, id=node_id)
         with block_cryptography_import():
             from raftfs.server.node import Node
         from raftfs_cli.process.serving import serve, set_up_logging

@@ -26,6 +26,10 @@ ExitWithStdin = Annotated[
         help="Exit when standard input is closed, so that the server does not outlive its parent process.",
     ),
 ]
+NodeId = Annotated[
+    str | None,
+    typer.Option("--id", metavar="ID", help="ID of this member, instead of the one in the configuration file."),
+]
 
 HostName = Annotated[
     list[str] | None,
@@ -39,11 +43,12 @@ HostName = Annotated[
 @node_app.command("run")
 def run_node(
     config: Annotated[Path, typer.Option("--config", "-c", help="Configuration file of the node.")],
+    node_id: NodeId = None,
     log_format: LogFormat = "plain",
     exit_with_stdin: ExitWithStdin = False,
 ) -> None:
     """Run a node until SIGTERM or SIGINT."""
-    launch.run_node(config, log_format, exit_with_stdin)
+    launch.run_node(config, log_format, exit_with_stdin, node_id)
 
 
 @frontend_app.command("run")
@@ -77,6 +82,7 @@ Files = Annotated[bool, typer.Option("--files", help="Also load the certificates
 @node_app.command("check")
 def check_node(
     config: Annotated[Path, typer.Option("--config", "-c", help="Configuration file of the node.")],
+    node_id: NodeId = None,
     files: Files = False,
     json: output.Json = False,
 ) -> None:
@@ -88,7 +94,7 @@ def check_node(
 
     from raftfs.config import NodeConfig
 
-    values = NodeConfig.load(config)
+    values = NodeConfig.load(config, id=node_id)
     _fail_on_warnings(config, config_warnings.find_node_warnings(values))
     notes: list[str] = []
     if files:

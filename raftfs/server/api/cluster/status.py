@@ -17,6 +17,11 @@ from raftfs.server.service.authorization import current_caller
 from raftfs.server.service.service import Service
 
 _VERBOSE: Final = Parameter("verbose", "Show the result of each check on its own line.", FLAG_SCHEMA)
+_COMPLETE: Final = Parameter(
+    "complete",
+    "Also require that the node is a voter and has all its data, so that another member can be stopped. Nodes only.",
+    FLAG_SCHEMA,
+)
 _HEALTH_RESPONSES: Final = {
     200: ResponseSpec("All checks passed.", "text/plain"),
     503: ResponseSpec("A check failed; the response body gives the reason.", "text/plain"),
@@ -97,7 +102,7 @@ class ClusterRoutes(RouteGroup):
     @operation(
         "GET /readyz",
         "Check whether the node can serve requests (readiness probe).",
-        query=(_VERBOSE,),
+        query=(_VERBOSE, _COMPLETE),
         responses=_HEALTH_RESPONSES,
     )
     async def readyz(self, request: Request) -> Response:
@@ -105,9 +110,9 @@ class ClusterRoutes(RouteGroup):
             self.service.replicas.pusher.health.links.is_awaiting_active_transfer
             or self._liveness.is_any_server_transferring
         )
-        return health_response(
-            self.service.cluster.readiness_checks(), verbose=request.query.get("verbose"), transferring=transferring
-        )
+        cluster = self.service.cluster
+        checks = await cluster.completeness_checks() if request.query.get("complete") else cluster.readiness_checks()
+        return health_response(checks, verbose=request.query.get("verbose"), transferring=transferring)
 
     @operation(
         "GET /metrics",

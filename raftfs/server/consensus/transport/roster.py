@@ -27,16 +27,18 @@ class Roster:
     identifies this node's data directory; tests leave it empty to disable UUID checks. ``is_fresh()`` returns whether
     this node has no data. ``save_founder`` durably stores ``is_founder``. ``has_replicas(name)`` returns whether the
     cluster relies on data that a learner stores. ``positions`` holds the members' known log positions.
+    ``may_become_founder`` is False if the cluster is known to have formed.
     """
 
     def __init__(
         self, *, me: str, uuid: str, configuration: Configuration, index: int = 0,
         is_fresh: Callable[[], bool] = lambda: False, is_founder: bool = False,
         save_founder: Callable[[], None] = lambda: None, has_replicas: Callable[[str], bool] = lambda name: False,
-        positions: KnownLogPositions | None = None,
+        positions: KnownLogPositions | None = None, may_become_founder: bool = True,
     ) -> None:  # fmt: skip
         self.me, self.uuid, self.is_fresh = me, uuid, is_fresh
         self.is_founder, self._save_founder, self._has_replicas = is_founder, save_founder, has_replicas
+        self._may_become_founder = may_become_founder
         self.positions = positions or KnownLogPositions(uuid or me)
         self.on_change: Callable[[], None] = lambda: None
         self.has_leader_contact: Callable[[], bool] = lambda: False
@@ -178,7 +180,7 @@ class Roster:
 
     def become_founder_if_all_empty(self) -> None:
         """Durably let this node vote if it and all other bootstrap members were seen empty. May raise OSError."""
-        if not self.may_vote and self.is_fresh() and not self.awaited_bootstrap_members:
+        if not self.may_vote and self._may_become_founder and self.is_fresh() and not self.awaited_bootstrap_members:
             self._save_founder()
             self.is_founder = True
 

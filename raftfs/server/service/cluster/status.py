@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Final, Literal
 
 import msgspec
@@ -24,6 +25,11 @@ from raftfs.server.service.placement.rebalance_plan import cluster_capacity
 from raftfs.server.service.placement.slot_coverage import count_under_replicated_slots
 from raftfs.server.service.placement.witness import report_witness
 from raftfs.wording import plural
+
+WAITING_TO_JOIN: Final = (
+    "this node has no data, and does not form a new cluster because %s shows that one was formed before. It waits for "
+    "`raftfs cluster add` or `raftfs cluster replace`. If all members have lost their data, restore a backup"
+)
 
 
 class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
@@ -81,6 +87,7 @@ class ClusterView:
         self.node_id, self.cluster_id = context.config.id, context.config.cluster_id
         self._workers = context.workers
         self._identity: str | None = None
+        self._catch_up_index: int | None = None  # what the cluster had committed when this node last became ready
         self.traffic, self._revision_holds, self.erasure = TrafficCounters(), context.holds, ErasureStatus()
         self.count_corrupt_contents: Callable[[], int] = lambda: 0
         self.undecided_chunks: Callable[[], tuple[bytes, ...]] = tuple
@@ -261,6 +268,24 @@ class ClusterView:
             *([("members", False, status.outdated)] if status.outdated else []),
         ]
 
+    async def completeness_checks(self) -> list[tuple[str, bool, str]]:
+        """Return the readiness checks, and whether this node is a voter that has all the data that was written while it
+        was down. Only then can another member be stopped."""
+        checks = self.readiness_checks()
+        if not all(ok for _, ok, _ in checks):
+            self._catch_up_index = None
+        elif self._catch_up_index is None:
+            # A follower's own commit index is no measure: it lags while the follower catches up.
+            with suppress(RaftfsError):
+                self._catch_up_index = await self._consensus.barrier(timeout_s=limits.STATUS_S_MAX)
+        index, is_voter = self._catch_up_index, self.node_id in self._consensus.configuration.voters
+        complete = index is not None and self._backfill.is_complete and self._backfill.backfilled_index >= index
+        return [
+            *checks,
+            ("voter", is_voter, "this node is a voter" if is_voter else "this node is not a voter"),
+            ("complete", complete, "this node has all its data" if complete else "this node has not caught up yet"),
+        ]
+
     def _describe_chunks(self) -> str:
         missing, lost = self._backfill.missing_chunk_totals, self._backfill.lost_chunk_count
         if missing is None:
@@ -269,6 +294,8 @@ class ClusterView:
         return f"{text}; no member has an intact replica of {lost} of them" if lost else text
 
     def _describe_missing_leader(self) -> str:
+        if not self._reader.applied_position().index and self._config.is_marked_as_formed:
+            return f"none; {WAITING_TO_JOIN % self._config.formed_marker}"
         awaited = self._consensus.members_awaited_before_voting
         if not awaited:
             return "none known"

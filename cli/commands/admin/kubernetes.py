@@ -1,0 +1,98 @@
+"""``raftfs kubernetes``: create the Secrets of the Helm chart, and run its Jobs."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from raftfs_cli.arguments import connection
+from raftfs_cli.terminal import output
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+
+app = typer.Typer(help="Create the Secrets of the Helm chart, and run its Jobs.")
+
+Namespace = Annotated[str, typer.Option(metavar="NAME", help="Kubernetes namespace of the release.")]
+
+
+@app.command()
+def secrets(
+    folder: Annotated[Path, typer.Argument(metavar="DIR", help="Directory with the credentials of one cluster.")],
+    release: Annotated[
+        str, typer.Option(metavar="NAME", help="Name of the Helm release, and the chart's value secretName.")
+    ] = "raftfs",
+    namespace: Namespace = "default",
+    s3_key: Annotated[
+        list[str] | None, typer.Option(metavar="ID", help="Generate a secret for this S3 key; repeatable.")
+    ] = None,
+    host: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--host", metavar="HOST", help="Name or IP address that clients outside Kubernetes use; repeatable."
+        ),
+    ] = None,
+) -> None:
+    """Print the Secrets that the Helm chart needs, for `kubectl apply`.
+
+    The command first creates what DIR lacks: a CA, certificates, access tokens and the secrets of S3 keys. It also
+    renews certificates that expire within 30 days. The CA's key is not part of the output. Keep DIR, and keep it
+    private.
+    """
+    from raftfs_cli.kubernetes.secrets import build_secrets
+
+    found = build_secrets(
+        folder, release, namespace, host or [], s3_key or [], lambda path: output.say(f"created {path}")
+    )
+    output.result(found, *json.dumps(found, indent=2).splitlines())
+
+
+@app.command()
+@connection.with_connection_options
+def prepare(
+    token_files: Annotated[
+        list[str], typer.Argument(metavar="FILE=[ROLE:PATH]...", help="A file NAME.token, and the token's permission.")
+    ],
+    config_map: Annotated[str, typer.Option(metavar="NAME", help="ConfigMap that receives the cluster's identity.")],
+    namespace: Namespace = "default",
+) -> None:
+    """Wait until the cluster has formed, record that in Kubernetes, and register access tokens.
+
+    The chart runs this command after each installation and upgrade. Each token is named kubernetes-NAME, and replaces a
+    different token of that name.
+    """
+    from raftfs.csi.kubernetes import Kubernetes
+    from raftfs.net.tokens import read_token
+    from raftfs_cli.kubernetes import jobs
+
+    tokens = {
+        f"kubernetes-{Path(file).stem}": (read_token(f"@{file}"), [grant] if grant else [])
+        for file, _, grant in (text.partition("=") for text in token_files)
+    }
+    api, path = Kubernetes.in_cluster(), f"/api/v1/namespaces/{namespace}/configmaps/{config_map}"
+
+    async def work(client: AsyncClient) -> None:
+        async with api:
+            await jobs.prepare(client, api, path, tokens, output.say)
+
+    connection.run_with_client(work)
+
+
+@app.command("check-upgrade")
+@connection.with_client_options
+def check_upgrade(
+    pods: Annotated[list[str], typer.Argument(metavar="POD...", help="The members' pods after the upgrade, in order.")],
+) -> None:
+    """Fail if an upgrade would delete the pod of a member, or restart one member while another is down.
+
+    The chart runs this command before each upgrade and rollback, with an --endpoint for each pod.
+    """
+    from raftfs_cli.kubernetes import jobs
+
+    if not connection.endpoints():
+        raise typer.BadParameter("specify the URL of each pod", param_hint="--endpoint")
+    reason = connection.run_with_client(lambda client: jobs.check_upgrade(client, connection.client_kwargs(), pods))
+    output.result({"ok": True, "reason": reason}, reason)

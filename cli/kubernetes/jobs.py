@@ -1,0 +1,99 @@
+"""The work of the chart's Jobs: preparing a cluster for its gateways, and the check before an upgrade."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any, TypeVar
+
+from raftfs import limits
+from raftfs.client import AsyncClient
+from raftfs.csi.kubernetes import Kubernetes, KubernetesError
+from raftfs.errors import Conflict, DeadlineExceeded, RaftfsError, Unavailable
+from raftfs.models import ClusterStatus
+from raftfs_cli.provisioning.reconciler import TEMPORARY_ERRORS
+
+T = TypeVar("T")
+Report = Callable[[str], None]
+
+
+async def prepare(
+    client: AsyncClient, api: Kubernetes, config_map: str, tokens: Mapping[str, tuple[str, list[str]]], report: Report
+) -> None:
+    """Wait for the cluster, and record its identity in the ConfigMap at the path ``config_map``. Only then register
+    ``tokens`` (name: token and permissions), so that no client can write to a cluster that could be formed again."""
+
+    async def read_identity() -> str:
+        await client.revision()  # needs a quorum
+        if (identity := (await client.cluster_status()).identity) is None:
+            raise Unavailable("the cluster has no identity yet")
+        return identity
+
+    identity = await _retry_while_unavailable(read_identity, report)
+    await _retry_while_unavailable(partial(api.patch, config_map, {"data": {"identity": identity}}), report)
+    report(f"recorded the cluster's identity {identity}")
+    for name, (token, grants) in tokens.items():
+        await _retry_while_unavailable(partial(client.token_create, name, grants, token=token, replace=True), report)
+        report(f"registered token {name}")
+
+
+async def _retry_while_unavailable(step: Callable[[], Awaitable[T]], report: Report) -> T:
+    """There is no deadline, because the members may wait for their volumes for any length of time."""
+    while True:
+        try:
+            return await step()
+        except TEMPORARY_ERRORS as error:
+            report(f"waiting: {error}")
+        except KubernetesError as error:
+            if 400 <= error.status < 500 and error.status != 429:
+                raise RaftfsError(str(error)) from None
+            report(f"waiting: {error}")
+        await asyncio.sleep(limits.KUBERNETES_RETRY_S)
+
+
+async def check_upgrade(client: AsyncClient, options: Mapping[str, Any], pods: Sequence[str]) -> str:
+    """Return why the StatefulSet may be updated to consist of ``pods``, or raise Conflict. ``options`` are the
+    arguments of ``client``. A cluster without a quorum passes, because the upgrade may be its repair."""
+    status = await _read_best_status(options)
+    if status is None:
+        return "no member responds, so nothing was checked"
+    if surplus := [member.id for member in status.members if member.id not in pods]:
+        raise Conflict(
+            f"members.replicas={len(pods)} would delete the pods of the members {', '.join(surplus)}. Keep the "
+            "previous value, or first run `raftfs cluster remove` for each of them"
+        )
+    if not status.quorum:
+        return "the cluster has no quorum, so a restart cannot make it less available"
+    # Kubernetes restarts the last pod first, whatever the state of the others, and then waits for it.
+    try:
+        await client.cluster_wait(away=pods[-1:])
+    except DeadlineExceeded as error:
+        raise Conflict(
+            f"restarting a member could cost the quorum: {error.detail}. Repair that first, or skip this check with "
+            "--no-hooks"
+        ) from None
+    return "the members can be restarted one at a time"
+
+
+async def _read_best_status(options: Mapping[str, Any]) -> ClusterStatus | None:
+    """Return the status from a node with a quorum, or else from the one with the most data. Any other node may not be a
+    member, and then reports the members of its configuration file."""
+
+    async def read(endpoint: str) -> ClusterStatus:
+        async with AsyncClient(**{**options, "endpoints": [endpoint]}) as node:
+            return await node.cluster_status()
+
+    requests, found = [asyncio.create_task(read(endpoint)) for endpoint in options["endpoints"]], list[ClusterStatus]()
+    try:
+        for response in asyncio.as_completed(requests):
+            with suppress(Unavailable, DeadlineExceeded):
+                if (status := await response).quorum:
+                    return status
+                found += [status] if status.applied_index else []
+    finally:
+        for request in requests:
+            request.cancel()
+        await asyncio.gather(*requests, return_exceptions=True)
+    return max(found, key=lambda status: status.applied_index or 0, default=None)

@@ -1,0 +1,85 @@
+"""Builds the chart's Secrets from a directory that the user keeps, and creates the files that it lacks."""
+
+from __future__ import annotations
+
+import base64
+import os
+import re
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from raftfs import limits
+from raftfs.errors import ConfigError
+from raftfs.net import certificates, tokens
+
+_TOKENS: Final = ("admin", "csi", "prometheus", "s3", "webdav")
+_GATEWAYS: Final = ("frontend", "s3", "webdav")
+_KEY_ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+
+
+def build_secrets(
+    folder: Path, release: str, namespace: str, hosts: Sequence[str], s3_keys: Sequence[str],
+    on_create: Callable[[Path], None],
+) -> dict[str, Any]:  # fmt: skip
+    """Return a Kubernetes List of the Secrets. Raises ConfigError and OSError."""
+    name = release if "raftfs" in release else f"{release}-raftfs"  # as in the chart's _helpers.tpl
+    _validate(name, namespace, s3_keys)
+    if not (folder / "ca.crt").exists():
+        on_create(certificates.make_ca(folder))
+    for file in [f"{token}.token" for token in _TOKENS] + [f"{key}.secret" for key in s3_keys]:
+        if not (path := folder / file).exists():
+            with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as new:
+                print(tokens.make_token() if path.suffix == ".token" else tokens.make_s3_secret(), file=new)
+            on_create(path)
+    credentials = {f"{token}.token": tokens.read_token(f"@{folder / token}.token") for token in _TOKENS}
+    credentials |= {path.name: tokens.read_secret_file(path) for path in sorted(folder.glob("*.secret"))}
+
+    # The members' certificate covers the largest cluster, so that growing needs no new one.
+    members = [f"{name}-{number}" for number in range(limits.CHART_MEMBERS_MAX)]
+    names = {"members": [*members, f"*.{name}-members.{namespace}.svc"]}
+    for kind in _GATEWAYS:
+        services = [f"{name}-{kind}.{namespace}{suffix}" for suffix in ("", ".svc", ".svc.cluster.local")]
+        names[kind] = [*services, "localhost", "127.0.0.1", *hosts]
+    items = [_secret(release, namespace, release, "Opaque", credentials)]
+    for kind, wanted in names.items():
+        certificate = _ensure_certificate(folder, f"{name}-{kind}", wanted, on_create)
+        files = {"tls.crt": certificate, "tls.key": certificate.with_suffix(".key"), "ca.crt": folder / "ca.crt"}
+        entries = {entry: path.read_text() for entry, path in files.items()}
+        items.append(_secret(release, namespace, f"{release}-{kind}-tls", "kubernetes.io/tls", entries))
+    return {"apiVersion": "v1", "kind": "List", "items": items}
+
+
+def _validate(name: str, namespace: str, s3_keys: Sequence[str]) -> None:
+    if not re.fullmatch(r"[a-z]([a-z0-9-]{0,38}[a-z0-9])?", name):
+        raise ConfigError(
+            f"--release: {name} must be at most 40 lowercase letters, digits and hyphens, starting with a letter"
+        )
+    if not re.fullmatch(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?", namespace):
+        raise ConfigError(f"--namespace: {namespace!r} must be at most 63 lowercase letters, digits and hyphens")
+    for key in s3_keys:
+        if not _KEY_ID.fullmatch(key):
+            raise ConfigError(f"--s3-key: {key!r} must be 1 to 63 letters, digits, '.', '_' or '-'")
+
+
+def _ensure_certificate(folder: Path, subject: str, names: Sequence[str], on_create: Callable[[Path], None]) -> Path:
+    """Issue a certificate unless one exists that has the names and does not expire soon. Earlier names are kept."""
+    path = folder / f"{subject}.crt"
+    if path.exists():
+        present = certificates.read(path)[0]
+        if set(names) <= set(present.names) and present.days_left() > limits.CERTIFICATE_RENEWAL_DAYS:
+            return path
+        names = [*present.names, *names]
+    on_create(certificates.issue(folder, subject, hosts=names, replace=True))
+    return path
+
+
+def _secret(release: str, namespace: str, name: str, kind: str, entries: Mapping[str, str]) -> dict[str, Any]:
+    labels = {"app.kubernetes.io/name": "raftfs", "app.kubernetes.io/instance": release}
+    return {
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": name, "namespace": namespace, "labels": labels},
+        "type": kind,
+        "data": {entry: base64.b64encode(text.encode()).decode() for entry, text in entries.items()},
+    }

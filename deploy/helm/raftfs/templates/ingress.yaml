@@ -1,0 +1,49 @@
+{{- range $kind := list "frontend" "s3" "webdav" }}
+{{- $values := get $.Values $kind }}
+{{- if $values.ingress.enabled }}
+{{- if not $values.enabled }}
+{{- fail (printf "%s.ingress.enabled requires %s.enabled" $kind $kind) }}
+{{- end }}
+{{- $host := required (printf "%s.ingress.host is required for an ingress" $kind) $values.ingress.host }}
+{{- /* Bodies have no size limit and are streamed. The controller must not repeat a write that may have been applied. */}}
+{{- $annotations := dict }}
+{{- range $key, $value := dict
+  "backend-protocol" (ternary "HTTPS" "HTTP" $values.tls)
+  "proxy-body-size" "0"
+  "proxy-request-buffering" "off"
+  "proxy-buffering" "off"
+  "proxy-buffer-size" "64k"
+  "proxy-read-timeout" "3600"
+  "proxy-send-timeout" "3600"
+  "proxy-next-upstream" "off"
+}}
+{{- $_ := set $annotations (printf "nginx.ingress.kubernetes.io/%s" $key) $value }}
+{{- end }}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  {{- include "raftfs.metadata" (list $ $kind) | nindent 2 }}
+  annotations:
+    {{- toYaml (mergeOverwrite $annotations $values.ingress.annotations) | nindent 4 }}
+spec:
+  {{- with $values.ingress.className }}
+  ingressClassName: {{ quote . }}
+  {{- end }}
+  tls:
+    - hosts: [{{ quote $host }}]
+      {{- with $values.ingress.tlsSecretName }}
+      secretName: {{ quote . }}
+      {{- end }}
+  rules:
+    - host: {{ quote $host }}
+      http:
+        paths:
+          - path: /
+            pathType: Prefix
+            backend:
+              service:
+                name: {{ include "raftfs.name" $ }}-{{ $kind }}
+                port: {number: {{ $values.service.port }}}
+{{- end }}
+{{- end }}

@@ -1,0 +1,149 @@
+{{- $name := include "raftfs.name" . }}
+{{- $domain := include "raftfs.membersDomain" . }}
+{{- $component := list . "members" }}
+{{- $values := .Values.members }}
+{{- $files := dict "cert" "/etc/raftfs/tls/tls.crt" "key" "/etc/raftfs/tls/tls.key" "ca" "/etc/raftfs/tls/ca.crt" }}
+{{- $config := mergeOverwrite (dict "auth" (dict "frontends" (list (printf "%s-frontend" $name)))) (deepCopy $values.config) (dict
+  "cluster_id" $name
+  "data_dir" "/var/lib/raftfs/data"
+  "formed_marker" "/etc/raftfs/formed/identity"
+  "client_listen" (printf "%s:7401" (include "raftfs.listenHost" .))
+  "peer_listen" (printf "%s:7411" (include "raftfs.listenHost" .))
+  "client_tls" $files
+  "peer_tls" $files
+) }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "raftfs.metadata" $component | nindent 2 }}
+data:
+  node.toml: |
+    {{- include "raftfs.toml" $config | nindent 4 }}
+    {{- range $n := until (int $values.replicas) }}
+    [[members]]
+    id = "{{ $name }}-{{ $n }}"
+    peer = "{{ $name }}-{{ $n }}.{{ $domain }}:7411"
+    url = "https://{{ $name }}-{{ $n }}.{{ $domain }}:7401"
+    {{- end }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "raftfs.metadata" $component | nindent 2 }}
+spec:
+  clusterIP: None
+  # No member is ready before it has reached the others.
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "raftfs.selectorLabels" $component | nindent 4 }}
+  ports:
+    - {name: https, port: 7401}
+    - {name: peer, port: 7411}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  namespace: {{ quote .Release.Namespace }}
+  labels:
+    {{- include "raftfs.labels" $component | nindent 4 }}
+spec:
+  replicas: {{ $values.replicas }}
+  serviceName: {{ $name }}-members
+  # In order, the first pod would wait for a quorum forever. Updates still restart one pod at a time.
+  podManagementPolicy: Parallel
+  persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
+  selector:
+    matchLabels:
+      {{- include "raftfs.selectorLabels" $component | nindent 6 }}
+  # Nothing below depends on the number of members, so growing and shrinking restart none.
+  template:
+    metadata:
+      labels:
+        {{- include "raftfs.podLabels" (list . "members" $values) | nindent 8 }}
+      annotations:
+        {{- toYaml (merge (dict "checksum/config" (toJson $config | sha256sum) "backup.velero.io/backup-volumes-excludes" "data") $values.podAnnotations) | nindent 8 }}
+    spec:
+      {{- include "raftfs.podSpec" (list . $values) | nindent 6 }}
+      automountServiceAccountToken: false
+      affinity:
+        podAntiAffinity:
+          {{- $term := dict "topologyKey" $values.topologyKey "labelSelector" (dict "matchLabels" (include "raftfs.selectorLabels" $component | fromYaml)) }}
+          {{- if eq $values.spread "required" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - {{ toJson $term }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - {weight: 100, podAffinityTerm: {{ toJson $term }}}
+          {{- end }}
+      containers:
+        - name: raftfs
+          {{- include "raftfs.container" (list . $values) | nindent 10 }}
+          command: [raftfs, node, run, --config=/etc/raftfs/config/node.toml, --id=$(POD_NAME)]
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            # For `kubectl exec`.
+            - {name: RAFTFS_ENDPOINTS, value: "https://$(POD_NAME).{{ $domain }}:7401"}
+            {{- include "raftfs.memberCredentials" . | nindent 12 }}
+            {{- range $values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
+          ports:
+            - {name: https, containerPort: 7401}
+            - {name: peer, containerPort: 7411}
+          readinessProbe:
+            httpGet: {scheme: HTTPS, port: https, path: "/readyz?complete"}
+            periodSeconds: 3
+            timeoutSeconds: 5
+            failureThreshold: 5
+          # The port is closed while a member loads its data: at its start, and after it has fetched a state snapshot.
+          livenessProbe:
+            httpGet: {scheme: HTTPS, port: https, path: /livez}
+            periodSeconds: 30
+            timeoutSeconds: 10
+            failureThreshold: 30
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/raftfs}
+            - {name: config, mountPath: /etc/raftfs/config, readOnly: true}
+            - {name: formed, mountPath: /etc/raftfs/formed, readOnly: true}
+            {{- include "raftfs.volumeMounts" . | nindent 12 }}
+            {{- range $values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
+      volumes:
+        - name: config
+          configMap: {name: {{ $name }}-members}
+        - name: formed
+          configMap: {name: {{ $name }}-formed}
+        {{- include "raftfs.volumes" $component | nindent 8 }}
+        {{- range $values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+        # A copy of a data directory is not a backup. See docs/operations/kubernetes.md.
+        labels:
+          velero.io/exclude-from-backup: "true"
+        annotations:
+          k8up.io/backup: "false"
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with $values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ quote $values.storage.size }}}
+{{- if .Values.podDisruptionBudget.enabled }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  {{- include "raftfs.metadata" $component | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      {{- include "raftfs.selectorLabels" $component | nindent 6 }}
+{{- end }}

@@ -1,0 +1,44 @@
+{{- if .Values.prometheus.enabled }}
+{{- $name := include "raftfs.name" . }}
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ $name }}
+  namespace: {{ quote .Release.Namespace }}
+  labels:
+    {{- include "raftfs.podLabels" (list . "alerts" (dict "podLabels" .Values.prometheus.labels)) | nindent 4 }}
+spec:
+  {{- .Files.Get "files/alerts.yml" | fromYaml | toYaml | nindent 2 }}
+{{- range $kind, $job := dict "members" "raftfs-nodes" "frontend" "raftfs-frontends" }}
+{{- $isMembers := eq $kind "members" }}
+{{- if or $isMembers $.Values.frontend.enabled }}
+{{- $scheme := ternary "https" "http" (or $isMembers $.Values.frontend.tls) }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ $name }}-{{ $kind }}
+  namespace: {{ quote $.Release.Namespace }}
+  labels:
+    {{- include "raftfs.podLabels" (list $ $kind (dict "podLabels" $.Values.prometheus.labels)) | nindent 4 }}
+spec:
+  selector:
+    matchLabels:
+      {{- include "raftfs.selectorLabels" (list $ $kind) | nindent 6 }}
+  podMetricsEndpoints:
+    - port: {{ $scheme }}
+      scheme: {{ $scheme }}
+      authorization:
+        credentials: {name: {{ include "raftfs.secretName" $ | quote }}, key: prometheus.token}
+      tlsConfig:
+        serverName: {{ ternary (printf "%s-0" $name) (printf "%s-frontend" $name) $isMembers }}
+        ca:
+          secret: {name: {{ include "raftfs.tlsSecretName" (list $ $kind) }}, key: ca.crt}
+      # The alerts depend on these labels.
+      relabelings:
+        - {action: replace, targetLabel: job, replacement: {{ $job }}}
+        - {action: replace, targetLabel: cluster, replacement: {{ $.Release.Namespace }}/{{ $name }}}
+        - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
+{{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,109 @@
+{{- $name := include "raftfs.name" . }}
+{{- $component := list . "setup" }}
+{{- $tokens := include "raftfs.tokens" . | fromYaml }}
+{{- $apply := deepCopy .Values.apply }}
+{{- $secrets := list }}
+{{- range $n, $key := get $apply "keys" | default list }}
+{{- $source := $key.secretKeyRef | default (dict "name" (include "raftfs.secretName" $) "key" (printf "%s.secret" $key.id)) }}
+{{- $secrets = append $secrets (dict "name" (printf "KEY_%d" $n) "valueFrom" (dict "secretKeyRef" $source)) }}
+{{- $_ := set (unset $key "secretKeyRef") "secret_env" (printf "KEY_%d" $n) }}
+{{- end }}
+# The setup Job records the cluster's identity here. From then on, members with empty volumes never form a new cluster.
+# Like the volumes, it outlives the release.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "raftfs.metadata" (list . "formed") | nindent 2 }}
+  annotations:
+    helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Delete=false
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  {{- include "raftfs.metadata" $component | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  {{- include "raftfs.metadata" $component | nindent 2 }}
+rules:
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ $name }}-formed]
+    verbs: [patch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  {{- include "raftfs.metadata" $component | nindent 2 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-setup}
+subjects:
+  - {kind: ServiceAccount, name: {{ $name }}-setup, namespace: {{ quote .Release.Namespace }}}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "raftfs.metadata" $component | nindent 2 }}
+data:
+  store.toml: {{ include "raftfs.toml" $apply | toJson }}
+---
+# Not a hook, which Helm would skip after a timeout or with --no-hooks. A Job is immutable, so its name changes with
+# everything that it depends on.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-setup-{{ list .Values .Chart.Version .Chart.AppVersion .Release.Revision | toJson | sha256sum | trunc 8 }}
+  namespace: {{ quote .Release.Namespace }}
+  labels:
+    {{- include "raftfs.labels" $component | nindent 4 }}
+spec:
+  backoffLimit: 3
+  template:
+    metadata:
+      labels:
+        {{- include "raftfs.podLabels" (list . "setup" .Values.jobs) | nindent 8 }}
+      annotations: {{ toJson .Values.jobs.podAnnotations }}
+    spec:
+      {{- include "raftfs.podSpec" (list . .Values.jobs) | nindent 6 }}
+      serviceAccountName: {{ $name }}-setup
+      restartPolicy: Never
+      initContainers:
+        - name: prepare
+          {{- include "raftfs.container" (list . .Values.jobs) | nindent 10 }}
+          command:
+            - raftfs
+            - kubernetes
+            - prepare
+            - --namespace={{ .Release.Namespace }}
+            - --config-map={{ $name }}-formed
+            {{- range $token, $grant := $tokens }}
+            - /etc/raftfs/tokens/{{ $token }}.token={{ $grant }}
+            {{- end }}
+          env:
+            - {name: RAFTFS_ENDPOINTS, value: {{ include "raftfs.endpoints" . | quote }}}
+            {{- include "raftfs.memberCredentials" . | nindent 12 }}
+          volumeMounts:
+            - {name: tokens, mountPath: /etc/raftfs/tokens, readOnly: true}
+            {{- include "raftfs.volumeMounts" . | nindent 12 }}
+      containers:
+        - name: apply
+          {{- include "raftfs.container" (list . .Values.jobs) | nindent 10 }}
+          command: [raftfs, apply, /etc/raftfs/config/store.toml, --wait=600]
+          env:
+            - {name: RAFTFS_ENDPOINTS, value: {{ include "raftfs.endpoints" . | quote }}}
+            {{- include "raftfs.memberCredentials" . | nindent 12 }}
+            {{- range $secrets }}
+            - {{ toJson . }}
+            {{- end }}
+          volumeMounts:
+            - {name: config, mountPath: /etc/raftfs/config, readOnly: true}
+            {{- include "raftfs.volumeMounts" . | nindent 12 }}
+      volumes:
+        - name: config
+          configMap: {name: {{ $name }}-setup}
+        - name: tokens
+          secret:
+            secretName: {{ include "raftfs.secretName" . | quote }}
+            defaultMode: 288 # 0440
+        {{- include "raftfs.volumes" (list . "members") | nindent 8 }}
