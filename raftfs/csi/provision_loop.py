@@ -157,9 +157,7 @@ def explain(error: Exception, root: str) -> str | None:
         case Unavailable() | DeadlineExceeded() | UnknownOutcome():
             return "the raftfs store is unavailable: check its pods, and run `raftfs doctor`. This is retried"
         case Unauthorized() | Forbidden():
-            return (
-                f"the store rejected the provisioner: csi.tokenSecret needs a token with admin:{root} ({error.detail})"
-            )
+            return f"the provisioner's token needs admin:{root}: check the chart's setup Job ({error.detail})"
         case RaftfsError():
             return error.detail
         case KubernetesError():

@@ -16,7 +16,7 @@ from raftfs.csi.claims import FINALIZER, PROVISIONED_BY, parse_size, requested_s
 from raftfs.csi.kubernetes import Kubernetes, Object
 from raftfs.csi.volume_store import VolumeStore
 from raftfs.csi.volumes import TOKEN_KEY, is_volume_id
-from raftfs.errors import Conflict, InvalidRequest, NotFound
+from raftfs.errors import Conflict, InvalidRequest, NotADirectory, NotFound
 from raftfs.net.tokens import make_token
 
 log = logging.getLogger("raftfs.csi")
@@ -147,7 +147,9 @@ class Provisioner:
         listed = await self.kubernetes.list(self._secrets, labelSelector=f"{_DRIVER_LABEL}={self.driver}")
         secrets = set(filter(is_volume_id, (secret["metadata"]["name"] for secret in listed)))
         tokens = await self.store.volumes_with_token()
-        for unused in (secrets | tokens) - {self._handle(volume) for volume in volumes}:
+        in_use = {volume["spec"]["csi"]["volumeHandle"] for volume in volumes}
+        await self.store.delete_stale_records(in_use)
+        for unused in (secrets | tokens) - in_use:
             await self._delete_token(unused)
             log.info("revoked the token of %s, which has no PersistentVolume", unused)
         quotas = {quota.path: quota.bytes_max or 0 for quota in await self.store.client.quota_list()}
@@ -161,7 +163,7 @@ class Provisioner:
                 size_bytes = parse_size(volume["spec"]["capacity"]["storage"])
                 if quotas.get(self.store.path(volume_id), 0) < size_bytes:
                     await self.store.grow_quota(volume_id, size_bytes)
-            except (NotFound, InvalidRequest) as error:
+            except (NotFound, NotADirectory, InvalidRequest) as error:
                 log.warning("%s: %s", volume_id, error)
                 await self.kubernetes.event(about, "VolumeUnusable", str(error))
                 continue

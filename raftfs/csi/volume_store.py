@@ -114,6 +114,8 @@ class VolumeStore:
                 f"{path} is not deleted, because the provisioner has no record of creating it: delete it with "
                 "`raftfs rm -r`, or set the reclaim policy to Retain"
             )
+        if has_files:
+            await self.client.set_quota(path)  # in the trash, it would still count towards the limit on quotas
         if has_record:
             async with self.client.transaction() as tx:
                 if has_files:
@@ -128,6 +130,14 @@ class VolumeStore:
             origin = (await self.client.stat(self._record(volume_id))).metadata.get("origin")
             if origin == "history" or (origin == "new" and not (await self.client.quota(path)).files):
                 await self.delete(volume_id)
+
+    async def delete_stale_records(self, in_use: set[str]) -> None:
+        """Delete the records of retained volumes whose directories an administrator has deleted."""
+        if await self.client.exists(self._records):
+            recorded = {entry.name async for entry in self.client.list(self._records)}
+            directories = {entry.name async for entry in self.client.list(self.root)}
+            for volume_id in filter(is_volume_id, recorded - directories - in_use):
+                await self.client.remove(self._record(volume_id))
 
     async def records(self) -> list[VolumeRecord]:
         """Return the existing volumes and those in the trash, oldest first."""

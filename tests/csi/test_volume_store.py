@@ -125,7 +125,11 @@ async def test_abandoning_a_claim_leaks_nothing_and_keeps_retained_files(store: 
     await abandon(adopting)
     assert await existing(store) == {adopting.volume_id}
     assert retained not in {one.volume_id for one in await store.records()}
+    await store.delete_stale_records(set())
     assert await content(store, adopting.volume_id) == b"keep"
+    await store.client.remove(store.path(adopting.volume_id), recursive=True)
+    await store.delete_stale_records(set())
+    assert await existing(store) == set()
 
 
 async def test_nothing_is_deleted_or_replaced_that_the_provisioner_did_not_create(store: VolumeStore) -> None:

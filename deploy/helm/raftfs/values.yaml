@@ -127,5 +127,25 @@ prometheus:
   # The labels by which your Prometheus selects these objects.
   labels: {}
 
+# ReadWriteMany volumes (docs/how-to/kubernetes-volumes.md). The namespace must admit privileged pods.
 csi:
   enabled: false
+  # Do not change these two while volumes exist. Each release in a Kubernetes cluster needs its own driver name.
+  driverName: csi.raftfs
+  root: /volumes
+  # With an empty name, the chart creates none. Kubernetes does not allow changes to the policy and the parameters.
+  storageClass:
+    name: raftfs
+    reclaimPolicy: Delete
+    # uid, gid and mode of each volume's top directory, such as {gid: 2000, mode: "2770"}.
+    parameters: {}
+    mountOptions: []
+  provisioner:
+    replicas: 1
+    resources:
+      requests: {cpu: 10m, memory: 96Mi}
+    nodeSelector: {}
+    tolerations: []
+    priorityClassName: ""
+    podAnnotations: {}
+    podLabels: {}

@@ -67,7 +67,7 @@ s3: admin:/
 webdav: reader:/
 {{- end }}
 {{- if .Values.csi.enabled }}
-csi: admin:/
+csi: admin:{{ .Values.csi.root }}
 {{- end }}
 {{- if .Values.prometheus.enabled }}
 prometheus: ""
