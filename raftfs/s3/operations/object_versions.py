@@ -173,14 +173,13 @@ async def stat_version(call: S3Call, path: str | None = None, version: str | Non
 
 
 async def _missing_key_error(call: S3Call, path: str, bucket: str) -> S3Error:
-    """Return the error for a missing object, with delete marker headers if a delete marker is the cause."""
+    """Return the error for a missing object, with headers that say whether a delete marker is the cause."""
     # A response to HEAD has no error code, so it is not worth a request to find out whether the bucket exists.
     error = S3Error("NoSuchKey") if call.request.method == "HEAD" else await call.not_found_error(bucket=bucket)
-    if (
-        error.code == "NoSuchKey"
-        and call.store is not call.anonymous_store
-        and (await call.bucket_settings_for(path)).versioning
-    ):
+    if error.code != "NoSuchKey" or call.store is call.anonymous_store:
+        return error
+    error.headers = {"x-amz-delete-marker": "false"}
+    if (await call.bucket_settings_for(path)).versioning:
         async for one in iter_key_history(call, path):
             if one.entry is None and one.id:
                 error.headers = delete_marker_headers(one.id)

@@ -64,6 +64,20 @@ def test_deleting_the_latest_version_restores_the_previous_one(s3: Any, versione
     assert list_history(s3, versioned) == [("k", first, True)]
 
 
+def test_a_missing_key_reports_whether_a_delete_marker_hides_it(s3: Any, bucket: str) -> None:
+    def marker_header() -> str:
+        with pytest.raises(ClientError, match="404") as caught:
+            s3.head_object(Bucket=bucket, Key="k")
+        return str(caught.value.response["ResponseMetadata"]["HTTPHeaders"]["x-amz-delete-marker"])
+
+    assert marker_header() == "false"
+    set_versioning(s3, bucket, "Enabled")
+    marker = s3.delete_object(Bucket=bucket, Key="k")["VersionId"]
+    assert marker_header() == "true"
+    s3.delete_object(Bucket=bucket, Key="k", VersionId=marker)
+    assert marker_header() == "false"
+
+
 def test_delete_markers_can_be_created_and_removed(s3: Any, versioned: str) -> None:
     first, second = put(s3, versioned, "one", "two")
     responses = [s3.delete_object(Bucket=versioned, Key="k") for _ in range(2)]
