@@ -26,6 +26,7 @@ _KERNEL_OPTIONS: Final = frozenset({
     "ro", "rw", "suid", "nosuid", "dev", "nodev", "exec", "noexec", "atime", "noatime", "sync", "async", "dirsync",
     "allow_other", "allow_root",
 })  # fmt: skip
+_FLAG_OPTIONS: Final = frozenset({"soft", "writeback", "exit_on_rollback"})
 _IGNORED_OPTIONS: Final = frozenset({
     "defaults", "auto", "noauto", "user", "nouser", "users", "owner", "group", "_netdev", "nofail", "relatime", "hard",
 })  # fmt: skip
@@ -49,6 +50,7 @@ class _MountOptions(NamedTuple):
     soft: bool
     writeback: bool
     copy_links: bool
+    exit_on_rollback: bool
 
 
 @connection.with_connection_options
@@ -66,8 +68,7 @@ def mount(
         typer.Option(
             "-o", metavar="OPTIONS",
             help="Mount options, as in /etc/fstab: ro, uid=, gid=, umask=, soft, timeo=, writeback, link=copy, "
-            "allow_other, ca=, "
-            "token=, ...",
+            "allow_other, ca=, token=, ...",
         ),
     ] = "",
     revision: _Revision = None,
@@ -103,8 +104,8 @@ def mount(
         arguments["endpoints"] = urls.split(",")
     mounted = Mount(
         Path(words[-1]).absolute(), path, owner=owner, soft_s=tenths / 10 if parsed.soft else None,
-        writeback=parsed.writeback, copy_links=parsed.copy_links, options=parsed.kernel,
-        **_resolve_mount_revision_kwargs(revision, at, arguments), **arguments,
+        writeback=parsed.writeback, copy_links=parsed.copy_links, exit_on_rollback=parsed.exit_on_rollback,
+        options=parsed.kernel, **_resolve_mount_revision_kwargs(revision, at, arguments), **arguments,
     )  # fmt: skip
     background = None if foreground else _Daemonizer()
     set_up_logging("INFO", log_format, "mount")
@@ -157,7 +158,10 @@ def _parse_urls_and_path(text: str) -> tuple[str, str]:
 
 def _parse_options(options: str) -> _MountOptions:
     names = [name for name, _ in _split_options(options)]
-    found = _MountOptions({}, [], {}, soft="soft" in names, writeback="writeback" in names, copy_links="link" in names)
+    found = _MountOptions(
+        {}, [], {}, soft="soft" in names, writeback="writeback" in names, copy_links="link" in names,
+        exit_on_rollback="exit_on_rollback" in names,
+    )  # fmt: skip
     for name, value in _split_options(options):
         if name in _CONNECTION_OPTIONS:
             found.connection[name] = value
@@ -174,7 +178,7 @@ def _parse_options(options: str) -> _MountOptions:
             if name == "umask" and any(int(digit) > 7 for digit in value):
                 raise ConfigError(f"-o umask={value}: the value must be an octal number")
             found.numbers[name] = int(value, 8 if name == "umask" else 10)
-        elif name not in _IGNORED_OPTIONS | {"soft", "writeback"} and not name.startswith(("x-", "comment")):
+        elif name not in _IGNORED_OPTIONS | _FLAG_OPTIONS and not name.startswith(("x-", "comment")):
             raise ConfigError(f"-o {name}: unknown mount option")
     if os.getuid() == 0 and not {"allow_other", "allow_root"} & set(found.kernel):
         found.kernel.append("allow_other")  # mounts made by root are accessible to all users, subject to file modes

@@ -49,7 +49,7 @@ class RollbackGuardedClient(MountClient):
 
     def __init__(self, **connection: Any) -> None:
         super().__init__(**connection)
-        self.on_diverged: Callable[[], None] = lambda: None
+        self.on_diverged: Callable[[Diverged], None] = lambda error: None
         self._diverged: Diverged | None = None
         self._position: Bookmark | None = None
         # The highest revision in any response about files. It may be ahead of ``_position``, which follows the watch.
@@ -118,7 +118,7 @@ class RollbackGuardedClient(MountClient):
         if self._diverged is None:
             self._diverged = error
             log.error("%s. All calls on this mount now fail with ESTALE: unmount it and mount it again", error)
-            self.on_diverged()
+            self.on_diverged(error)
 
     async def _watch_with_bookmarks(
         self, path: StorePath, since: int | Bookmark | None = None, *, progress: bool = False
