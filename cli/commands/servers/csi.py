@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import importlib.util
-from typing import Annotated
+import os
+import sys
+from pathlib import Path
+from typing import Annotated, Final
 
 import typer
 
@@ -16,6 +19,10 @@ from raftfs_cli.terminal import output
 
 DriverName = Annotated[str, typer.Option(metavar="NAME", help="Name of the CSIDriver object.")]
 Root = Annotated[str, typer.Option(metavar="PATH", help="Directory of the store that contains the volumes.")]
+StateDirectory = Annotated[
+    Path, typer.Option(metavar="DIR", help="Directory on a tmpfs that the plugin and the mounter share.")
+]
+_KUBELET_DIR: Final = Path("/var/lib/kubelet")
 
 app = typer.Typer(help="Run the CSI driver, which provides ReadWriteMany volumes in Kubernetes.")
 
@@ -52,6 +59,54 @@ def provision(
 
     set_up_logging("INFO", log_format, "provisioner")
     termination.run_cancelling_on_signal(run())
+
+
+@app.command()
+@connection.with_connection_options
+def node(
+    driver_name: DriverName,
+    node_name: Annotated[str, typer.Option(metavar="NAME", help="Name of the Kubernetes node.")],
+    state_dir: StateDirectory,
+    kubelet_dir: Annotated[Path, typer.Option(metavar="DIR", help="The kubelet's root directory.")] = _KUBELET_DIR,
+    root: Root = ROOT_DEFAULT,
+    log_format: LogFormat = "plain",
+) -> None:
+    """Serve the kubelet's requests to attach volumes to pods, until SIGTERM or SIGINT.
+
+    It needs `raftfs csi mounter` on the same node, and can be restarted without affecting pods.
+    """
+    require_extra()
+    from raftfs.client import AsyncClient
+    from raftfs.csi.kubernetes import Kubernetes
+    from raftfs.csi.node.plugin import NodePlugin
+    from raftfs_cli.process.serving import serve, set_up_logging
+
+    set_up_logging("INFO", log_format, "plugin")
+    plugin = NodePlugin(
+        driver_name, node_name, state_directory=state_dir, kubelet_directory=kubelet_dir, root=root,
+        connection=AsyncClient(**connection.client_kwargs()).options,
+        kubernetes=Kubernetes.in_cluster() if "KUBERNETES_SERVICE_HOST" in os.environ else None,
+    )  # fmt: skip
+    serve(plugin, NodePlugin.run, exit_with_stdin=False)
+
+
+@app.command()
+@connection.with_connection_options
+def mounter(state_dir: StateDirectory, log_format: LogFormat = "plain") -> None:
+    """Run a mount for each volume that `raftfs csi node` has staged, until SIGTERM or SIGINT.
+
+    The mounts end with it, and the pods that use them are then evicted.
+    """
+    from raftfs.client import AsyncClient
+    from raftfs.csi.node.mounter import Mounter
+    from raftfs.mount.kernel.device import find_fusermount
+    from raftfs_cli.process.serving import serve, set_up_logging
+
+    find_fusermount()
+    set_up_logging("INFO", log_format, "mounter")
+    command = [sys.executable, "-m", "raftfs_cli", "mount", "--log-format", log_format]
+    options = AsyncClient(**connection.client_kwargs()).options
+    serve(Mounter(state_dir, command, options), Mounter.run, exit_with_stdin=False)
 
 
 @app.command()

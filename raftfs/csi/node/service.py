@@ -1,0 +1,215 @@
+"""The CSI Node service. It keeps no state in memory, so any call can be repeated after a restart.
+
+A call holds its volume's lock only to change local state, never while it waits for the store or for a mount process.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+from weakref import WeakValueDictionary
+
+from grpclib.const import Status
+from grpclib.exceptions import GRPCError
+
+from raftfs import limits
+from raftfs.client import AsyncClient
+from raftfs.client.options import Options, create_client_ignoring_env
+from raftfs.csi.node import messages, mount_table
+from raftfs.csi.node.messages import Empty, PublishRequest, StageRequest, VolumeAtPath, VolumeCapability, VolumeStats
+from raftfs.csi.node.mount_table import read_mounts
+from raftfs.csi.node.staged_volume import MountSpec, Publication, StagedVolume
+from raftfs.csi.volumes import TOKEN_KEY, check_mount_options, volume_path
+from raftfs.errors import InvalidRequest, RaftfsError
+from raftfs.models import Quota
+from raftfs.mount.content.unsaved_files import default_unsaved_directory, list_unsaved
+from raftfs.net.tokens import digest_of
+
+log = logging.getLogger("raftfs.csi")
+
+_NAME: Final = "[a-z0-9][a-z0-9.-]{0,252}"  # of a Kubernetes object
+_TARGET: Final = rf"/(?P<uid>[0-9a-f-]{{36}})/volumes/kubernetes\.io~csi/{_NAME}/mount"
+_MOUNTER_HINT: Final = "see the log of the raftfs mounter pod on this node"
+
+
+class NodeService:
+    """``connection`` has the endpoints and certificates; its token is never used."""
+
+    def __init__(self, state_directory: Path, kubelet_directory: Path, root: str, connection: Options) -> None:
+        self._state_directory, self._pods = state_directory, kubelet_directory / "pods"
+        self._root, self._connection = root, connection
+        self._locks = WeakValueDictionary[str, asyncio.Lock]()
+
+    async def stage(self, request: StageRequest) -> Empty:
+        """Have the mounter mount a volume. Nothing is mounted at the staging path, because the kubelet stats that."""
+        volume = StagedVolume(self._state_directory, request.volume_id)
+        spec = MountSpec(
+            volume_path(self._root, volume.id), _mount_options(request.capability), _required(request.staging_path)
+        )
+        token = request.secrets.get(TOKEN_KEY, "").strip() or None
+        if token is not None and digest_of(token) is None:
+            raise InvalidRequest(f"the key {TOKEN_KEY!r} of the volume's Secret does not hold a raftfs access token")
+        if not volume.is_staged() or volume.token() != token:
+            await self._fetch_quota(spec.path, token)  # the pod's events then say what is wrong
+        async with self._lock(volume):
+            if (current := volume.spec()) not in (None, spec):
+                raise GRPCError(Status.ALREADY_EXISTS, f"{volume.id} is in use on this node with other mount options")
+            if current is None and volume.has_process():
+                raise GRPCError(Status.ABORTED, f"the previous mount of {volume.id} is still saving files")
+            volume.request_mount(spec, token)
+        await _wait_until(lambda: not volume.is_staged() or volume.live_device(read_mounts()) is not None)
+        if not volume.is_staged():
+            raise GRPCError(Status.ABORTED, f"{volume.id} was unstaged by a concurrent call")
+        _require_live_device(volume)
+        return Empty()
+
+    async def unstage(self, request: VolumeAtPath) -> Empty:
+        """Stop a volume's mount, and wait until it has saved its files in the store or on this node."""
+        volume, staging_path = StagedVolume(self._state_directory, request.volume_id), _required(request.path)
+        async with self._lock(volume):
+            if (spec := volume.spec()) is not None and spec.staging_path != staging_path:
+                return Empty()
+            mounts = read_mounts()
+            if pods := [f"{one.namespace}/{one.name}" for one in volume.publications() if Path(one.target) in mounts]:
+                raise GRPCError(Status.FAILED_PRECONDITION, f"{volume.id} is still in use by {', '.join(pods)}")
+            volume.request_unmount()
+        await _wait_until(lambda: volume.is_staged() or not volume.has_process())
+        async with self._lock(volume):
+            if volume.is_staged():
+                raise GRPCError(Status.ABORTED, f"{volume.id} was staged again by a concurrent call")
+            if volume.has_process():
+                raise GRPCError(Status.ABORTED, f"the mount of {volume.id} is still saving files")
+            await asyncio.to_thread(volume.remove)
+        return Empty()
+
+    async def publish(self, request: PublishRequest) -> Empty:
+        if request.context.get("csi.storage.k8s.io/ephemeral") == "true":
+            raise InvalidRequest("inline ephemeral volumes are not supported: use a PersistentVolumeClaim")
+        volume = StagedVolume(self._state_directory, request.volume_id)
+        target, pod_uid = self._check_target(request.target_path)
+        namespace, name = (request.context.get(f"csi.storage.k8s.io/pod.{key}", "") for key in ("namespace", "name"))
+        if not (re.fullmatch(_NAME, namespace) and re.fullmatch(_NAME, name)):
+            raise InvalidRequest("the request does not name its pod: the CSIDriver needs podInfoOnMount: true")
+        read_only = "ro" in _mount_options(request.capability) or _is_read_only(request)
+        async with self._lock(volume):
+            if (spec := volume.spec()) is None or spec.staging_path != request.staging_path:
+                raise GRPCError(Status.FAILED_PRECONDITION, f"{volume.id} is not staged on this node")
+            read_only, device = read_only or "ro" in spec.options, _require_live_device(volume)
+            if (entry := read_mounts().get(target)) is None:
+                volume.add_publication(Publication(str(target), namespace, name, pod_uid))
+                await asyncio.to_thread(_bind, volume, target, device, read_only)
+                log.info("published %s for %s/%s", volume.id, namespace, name)
+            elif not entry.is_volume(volume.id) or ("ro" in entry.options) != read_only:
+                raise GRPCError(Status.ALREADY_EXISTS, f"{target} has another volume, or another access mode")
+            elif entry.device != device:  # a new bind mount would not reach running containers, but would hide this
+                raise GRPCError(Status.UNAVAILABLE, f"the pod's mount of {volume.id} has died: delete the pod")
+        return Empty()
+
+    async def unpublish(self, request: VolumeAtPath) -> Empty:
+        volume, (target, _) = StagedVolume(self._state_directory, request.volume_id), self._check_target(request.path)
+        async with self._lock(volume):
+            if (entry := read_mounts().get(target)) is None or entry.is_volume(volume.id):
+                await asyncio.to_thread(mount_table.detach, target)
+                with suppress(FileNotFoundError):
+                    target.rmdir()
+            volume.remove_publication(target)
+        return Empty()
+
+    async def stats(self, request: VolumeAtPath) -> VolumeStats:
+        """Report the quota and its usage, as the store has them, and whatever is wrong with the volume."""
+        volume, target = StagedVolume(self._state_directory, request.volume_id), Path(_required(request.path))
+        mounts, spec = read_mounts(), volume.spec()
+        if spec is None or target not in mounts or not mounts[target].is_volume(volume.id):
+            raise GRPCError(Status.NOT_FOUND, f"{volume.id} is not published at this path")
+        problems, usage = [], [messages.Usage(unit=messages.BYTES)]  # the kubelet rejects a response without usage
+        if mounts[target].device != volume.live_device(mounts):
+            problems.append("the pod's mount has died: delete the pod")
+        if unsaved := [
+            one for one in list_unsaved(default_unsaved_directory()) if Path(one.mount) == volume.mount_point
+        ]:
+            problems.append(f"unsaved files on this node: {len(unsaved)}; see `raftfs mount --status` in the mounter")
+        try:
+            quota = await self._fetch_quota(spec.path, volume.token())
+            usage = [_usage(quota.bytes, quota.bytes_max, messages.BYTES)]
+            usage.append(_usage(quota.files, quota.files_max, messages.INODES))
+        except RaftfsError as error:
+            problems.append(f"cannot read the volume's quota: {error}")
+        return VolumeStats(usage, messages.Condition(bool(problems), "; ".join(problems) or "the volume is healthy"))
+
+    def _lock(self, volume: StagedVolume) -> asyncio.Lock:
+        return self._locks.setdefault(volume.id, asyncio.Lock())
+
+    def _check_target(self, text: str) -> tuple[Path, str]:
+        """Return a target path and its pod's UID, if it is where the kubelet mounts CSI volumes."""
+        found, target = re.fullmatch(re.escape(str(self._pods)) + _TARGET, text), Path(text)
+        if found is None or target.parent.resolve() != target.parent:
+            raise InvalidRequest(f"{text[:300]!r} is not a pod's volume in {self._pods}: check csi.kubeletDir")
+        return target, found["uid"]
+
+    async def _fetch_quota(self, path: str, token: str | None) -> Quota:
+        options = replace(self._connection, token=token, jwt=None, deadline_s=limits.CSI_REQUEST_S)
+        async with create_client_ignoring_env(AsyncClient, options) as client:
+            return await client.quota(path)
+
+
+def _bind(volume: StagedVolume, target: Path, device: str, read_only: bool) -> None:
+    """Bind a volume's mount to ``target``. A read-only one is never writable there, not even after a crash."""
+    with suppress(FileExistsError):
+        target.mkdir(mode=0o750)
+    if os.path.islink(target):
+        raise InvalidRequest(f"{target} is a symbolic link")
+    source = volume.mount_point
+    try:
+        if read_only:
+            source = volume.read_only_mount_point
+            mount_table.detach(source)
+            mount_table.bind(volume.mount_point, source)
+            mount_table.make_read_only(source)
+        mount_table.bind(source, target)
+    finally:
+        mount_table.detach(volume.read_only_mount_point)
+    if read_mounts()[target].device != device:  # the pod would write to the empty directory beneath the mount
+        mount_table.detach(target)
+        raise GRPCError(Status.UNAVAILABLE, f"the mount of {volume.id} has just exited: {_MOUNTER_HINT}")
+
+
+def _require_live_device(volume: StagedVolume) -> str:
+    if (device := volume.live_device(read_mounts())) is None:
+        raise GRPCError(Status.UNAVAILABLE, f"{volume.id} is not mounted yet: {_MOUNTER_HINT}")
+    return device
+
+
+def _mount_options(capability: VolumeCapability | None) -> list[str]:
+    if capability is None or capability.mount is None:
+        raise InvalidRequest("only volumeMode: Filesystem is supported")
+    return check_mount_options(capability.mount.mount_flags)
+
+
+def _is_read_only(request: PublishRequest) -> bool:
+    mode = request.capability.access_mode if request.capability else None
+    return request.read_only or (mode is not None and mode.value in messages.READER_ONLY_MODES)
+
+
+def _required(path: str) -> str:
+    if not path:
+        raise InvalidRequest("the request has no path")
+    return path
+
+
+def _usage(used: int, limit: int | None, unit: int) -> messages.Usage:
+    return messages.Usage(max((limit or 0) - used, 0), limit or 0, used, unit)
+
+
+async def _wait_until(condition: Callable[[], bool]) -> None:
+    """Return when the condition holds, or after a timeout."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(limits.CSI_WAIT_S):
+            while not condition():  # noqa: ASYNC110
+                await asyncio.sleep(limits.CSI_POLL_S)
