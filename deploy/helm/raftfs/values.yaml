@@ -149,3 +149,17 @@ csi:
     priorityClassName: ""
     podAnnotations: {}
     podLabels: {}
+  # The two privileged DaemonSets: the node plugin, and the mounter, which runs one mount process per volume.
+  node:
+    # k0s uses /var/lib/k0s/kubelet, and MicroK8s /var/snap/microk8s/common/var/lib/kubelet.
+    kubeletDir: /var/lib/kubelet
+    # The directory on each node for files that could not be saved.
+    unsavedDir: /var/lib/raftfs-csi
+    resources:
+      requests: {cpu: 10m, memory: 96Mi}
+    # Set no memory limit: exceeding it would kill all mounts of the node.
+    mounterResources:
+      requests: {cpu: 100m, memory: 256Mi}
+    nodeSelector: {kubernetes.io/os: linux}
+    tolerations: [{operator: Exists}]
+    priorityClassName: system-node-critical

@@ -1,0 +1,116 @@
+{{- if .Values.csi.enabled }}
+{{- $csi := .Values.csi }}
+{{- $account := printf "%s-csi-node" (include "raftfs.name" .) }}
+{{- $stateDir := printf "/run/raftfs-csi/%s" $csi.driverName }}
+{{- $kubeletDir := clean $csi.node.kubeletDir }}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  {{- include "raftfs.metadata" (list . "csi-node") | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $csi.driverName }}-node
+  labels:
+    {{- include "raftfs.labels" (list . "csi-node") | nindent 4 }}
+rules:
+  - {apiGroups: [""], resources: [pods/eviction], verbs: [create]}
+  - {apiGroups: [""], resources: [events], verbs: [get, create, patch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ $csi.driverName }}-node
+  labels:
+    {{- include "raftfs.labels" (list . "csi-node") | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $csi.driverName }}-node}
+subjects:
+  - {kind: ServiceAccount, name: {{ $account }}, namespace: {{ quote .Release.Namespace }}}
+{{- range $program := list "node" "mounter" }}
+{{- $isMounter := eq $program "mounter" }}
+{{- $component := list $ (printf "csi-%s" $program) }}
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  {{- include "raftfs.metadata" $component | nindent 2 }}
+spec:
+  {{- if $isMounter }}
+  # A node's mounts end with this pod, so no upgrade replaces it. Delete it when the node is drained.
+  updateStrategy: {type: OnDelete}
+  {{- end }}
+  selector:
+    matchLabels:
+      {{- include "raftfs.selectorLabels" $component | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "raftfs.labels" $component | nindent 8 }}
+    spec:
+      enableServiceLinks: false
+      nodeSelector: {{ toJson $csi.node.nodeSelector }}
+      tolerations: {{ toJson $csi.node.tolerations }}
+      priorityClassName: {{ quote $csi.node.priorityClassName }}
+      {{- with $.Values.image.pullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ quote . }}
+        {{- end }}
+      {{- end }}
+      {{- if $isMounter }}
+      automountServiceAccountToken: false
+      # A mount must see that a blocked program was killed, or no pod could be deleted without a quorum.
+      hostPID: true
+      # Mounts try to save their files for 30 s.
+      terminationGracePeriodSeconds: 60
+      {{- else }}
+      serviceAccountName: {{ $account }}
+      {{- end }}
+      containers:
+        - name: raftfs
+          image: {{ include "raftfs.image" $ | quote }}
+          imagePullPolicy: {{ $.Values.image.pullPolicy }}
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext: {privileged: true, runAsUser: 0, runAsGroup: 0, readOnlyRootFilesystem: true}
+          resources: {{ toJson (ternary $csi.node.mounterResources $csi.node.resources $isMounter) }}
+          command:
+            - raftfs
+            - csi
+            - {{ $program }}
+            - --state-dir={{ $stateDir }}
+            {{- if not $isMounter }}
+            - --driver-name={{ $csi.driverName }}
+            - --node-name=$(NODE_NAME)
+            - {{ printf "--kubelet-dir=%s" $kubeletDir | quote }}
+            - {{ printf "--root=%s" $csi.root | quote }}
+            {{- end }}
+          env:
+            - {name: RAFTFS_ENDPOINTS, value: {{ include "raftfs.endpoints" $ | quote }}}
+            - {name: RAFTFS_CA, value: /etc/raftfs/ca.crt}
+            - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+          volumeMounts:
+            - {name: ca, mountPath: /etc/raftfs, readOnly: true}
+            - {name: state, mountPath: {{ $stateDir }}, mountPropagation: Bidirectional}
+            - {name: unsaved, mountPath: /var/lib/raftfs-mount, readOnly: {{ not $isMounter }}}
+            {{- if $isMounter }}
+            - {name: tmp, mountPath: /var/tmp}
+            {{- else }}
+            - {name: pods, mountPath: {{ printf "%s/pods" $kubeletDir | quote }}, mountPropagation: Bidirectional}
+            - {name: registry, mountPath: {{ printf "%s/plugins_registry" $kubeletDir | quote }}}
+            {{- end }}
+      volumes:
+        - name: ca
+          secret:
+            secretName: {{ include "raftfs.tlsSecretName" (list $ "members") }}
+            items: [{key: ca.crt, path: ca.crt}]
+        - {name: state, hostPath: {path: {{ $stateDir }}, type: DirectoryOrCreate}}
+        - {name: unsaved, hostPath: {path: {{ quote $csi.node.unsavedDir }}, type: DirectoryOrCreate}}
+        {{- if $isMounter }}
+        - {name: tmp, emptyDir: {}}
+        {{- else }}
+        - {name: pods, hostPath: {path: {{ printf "%s/pods" $kubeletDir | quote }}, type: Directory}}
+        - {name: registry, hostPath: {path: {{ printf "%s/plugins_registry" $kubeletDir | quote }}, type: Directory}}
+        {{- end }}
+{{- end }}
+{{- end }}
