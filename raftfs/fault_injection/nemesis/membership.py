@@ -22,6 +22,7 @@ _TRANSFER_S_MAX: Final = 20.0
 _REJECTION_S_MAX: Final = 60.0  # on a busy machine, a process may take half of that to start
 _POLL_S: Final = 0.3
 _REPLICATION_FACTOR: Final = 3
+_WITNESS_CHANCE: Final = 0.4
 
 
 class MembershipFaults:
@@ -95,18 +96,21 @@ class MembershipFaults:
             return f"{new} added and removed"
 
     async def change_placement(self, rng: random.Random) -> str | None:
-        """Store large files on a subset of the members, or on all again. Return None if the fault was skipped."""
+        """Store large files on a subset of the members, with or without a witness, or on all again. Return None if the
+        fault was skipped."""
         async with self.change_lock:
             if self.complaints:
                 return None
-            self._copies = rng.choice([self._target_copies, self._target_copies, 0])
-            without = (
-                [rng.choice(self._servers.initial_nodes)] if len(self._servers.initial_nodes) > self._copies > 0 else []
-            )
-            without = without if rng.random() < 0.5 else []
-            undrained = [name for name in self._servers.initial_nodes if name not in without]
-            await self._request_placement({"copies": self._copies, "without": without, "with_members": undrained}, rng)
-            return f"{self._copies or 'all'} copies, without {', '.join(without) or 'none'}"
+            nodes = self._servers.initial_nodes
+            witness = rng.choice(nodes) if len(nodes) > 2 and rng.random() < _WITNESS_CHANCE else ""
+            self._copies = 2 if witness else rng.choice([self._target_copies, self._target_copies, 0])
+            can_drain = len(nodes) - bool(witness) > self._copies > 0
+            without = rng.sample([name for name in nodes if name != witness], rng.randint(0, 1) if can_drain else 0)
+            undrained = [name for name in nodes if name not in without]
+            body = {"copies": self._copies, "without": without, "with_members": undrained, "witness": witness}
+            await self._request_placement(body, rng)
+            drained = ", ".join(without) or "none"
+            return f"{self._copies or 'all'} copies, without {drained}, witness {witness or 'none'}"
 
     async def _request_placement(self, body: dict[str, Any], rng: random.Random) -> None:
         if body or self._copies:

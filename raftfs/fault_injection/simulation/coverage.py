@@ -64,6 +64,7 @@ EVENT_KINDS: Final = {
     "chunk: gone": "the file of a chunk disappears from a disk",
     "chunk: damaged": "a byte of a chunk changes on a disk",
     "chunks: placed": "a new table says which members hold which chunks",
+    "chunks: witness": "a new table names a witness",
     "chunks: a drained member goes": "the removal of a member that leaves is requested",
     "chunks: a copy is given up": "a member that is no holder of a chunk gives its copy up",
     "lock: under a delegation": "a mount decides a lock by itself",

@@ -73,6 +73,7 @@ _FORGET_PROBABILITY: Final = 0.25  # share of non-pruning seeds that delete vers
 _LIFECYCLE_PROBABILITY: Final = 0.15  # among seeds that do not fill the disks
 _LARGE_FILES_PROBABILITY: Final = 0.2
 _PLACEMENT_PROBABILITY: Final = 0.5  # share of large-file seeds that use a placement table
+_WITNESS_PROBABILITY: Final = 0.4  # share of the seeds with a placement table that have a witness
 _ROLLBACK_PROBABILITY: Final = 0.25  # among seeds with fixed membership and full replication
 _CHUNK_CHECK_PERIOD_S: Final = 0.03
 _CHUNK_GRACE_CHOICES_S: Final = (0.5, 1.5)  # short, because a run lasts only a few simulated seconds
@@ -129,8 +130,9 @@ class BugSpec:
     the membership changes (methods of ``MembershipOperator``), and ``single_fault`` and ``script`` the final scenario
     (of ``SingleFaultScenarios`` and ``EvictionScenarios``). ``slow`` lists disk slowdown factors, ``append_bytes``
     limits the entry bytes per message, and ``grace_s`` is the grace period of unreferenced chunks. The flags enable
-    workloads and faults: ``uploads`` adds large files, ``places`` a placement table, ``rollbacks`` disk rollbacks.
-    ``retains`` replaces all clients with ones that attack locked versions and snapshots.
+    workloads and faults: ``uploads`` adds large files, ``places`` a placement table, ``witness`` a witness in it,
+    ``rollbacks`` disk rollbacks. ``retains`` replaces all clients with ones that attack locked versions and
+    snapshots.
     """
 
     components: MemberComponents = field(default_factory=MemberComponents)
@@ -154,6 +156,7 @@ class BugSpec:
     service: Callable[[Service], None] = lambda _service: None
     uploads: bool = False
     places: bool = False
+    witness: bool = False
     loses_chunks: bool = False
     script: str | None = None
     grace_s: float | None = None
@@ -191,6 +194,8 @@ class Simulation:
         self._loses_chunks = self._plant.loses_chunks or (uploads and not self._reconfigures)
         placed = random.Random(f"raftfs placement {seed}").random() < _PLACEMENT_PROBABILITY and len(self._names) > 2
         self._uses_placement = self._plant.places or (uploads and placed)
+        witness = plant is None and random.Random(f"raftfs witness {seed}").random() < _WITNESS_PROBABILITY
+        self._has_witness = self._uses_placement and (self._plant.witness or witness)
         self._placement: PlacementOperator | None = None
         prunes = plant is None and random.Random(f"raftfs pruning {seed}").random() < _PRUNING_PROBABILITY
         self._prunes_history = prunes or self._has_large_files
@@ -369,7 +374,9 @@ class Simulation:
             injectors.append(self._membership.run)
         if self._uses_placement:
             rng = random.Random(f"raftfs placer {self.seed}")
-            self._placement = PlacementOperator(self._loop, self._nodes, rng, self._trace, removes=self._reconfigures)
+            self._placement = PlacementOperator(
+                self._loop, self._nodes, rng, self._trace, removes=self._reconfigures, witness=self._has_witness
+            )
             injectors.append(self._placement.run)
         if self._rolls_back_disks:
             rng = random.Random(f"raftfs restorer {self.seed}")
@@ -419,7 +426,9 @@ class Simulation:
 
     async def _run_healthy_cluster_scenario(self, serving: Sequence[SimNode]) -> None:
         """After the faults end, run the leader stability check, the full disk scenario or a single-fault scenario."""
-        if self._membership is not None:
+        if self._placement is not None and self._has_witness:
+            await self._placement.await_data_node_as_leader(serving)
+        if self._membership is not None or self._has_witness:
             await self._single_faults.check_leader_is_stable(serving)
         elif self._fills_disks:
             rng = random.Random(f"raftfs operator of full disks {self.seed}")

@@ -214,6 +214,7 @@ COMMANDS: list[Command] = [
     RevokePerson("company", "17", shares=True, created_tokens=True),
     DeleteBinding("staff"),
     SetPlacement(0, 2, [["a", "b"]] * 256, ["c"]),
+    SetPlacement(1, 2, [["a", "b"]] * 256, [], "c"),
     SwitchFormat(FORMAT_VERSION, FORMAT_VERSION + 1),
 ]
 _HELLOS = [

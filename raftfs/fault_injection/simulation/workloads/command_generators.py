@@ -393,7 +393,8 @@ def _share_create(s: CommandSource) -> c.ShareCreate:
 
 def _set_placement(s: CommandSource) -> c.SetPlacement:
     number = s.reader.placement().number
-    return s.pick(c.SetPlacement(number), c.SetPlacement(number, len(_MEMBERS), [_MEMBERS] * 256, ["removed"]))
+    table = c.SetPlacement(number, len(_MEMBERS), [_MEMBERS] * 256, ["removed"], "small" if number % 2 else "")
+    return s.pick(c.SetPlacement(number), table)
 
 
 def _with_lease(build: Callable[[CommandSource, c.Stat, Claim], c.Command]) -> Callable[[CommandSource], Script]:

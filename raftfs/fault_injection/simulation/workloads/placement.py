@@ -1,18 +1,20 @@
 """A simulated operator that repeatedly sets random placement tables and drains members.
 
 Each slot is assigned to ``copies`` members that are not draining. With ``removes``, the operator also requests the
-removal of draining members, which the service allows once other members have their chunks.
+removal of draining members, which the service allows once other members have their chunks. With ``witness``, tables
+name a witness if there are enough members, and a wiped member is replaced without being drained.
 """
 
 from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from raftfs import limits
 from raftfs.errors import RaftfsError
 from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.simulation.environment.event_loop import SimLoop
@@ -28,11 +30,14 @@ _SETTLE_TIMEOUT_S: Final = 20.0
 class PlacementOperator:
     def __init__(
         self, loop: SimLoop, nodes: Mapping[str, SimNode], rng: random.Random, trace: Callable[..., None], *,
-        removes: bool,
+        removes: bool, witness: bool,
     ) -> None:  # fmt: skip
         self._loop, self._nodes, self._rng, self._trace, self._removes = loop, nodes, rng, trace, removes
         self._replication_factor = rng.choice((2, 2, 3))
         self._period_s = rng.choice((0.3, 1.0))
+        self._uses_witness, self._witness = witness, ""
+        if witness:
+            self._replication_factor = 2
 
     async def run(self) -> None:
         while True:
@@ -59,6 +64,8 @@ class PlacementOperator:
                 if name is None or not node.up or not node.consensus.is_leader:
                     continue
                 table, members = node.service.reader.placement(), node.consensus.configuration.ids
+                if table.witness and {holder for row in table.slots for holder in row} <= members:
+                    continue
                 if any(name in row for row in table.slots) and len(members) > self._replication_factor:
                     node.call(partial(propose_placement, self._random_placement(members, leaving=name)))
 
@@ -69,14 +76,36 @@ class PlacementOperator:
         if leaving is not None:
             staying.remove(leaving)
             draining.append(leaving)
-        elif len(staying) > max(copies, 2) and self._rng.random() < 0.3:
+        if witness := self._choose_witness(staying):
+            staying.remove(witness)
+        if leaving is None and len(staying) > max(copies, 2) and self._rng.random() < 0.3:
             draining.append(staying.pop(self._rng.randrange(len(staying))))
         # Use few distinct rows, so that a member often loses or gains many slots at once.
         rows = [self._rng.sample(staying, copies) for _ in range(self._rng.choice((1, 3, 10)))]
         slots = [self._rng.choice(rows) for _ in range(FOLDERS)]
         self._loop.event_counts["chunks: placed"] += 1
         self._trace("place", len(rows), "leaving", draining)
-        return Placement(0, copies, slots, draining)
+        return Placement(0, copies, slots, draining, witness)
+
+    def _choose_witness(self, staying: Sequence[str]) -> str:
+        """Return the witness of the next table, which is usually that of the previous one; "" for none."""
+        if not self._uses_witness or len(staying) <= self._replication_factor:
+            return ""
+        if self._witness not in staying or self._rng.random() < 0.3:
+            self._witness = self._rng.choice(staying)
+        self._loop.event_counts["chunks: witness"] += 1
+        self._trace("witness", self._witness)
+        return self._witness
+
+    async def await_data_node_as_leader(self, members: Collection[SimNode]) -> None:
+        """Raise ``Violation`` if the witness keeps the leadership of a healthy cluster for longer than its backoff."""
+        deadline_s = self._loop.now_s + limits.WITNESS_BACKOFF_S_MAX + _SETTLE_TIMEOUT_S
+        while not any(
+            one.consensus.is_leader and one.name != one.service.reader.placement().witness for one in members
+        ):
+            if self._loop.now_s > deadline_s:
+                raise Violation("liveness", "the witness still leads long after the faults had stopped")
+            await asyncio.sleep(0.2)
 
     async def assign_slots_to_final_members(self, members: Collection[str]) -> None:
         """Ensure that all slots are assigned to ``members``. Raise ``Violation`` if no table is accepted in time."""
@@ -98,7 +127,7 @@ async def propose_placement(new: Placement, service: Service) -> None:
     current_number = service.reader.placement().number
     with suppress(RaftfsError):
         await service.proposer.propose(
-            SetPlacement(current_number, new.replicas, new.slots, new.draining), timeout_s=_TIMEOUT_S
+            SetPlacement(current_number, new.replicas, new.slots, new.draining, new.witness), timeout_s=_TIMEOUT_S
         )
 
 
