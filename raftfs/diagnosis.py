@@ -20,7 +20,7 @@ from urllib.parse import urlsplit
 
 from raftfs import limits
 from raftfs.errors import ProviderUnavailable, RaftfsError
-from raftfs.models import CertificateReport, ClusterStatus, Member, NodeReport
+from raftfs.models import CertificateReport, ClusterStatus, Member, NodeReport, WitnessReport
 from raftfs.models.lifecycle import Lifecycle
 from raftfs.models.sign_in import Binding, ProviderDetails, ProviderList
 from raftfs.models.validation import Model
@@ -136,7 +136,18 @@ _UNDER_REPLICATED: Final = ProblemTemplate(
     "warning",
     "slots",
     "start any members that are down, and wait until all have fetched their missing chunks; if a member is "
-    "permanently lost, drain it with `raftfs cluster place --without`",
+    "permanently lost, replace it with `raftfs cluster replace`, or drain it with `raftfs cluster place --without`",
+)
+_WITNESS_STANDING_IN: Final = ProblemTemplate(
+    "warning",
+    "witness",
+    "start the data node, free space on it if it is full, or replace it with `raftfs cluster replace` if it is lost; "
+    "enlarging the witness's disk gains time",
+)
+_WITNESS_UNPREPARED: Final = ProblemTemplate(
+    "warning",
+    "witness",
+    "after an outage, wait until the data nodes have fetched their missing chunks; otherwise enlarge its disk",
 )
 _STATE_MISMATCH: Final = ProblemTemplate(
     "critical",
@@ -226,6 +237,12 @@ class Diagnosis:
     cluster_id: str
     findings: tuple[HealthProblem, ...]
     probes: tuple[MemberProbe, ...]
+
+    @property
+    def witness(self) -> WitnessReport | None:
+        """The witness, as the first member that can reach it reports it."""
+        reports = (view.status.witness for view in self.probes if view.status is not None)
+        return next((one for one in reports if one is not None and one.free_bytes is not None), None)
 
     def as_json(self) -> dict[str, Any]:
         members = [
@@ -419,6 +436,7 @@ def find_problems(first: ClusterStatus, probes: list[MemberProbe], goal: int | N
         *_find_cloned_members(probes),
         *_find_state_divergence(probes),
         *_find_data_format_problems(best),
+        *_find_witness_problems(best),
         *_find_mixed_releases(probes),
         *_find_clock_skew(probes),
     ]
@@ -584,6 +602,21 @@ def _lacks_only_new_chunks(member: Member, goal: int | None) -> bool:
     return goal <= member.complete_index < member.applied_index
 
 
+def _find_witness_problems(best: ClusterStatus) -> Iterator[HealthProblem]:
+    """Report a witness that is in use or has no space. Being small is not a problem."""
+    witness = best.witness
+    if witness is None or witness.free_bytes is None:
+        return
+    what = witness.describe()
+    if any(member.full for member in best.members if member.id == witness.id):
+        what += "; its disk is also running out of space for metadata and small files"
+    if witness.stands_in_for:
+        found = _WITNESS_STANDING_IN.make_problem(witness.id, what)
+        yield found if witness.free_bytes else replace(found, severity="critical")
+    elif not witness.free_bytes:
+        yield _WITNESS_UNPREPARED.make_problem(witness.id, what)
+
+
 def _find_cloned_members(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
     members = [member for view in probes if view.status is not None for member in view.status.members]
     for name, host in sorted({(member.id, member.clone_host) for member in members if member.clone_host}):
@@ -667,10 +700,10 @@ def _find_clock_skew(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
             yield _CLOCK_SKEW.make_problem(name, f"its clock is {apart} {side} {others}")
 
 
-def _find_node_problems(probe: MemberProbe) -> Iterator[HealthProblem]:
-    report = probe.report
-    if report is None:
-        return
+def _find_disk_problems(probe: MemberProbe, report: NodeReport) -> Iterator[HealthProblem]:
+    witness = None if probe.status is None else probe.status.witness
+    if witness is not None and witness.id == probe.id and witness.free_bytes is not None:
+        return  # see ``_find_witness_problems``
     where = f"{report.free_bytes} of {report.total_bytes} bytes are free on the disk of {report.data_dir}"
     if report.full:
         yield _DISK_FULL.make_problem(
@@ -678,6 +711,13 @@ def _find_node_problems(probe: MemberProbe) -> Iterator[HealthProblem]:
         )
     elif report.free_bytes * 100 < report.total_bytes * limits.DOCTOR_DISK_FREE_PERCENTS_MIN:
         yield _DISK_NEARLY_FULL.make_problem(probe.id, where)
+
+
+def _find_node_problems(probe: MemberProbe) -> Iterator[HealthProblem]:
+    report = probe.report
+    if report is None:
+        return
+    yield from _find_disk_problems(probe, report)
     if report.fsync_ms is not None and report.fsync_ms > limits.DOCTOR_FSYNC_MS_MAX:
         took = f"fsync on its disk takes {report.fsync_ms:.0f} ms, which increases write latency"
         yield _SLOW_FSYNC.make_problem(probe.id, took)

@@ -99,8 +99,8 @@ groups:
           summary: Cluster {{ $labels.cluster }} has too few complete replicas of {{ $value }} of its 256 placement slots
           description: >-
             Some large files are under-replicated. Start any members that are down and wait for them to catch up. If a
-            member is permanently lost, run `raftfs cluster place --without` with its ID to replicate its data to the
-            other members.
+            member is permanently lost, replace it with `raftfs cluster replace`, or run `raftfs cluster place
+            --without` with its ID to replicate its data to the other members.
 
       - alert: RaftfsChunksLost
         expr: max by (cluster, member) (raftfs_member_lost_chunks) > 0
@@ -221,7 +221,7 @@ groups:
             manual.
 
       - alert: RaftfsDiskFull
-        expr: raftfs_disk_full == 1
+        expr: raftfs_disk_full == 1 unless on (cluster, instance) raftfs_is_witness == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -232,12 +232,41 @@ groups:
             of the manual.
 
       - alert: RaftfsDiskNearlyFull
-        expr: raftfs_disk_free_bytes / raftfs_disk_size_bytes < 0.10
+        expr: raftfs_disk_free_bytes / raftfs_disk_size_bytes < 0.10 unless on (cluster, instance) raftfs_is_witness == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} has only {{ $value | humanizePercentage }} of its disk space free
           description: Delete unneeded files or enlarge the disk before it fills up.
+
+      # These three rules use the witness's own view, and replace the two above for its disk.
+      - alert: RaftfsWitnessFillingUp
+        expr: >-
+          raftfs_witness_outage_seconds < 86400 and raftfs_witness_free_bytes > 0 and raftfs_witness_standing_in == 1
+          and raftfs_is_witness == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The witness of cluster {{ $labels.cluster }} can stand in for a data node for an estimated {{ $value | humanizeDuration }} more
+          description: >-
+            The estimate assumes the write rate of the last hour. When the witness is full, large files are rejected.
+            Start or replace the data node, or enlarge the witness's disk.
+
+      - alert: RaftfsWitnessFull
+        expr: raftfs_witness_free_bytes == 0 and raftfs_witness_standing_in == 1 and raftfs_is_witness == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Cluster {{ $labels.cluster }} rejects large files, because a data node is unavailable and the witness is full
+          description: Start or replace the data node, or enlarge the witness's disk. `raftfs doctor` names the data node.
+
+      - alert: RaftfsWitnessUnprepared
+        expr: raftfs_witness_free_bytes == 0 and raftfs_witness_standing_in == 0 and raftfs_is_witness == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: The witness of cluster {{ $labels.cluster }} has no space to stand in for a data node
+          description: Writes are not affected now, but would be in an outage of a data node. Enlarge the witness's disk.
 
       - alert: RaftfsFsyncSlow
         expr: histogram_quantile(0.99, sum by (cluster, instance, le) (rate(raftfs_fsync_seconds_bucket[5m]))) > 0.1

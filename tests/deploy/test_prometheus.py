@@ -27,6 +27,7 @@ from raftfs.limits import DOCTOR_LAG_ENTRIES_MAX
 from raftfs.models.replication import Lag
 from raftfs.net.certificates import issue, make_ca
 from raftfs.server.node import Node
+from raftfs.server.state import SetPlacement
 from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.support.host_resources import skip_unsupported
 from tests.support.ports import free_address
@@ -64,8 +65,9 @@ async def test_node_exports_every_metric_that_rules_and_dashboard_use(tmp_path: 
     named = {name for expression in expressions for name in re.findall(r"(?:raftfs|process)_\w+", expression)}
     assert len(named) > 15
     config = node_with_tls(tmp_path)
-    async with Node(config), AsyncClient(config.me.url, ca=tmp_path / "ca.crt") as client, asyncio.timeout(60):
+    async with Node(config) as node, AsyncClient(config.me.url, ca=tmp_path / "ca.crt") as client, asyncio.timeout(60):
         await report_lag(client, "c", "d", Lag(seconds=1, revisions=1, bytes=1))
+        await node.service.proposer.propose(SetPlacement(0, 2, [["n2", "n3"]] * 256, witness="n1"))
         while missing := named - await asyncio.to_thread(exported_metrics, config.me.url, tmp_path / "ca.crt"):
             print(f"not there yet: {missing}")  # some metrics appear only after a periodic check or a request
             await asyncio.sleep(0.1)
@@ -142,6 +144,10 @@ HEALTHY = {
     'raftfs_member_cloned{instance="1",member="n2"}': "0",
     'raftfs_rollback_timestamp_seconds{instance="1"}': "60",
     'raftfs_disk_full{instance="1"}': "0",
+    'raftfs_is_witness{instance="1"}': "0", 'raftfs_is_witness{instance="w"}': "1",  # small, but not in use
+    'raftfs_witness_standing_in{instance="w"}': "0", 'raftfs_witness_outage_seconds{instance="w"}': "600",
+    'raftfs_witness_free_bytes{instance="w"}': "1e9", 'raftfs_disk_full{instance="w"}': "0",
+    'raftfs_disk_free_bytes{instance="w"}': "6e9", 'raftfs_disk_size_bytes{instance="w"}': "1e11",
     'raftfs_fsync_seconds_bucket{instance="1",le="0.05"}': "0+100x150",
     'raftfs_fsync_seconds_bucket{instance="1",le="0.5"}': "0+100x150",
     'raftfs_fsync_seconds_bucket{instance="1",le="+Inf"}': "0+100x150",
@@ -192,6 +198,12 @@ UNHEALTHY = {
     "RaftfsLifecycleOverdue": {'raftfs_lifecycle_overdue_seconds{instance="1"}': "900"},
     "RaftfsDiskFull": {'raftfs_disk_full{instance="1"}': "1", 'raftfs_disk_free_bytes{instance="1"}': "5e8"},
     "RaftfsDiskNearlyFull": {'raftfs_disk_free_bytes{instance="1"}': "9e8"},
+    "RaftfsWitnessFillingUp": {'raftfs_witness_standing_in{instance="w"}': "1"},
+    "RaftfsWitnessFull": {
+        'raftfs_witness_standing_in{instance="w"}': "1",
+        'raftfs_witness_free_bytes{instance="w"}': "0",
+    },
+    "RaftfsWitnessUnprepared": {'raftfs_witness_free_bytes{instance="w"}': "0", 'raftfs_disk_full{instance="w"}': "1"},
     "RaftfsFsyncSlow": {'raftfs_fsync_seconds_bucket{instance="1",le="0.05"}': "0+98x150"},
     "RaftfsCertificateExpires": {
         'raftfs_certificate_expiry_timestamp_seconds{instance="1",listener="client"}': str(13 * 86400)

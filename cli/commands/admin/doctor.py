@@ -71,7 +71,7 @@ def _diagnosis_lines(found: Diagnosis) -> list[str]:
     responding = sum(view.status is not None for view in found.probes)
     head = f"cluster {found.cluster_id}: {responding} of {len(found.probes)} members responding; "
     if not found.findings:
-        return [head + "no problems found"]
+        return [head + "no problems found", *([found.witness.describe()] if found.witness else [])]
     return [
         head + f"{plural(len(found.findings), 'problem')} found",
         *(line for one in found.findings for line in _finding_lines(one)),

@@ -1,7 +1,7 @@
 // The capacity of the cluster and its members, and the dialogs that start and stop draining a member.
 
 import {getJson, request} from "../api/client.js";
-import {diskUsage} from "../cluster/members.js";
+import {diskUsage, witnessFigures} from "../cluster/members.js";
 import {make} from "../common/dom.js";
 import {showForm} from "../common/form_dialog.js";
 import {formatBytes, formatSeconds} from "../common/format.js";
@@ -20,6 +20,7 @@ function memberState(member, status) {
   if (member.leaving && !status.slots_short) return make("span", {class: "good"}, "Drained, can be removed");
   if (member.leaving) return make("span", {class: "warn"}, "Draining");
   if (!member.reachable) return make("span", {class: "bad"}, "Unreachable");
+  if (status.witness?.id === member.id) return "Witness";
   return member.full ? make("span", {class: "bad"}, "Disk full") : "Active";
 }
 
@@ -54,7 +55,7 @@ async function askToChange(action, {id, leaving}) {
     await request("POST", PLACEMENT_URL, {json: {[field]: [id], number: report.number}, retryMs: RETRY_MS});
     notify(`${leaving ? "Stopped" : "Started"} draining ${id}`);
     capacityPage.reload();
-  }, make("p", {}, leaving ? `${id} will store large files again.`
+  }, make("p", {}, leaving ? `${id} will ${report.witness?.id === id ? "stand in for data nodes" : "store large files"} again.`
     : `The large files on ${id} will move to the other members, so that you can remove it. It keeps voting and serving requests.`),
   ...describePlan(report));
 }
@@ -67,6 +68,8 @@ export const capacityPage = new LivePage("Capacity", async () => {
         ...placement.copies ? [["With one more member", bytesOrUnknown(placement.with_one_more_bytes)]] : [], // a full replica adds none
         ["Replication factor", describeCopies(placement.copies)]),
       note("These sizes count each file once, without its replicas. Metadata and files of up to 32 KiB are on every member.")),
+    ...status.witness ? [panel("Witness", null, figures(["Member", status.witness.id], ...witnessFigures(status.witness)),
+      note("While a data node is down, the witness stores the second replica of new large files. The time assumes the write rate of the last hour."))] : [],
     panel("Members", null, table(["Member", "State", "Disk", "Large files", "To replicate"], status.members.map(member => memberRow(member, status, placement))),
       status.quorum ? null : note("Draining requires a quorum.")),
   ];

@@ -1,6 +1,6 @@
 // The members of the cluster, with their roles, progress and health.
 
-import {formatBytes, formatCount} from "../common/format.js";
+import {formatBytes, formatCount, formatSeconds} from "../common/format.js";
 import {byId, make} from "../common/dom.js";
 
 const CLOCK_SKEW_WARNING_MS = 10000; // a member with a larger skew becomes leader only if no other member can
@@ -8,20 +8,28 @@ const LAG_WARNING_ENTRIES = 1000; // a smaller lag disappears before anyone can 
 
 const formatOrUnknown = (value, format) => value === null || value === undefined ? "unknown" : format(value);
 
-/** Return [severity, text] for the member's most serious problem. */
-function memberHealth(member) {
+/** Return [severity, text] for the member's most serious problem. `witness` is its report if it is the witness. */
+function memberHealth(member, witness) {
   if (!member.reachable) return ["bad", "unreachable"];
   if (member.refused) return ["bad", `rejected: ${member.refused}`];
   if (member.rejoining) return ["warn", `rejoining: ${member.rejoining}`];
   if (member.differs) return ["bad", "state differs from this node's"];
   if (member.lost_chunks) return ["bad", `${formatCount(member.lost_chunks)} ${member.lost_chunks === 1 ? "chunk" : "chunks"} with no intact replica`];
   if (member.damaged_contents) return ["bad", `${formatCount(member.damaged_contents)} corrupt small ${member.damaged_contents === 1 ? "file" : "files"}`];
+  if (witness?.free_bytes === 0) return witness.stands_in_for.length ? ["bad", "full: large files are rejected"] : ["warn", "no space for an outage"];
   if (member.full) return ["bad", "disk full"];
   if (Math.abs(member.clock_ahead_ms) > CLOCK_SKEW_WARNING_MS) return ["warn", `clock ${member.clock_ahead_ms > 0 ? "ahead" : "behind"}`];
   if (member.lag > LAG_WARNING_ENTRIES) return ["warn", "catching up"];
   if (member.leaving) return ["warn", "draining"];
+  if (witness?.stands_in_for.length) return ["warn", `standing in for ${witness.stands_in_for.join(", ")}`];
   return ["good", "healthy"];
 }
+
+/** Return the [name, value] pairs that say how long an outage of a data node may last. */
+export const witnessFigures = ({free_bytes: free, outage_s: seconds}) => [
+  ["Space for an outage", formatOrUnknown(free, formatBytes)],
+  ["Estimated to last", seconds === null && free ? "no recent writes" : formatOrUnknown(seconds, formatSeconds)],
+];
 
 export function diskUsage(member) {
   if (member.free_bytes === null || !member.total_bytes) return null;
@@ -35,14 +43,16 @@ export function diskUsage(member) {
 const definition = (name, value) => make("div", {}, make("dt", {}, name), make("dd", {}, value));
 
 /** Create the expandable row of a member. It starts expanded if the member has a problem. */
-function memberRow(member, open) {
-  const [severity, text] = memberHealth(member);
+function memberRow(member, witness, open) {
+  const [severity, text] = memberHealth(member, witness);
   return make("details", {"data-id": member.id, "data-look": severity, open: open || severity !== "good"},
     make("summary", {}, make("b", {}, member.id), make("span", {class: `role ${member.role}`}, member.role),
+      witness ? make("span", {class: "role"}, "witness") : null,
       make("span", {class: `health ${severity}`}, text), diskUsage(member)),
     make("dl", {}, definition("Term", formatOrUnknown(member.term, formatCount)),
       definition("Applied index", formatOrUnknown(member.applied_index, formatCount)),
-      definition("Lag", formatOrUnknown(member.lag, formatCount)), definition("To replicate", formatOrUnknown(member.missing_bytes, formatBytes))));
+      definition("Lag", formatOrUnknown(member.lag, formatCount)), definition("To replicate", formatOrUnknown(member.missing_bytes, formatBytes)),
+      witness ? witnessFigures(witness).map(pair => definition(...pair)) : null));
 }
 
 /** Describe the under-replicated data. The replicas on an unreachable member are unknown. */
@@ -60,7 +70,8 @@ function freeSpaceText({free_bytes: free, total_bytes: total}) {
 export function showMembers(status) {
   const list = byId("members"), opened = new Set(Array.from(list.querySelectorAll('details[open][data-look="good"]'), each => each.dataset.id));
   const focused = document.activeElement.closest("#members details")?.dataset.id;
-  list.replaceChildren(...status.members.map(member => make("li", {}, memberRow(member, opened.has(member.id)))));
+  const witnessOf = member => status.witness?.id === member.id ? status.witness : null;
+  list.replaceChildren(...status.members.map(member => make("li", {}, memberRow(member, witnessOf(member), opened.has(member.id)))));
   list.querySelector(`[data-id="${CSS.escape(focused ?? "")}"] summary`)?.focus();
   byId("missing").textContent = freeSpaceText(status) + underReplicatedText(status.members);
 }

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import math
 from collections.abc import Iterator
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
@@ -28,6 +29,7 @@ class NodeMetrics(Collector):
         if self.status is not None:
             yield from _node_metrics(self.status)
             yield from _member_metrics(self.status)
+            yield from _witness_metrics(self.status.witness, self._service.cluster.node_id)
             yield from _replication_lag_metrics(self._service, shows_standbys=self.shows_standbys)
             settings = GaugeMetricFamily("raftfs_setting", "Value of the cluster setting", labels=["name"])
             for name, value in self._service.reader.settings().items():
@@ -163,6 +165,22 @@ def _member_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
             if (value := getattr(member, field)) is not None:
                 family.add_metric([member.id], value.max if field == "formats" else value)
         yield family
+
+
+def _witness_metrics(witness: models.WitnessReport | None, node_id: str) -> Iterator[Metric]:
+    if witness is None or witness.free_bytes is None:
+        return
+    for name, text, value in (
+        ("is_witness", "1 if this node is the witness", witness.id == node_id),
+        ("witness_free_bytes", "Space that the witness has left for large files during an outage", witness.free_bytes),
+        ("witness_standing_in", "1 while writes of large files need the witness", bool(witness.stands_in_for)),
+        (
+            "witness_outage_seconds",
+            "Estimated time for which the witness can stand in for a data node, at the write rate of the last hour",
+            math.inf if witness.outage_s is None else witness.outage_s,
+        ),
+    ):
+        yield GaugeMetricFamily(f"raftfs_{name}", text, value=value)
 
 
 def _replication_lag_metrics(service: Service, *, shows_standbys: bool) -> Iterator[Metric]:

@@ -208,12 +208,17 @@ class MembershipManager:
             raise Conflict(f"{to} is not a voter yet, so it cannot become the leader", outcome="not_applied")
         if not self._consensus.configuration.voters - {self._cluster.node_id}:
             raise Conflict("cannot transfer leadership: there is no other voting member", outcome="not_applied")
-        if to is None and (table := self._reader.placement()).witness:
-            others = self._consensus.configuration.voters - {self._cluster.node_id}
-            to = next(iter(fit_data_nodes(table, others, await self._cluster.query_statuses())), None)
+        to = to or await self.preferred_successor()
         if not await self._consensus.transfer_leadership(timeout_s=self._proposer.timeout_s(timeout_s), to=to):
             detail = f"the leadership transfer to {to or 'another member'} timed out"
             raise Unavailable(detail, outcome="not_applied", retry_after_s=1.0)
+
+    async def preferred_successor(self) -> str | None:
+        """Return a data node that is fit to lead if the cluster has a witness. None leaves the choice to Raft."""
+        if not (table := self._reader.placement()).witness:
+            return None
+        others = self._consensus.configuration.voters - {self._cluster.node_id}
+        return next(iter(fit_data_nodes(table, others, await self._cluster.query_statuses())), None)
 
     async def run_round(self) -> None:
         """On the leader, promote a learner that has caught up with the log, the state and its chunks."""

@@ -48,9 +48,9 @@ def data_nodes(table: Placement, members: Configuration) -> frozenset[str]:
 
 
 def stands_in_for(table: Placement, members: Configuration, unavailable: Set[str]) -> list[str]:
-    """Return the ``unavailable`` data nodes if the others cannot form a write quorum without the witness."""
+    """Return the ``unavailable`` data nodes if the others form a write quorum only together with the witness."""
     nodes = data_nodes(table, members)
-    return sorted(nodes & unavailable) if len(nodes - unavailable) < table.write_quorum else []
+    return sorted(nodes & unavailable) if len(nodes - unavailable) + 1 == table.write_quorum else []
 
 
 def report_witness(

@@ -29,11 +29,27 @@ def test_place_changes_the_replication_factor_and_drains_members(raftfs: Raftfs)
     assert raftfs("cluster", "capacity").out.startswith("large files are stored on every member: ")
 
 
+def test_witness_is_shown_until_it_is_ended(raftfs: Raftfs) -> None:
+    for dry_run in (["--dry-run"], []):
+        assert "witness" not in raftfs("cluster", "status").out
+        done = raftfs("cluster", "place", "--copies", "2", "--witness", "n3", *dry_run)
+        assert "with replication factor 2 and the witness n3: " in done.out
+    for command in (("cluster", "status"), ("cluster", "capacity")):
+        assert "\nthe witness n3 " in raftfs(*command).out
+    assert "with replication factor 2 and no witness: " in raftfs("cluster", "place", "--no-witness", "--dry-run").out
+    assert raftfs("cluster", "place", "--copies", "all", "--no-witness").code == 0
+    assert json.loads(raftfs("cluster", "capacity", "--json").out)["witness"] is None
+
+
 def test_invalid_place_options_are_explained(raftfs: Raftfs) -> None:
     for words, reason in (
         (("--copies", "two"), '--copies takes a number or "all"'),
         (("--copies", "4"), "factor of 4 requires 4 members"),
         (("--copies", "1"), "a replication factor of 1 would lose data"),
+        (("--witness", "n3"), "Pass --copies 2"),
+        (("--witness", "n2", "--witness", "n3"), "the ID of one member"),
+        (("--witness", ""), "the ID of one member"),
+        (("--witness", "n3", "--no-witness"), "cannot be used together"),
         (("--without", "n9"), "not a member: n9"),
         (("--without", "n1", "--with-all"), "cannot be used together"),
     ):

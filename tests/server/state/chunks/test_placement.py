@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from raftfs.server.state import (
@@ -51,6 +52,9 @@ def test_table_is_replaced_only_if_the_command_names_its_current_number(driver: 
         (SetPlacement(0, 3, [*SLOTS[1:], ["a", "b", "b"]]), "slot 255 must be assigned to 3"),
         (SetPlacement(0, 3, SLOTS, ["d"]), "d is draining and cannot be assigned slot 7"),
         (SetPlacement(0, 3, SLOTS, ["../e"]), "not a valid member id"),
+        (SetPlacement(0, 3, SLOTS, witness="d"), "d is the witness and cannot be assigned slot 7"),
+        (SetPlacement(0, 3, SLOTS, witness="../e"), "not a valid member id"),
+        (SetPlacement(0, witness="e"), "copies"),
         (SetPlacement(0, 0, SLOTS), "copies"),
         (SetPlacement(0, 0, [], ["a"]), "copies"),
     ],
@@ -67,6 +71,14 @@ def test_chunk_reference_requires_enough_replicas_on_non_draining_members(driver
     for held_by in ([], ["a"], ["a", "a"], ["b", "e"]):
         assert _add_chunk(driver, *held_by).code is Code.PRECONDITION_FAILED
     assert _add_chunk(driver, "a", "b").code is Code.OK  # a does not own this slot, but stands in for an owner
+
+
+def test_witness_requires_format_5_and_a_table_without_one_is_stored_as_before(tmp_path: Path) -> None:
+    with Driver(tmp_path / "db", lambda path: StateMachine(path, version=4)) as driver:
+        assert driver.do(SetPlacement(0, 3, SLOTS, witness="e")).code is Code.INVALID
+        assert driver.do(SetPlacement(0, 3, SLOTS)).code is Code.OK
+        stored = driver.reader.run_query(lambda db, *_: db.execute("SELECT data FROM placement").fetchone()[0])
+        assert msgspec.msgpack.decode(stored) == [1, 3, SLOTS, []]
 
 
 def test_placement_table_requires_format_4(tmp_path: Path) -> None:
