@@ -1,0 +1,99 @@
+"""``python -m tests.kubernetes``: the Kubernetes test (docs/design/fault-injection.md). Requires root.
+
+Exit codes: 0 passed; 1 failed; 2 cannot run on this machine.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import secrets
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from raftfs.fault_injection.nemesis.machine import CannotRun
+from tests.deploy.harness import fleet, wheels
+from tests.deploy.scenario.runner import log_progress
+from tests.kubernetes import phases
+from tests.kubernetes.harness import images, node, programs, sandbox, volumes
+from tests.kubernetes.harness.cluster import Kubernetes
+from tests.kubernetes.scenario import TEST, KubernetesScenario
+from tests.support.next_release import NEXT_EDITS, build_release
+
+_FAILED: Final = 1
+_CANNOT_RUN: Final = 2
+_INTERRUPTED: Final = 130
+
+
+def main(arguments: Sequence[str]) -> int:
+    args = _parser().parse_args(arguments)
+    if args.inside:
+        return asyncio.run(_run_phases(args.inside, args.seed, args.only))
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    folder = Path(tempfile.mkdtemp(prefix="raftfs-kubernetes-"))
+    exit_code = _FAILED
+    try:
+        exit_code = _run_in_new_kubernetes(folder, arguments)
+    except CannotRun as error:
+        log_progress(f"DID NOT RUN: {error}", TEST)
+        exit_code = _CANNOT_RUN
+    except KeyboardInterrupt:
+        log_progress("interrupted; there is no verdict", TEST)
+        exit_code = _INTERRUPTED
+    finally:
+        has_evidence = exit_code not in (0, _INTERRUPTED) and (folder / "node").exists()
+        for path in (folder / "images", folder / "node/lib") if has_evidence else (folder,):
+            shutil.rmtree(path, ignore_errors=True)
+    return exit_code
+
+
+def _run_in_new_kubernetes(folder: Path, arguments: Sequence[str]) -> int:
+    fleet.check_host()
+    wheels.check_python()
+    for program in ("helm", "kubelet", "containerd", "openssl"):
+        programs.find(program)
+    fleet.remove_leftovers()
+    log_progress("building the images", TEST)
+    archive = images.ImageArchive(folder / "images/layout")
+    images.add_pause(archive, node.PAUSE_IMAGE)
+    image = images.add_raftfs(archive, images.TAG)
+    build_release(folder / "images/next", *NEXT_EDITS)
+    images.add_release(archive, images.NEXT_TAG, folder / "images/next", image)
+    log_progress("starting Kubernetes", TEST)
+    with sandbox.start(folder / "node") as running:
+        running.import_images(archive.folder)
+        command = running.command(sys.executable, "-m", "tests.kubernetes", *arguments, "--inside", str(folder))
+        return _FAILED if subprocess.run(command, check=False, start_new_session=True).returncode else 0
+
+
+async def _run_phases(folder: Path, seed: int, only: Sequence[str]) -> int:
+    log_progress(f"seed {seed}", TEST)
+    kubernetes = Kubernetes(folder, "default")
+    await volumes.create(kubernetes, folder / "volumes")
+    report = await KubernetesScenario(kubernetes, seed).run(phases.select(only))
+    print(report.text())
+    return 0 if report.passed else _FAILED
+
+
+def _parser() -> argparse.ArgumentParser:
+    names = [phase.name for phase in phases.PHASES]
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.kubernetes", description="Test the Helm chart and the CSI driver on a real Kubernetes."
+    )
+    parser.add_argument("--seed", type=int, default=secrets.randbelow(2**31), help="for the clients; default: random")
+    parser.add_argument(
+        "--only", nargs="+", default=[], choices=names, metavar="PHASE",
+        help=f"run only these phases and their prerequisites: {' '.join(names)}",
+    )  # fmt: skip
+    parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)  # this program again, in Kubernetes' namespaces
+    return parser
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

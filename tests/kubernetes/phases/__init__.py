@@ -1,0 +1,29 @@
+"""The phases of the Kubernetes test, in order. Each starts and ends with a healthy cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from tests.deploy.scenario.runner import PhaseSpec
+from tests.kubernetes.phases import failures, installation, scaling, upgrade
+
+PHASES: Final = (
+    PhaseSpec("install", "installation, up to an S3 upload", installation.install),
+    PhaseSpec("services", "frontend, S3 and WebDAV", installation.check_services),
+    PhaseSpec("hardening", "no root, read-only root file system", installation.check_hardening, ("services",)),
+    PhaseSpec("leader", "killed leader", failures.kill_leader),
+    PhaseSpec("emptied", "emptied volume", failures.empty_volume),
+    PhaseSpec("rollback", "rolled-back volume", failures.roll_back_volume),
+    PhaseSpec("all-emptied", "two and three emptied volumes", failures.empty_all_volumes),
+    PhaseSpec("grow", "from three members to five", scaling.grow),
+    PhaseSpec("shrink", "back to three, rejected at first", scaling.shrink, ("grow",)),
+    PhaseSpec("reinstall", "reinstallation on the same volumes", installation.reinstall),
+    PhaseSpec("upgrade", "rolling upgrade", upgrade.upgrade),
+)
+
+
+def select(names: Sequence[str]) -> list[PhaseSpec]:
+    """Return the installation, the named phases and their prerequisites, or all phases if no names are given."""
+    needed = {"install", *(need for phase in PHASES if phase.name in names for need in phase.needs)}
+    return [phase for phase in PHASES if not names or phase.name in (*names, *needed)]
