@@ -17,6 +17,9 @@ PARTS ?=
 # Arguments of `make test-deploy`, for example `make test-deploy DEPLOY="--only grow"`.
 DEPLOY ?=
 
+# Arguments of `make test-kubernetes`, for example `make test-kubernetes KUBERNETES="--only upgrade"`.
+KUBERNETES ?=
+
 # Options of pytest in the stages of tests, for example `make test PYTEST="-k uploads"`. Tests often wait, so three
 # workers suit two cores.
 PYTEST ?=
@@ -36,10 +39,10 @@ TOGETHER := $(MAKE) --no-print-directory --jobs --keep-going --output-sync=targe
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev test test-cluster test-clients test-deep test-deploy lint docs package bench clean
+.PHONY: help run dev test test-cluster test-clients test-deep test-deploy test-kubernetes lint docs package bench clean
 
 help:  ## list the targets
-	@grep -E '^[a-z-]+:.*## ' Makefile | sed -E 's/^([a-z-]+):[^#]*## /  make \1\t/' | expand -t 22
+	@grep -E '^[a-z-]+:.*## ' Makefile | sed -E 's/^([a-z-]+):[^#]*## /  make \1\t/' | expand -t 25
 
 run: dev  ## install into .venv and run three nodes and a frontend until Ctrl-C
 	@echo 'raftfs: in another terminal, type first:  export PATH="$(CURDIR)/.venv/bin:$$PATH"'
@@ -69,6 +72,11 @@ test-deep:  ## long searches, planted faults, power cuts, machines that boot, ot
 test-deploy:  ## the playbooks on machines that boot (root; docs/design/fault-injection.md)
 	@$(ENVIRONMENT) test deploy
 	@$(BIN)/python -m tests.deploy $(DEPLOY)
+
+test-kubernetes:  ## the Helm chart and the CSI driver on a real Kubernetes (root; docs/design/fault-injection.md)
+	@$(ENVIRONMENT) test
+	@scripts/clients.sh --kubernetes
+	@$(BIN)/python -m tests.kubernetes $(KUBERNETES)
 
 lint:  ## formatting, lint, types, import rules and playbooks
 	@$(ENVIRONMENT) test playbooks

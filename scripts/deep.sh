@@ -45,6 +45,8 @@ syncs() { "$bin/python" -m tests.client.synchronization.two_way.model --minutes 
 
 machines() { "$bin/python" -m tests.deploy; }
 
+kubernetes() { scripts/clients.sh --kubernetes && "$bin/python" -m tests.kubernetes; }
+
 packages() { "$bin/python" -m pytest -m deep tests/deploy; } # the Debian package, and the container image
 
 data() { "$bin/tox" run -e data; }
@@ -67,7 +69,7 @@ pythons() { # Python 3.14 comes from a newer release of Debian, if this machine 
 scripts/packages.sh && scripts/clients.sh --sign-in || exit 2
 export RAFTFS_TEST_ALL=1 # tests that this machine cannot run fail instead of being skipped
 failed=()
-for part in "${@:-searches general nemesis planted sites providers power mounts syncs machines packages data versions pythons}"; do
+for part in "${@:-searches general nemesis planted sites providers power mounts syncs machines kubernetes packages data versions pythons}"; do
     for name in $part; do
         echo "=== $name"
         "$name" || failed+=("$name")

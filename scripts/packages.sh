@@ -25,6 +25,7 @@ need mount mount
 need mount.davfs davfs2
 need nft nftables
 need nginx nginx
+need openssl openssl
 need promtool prometheus
 need rclone rclone
 need restic restic

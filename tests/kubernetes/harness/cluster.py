@@ -6,6 +6,7 @@ import asyncio
 import json
 import os
 import shlex
+from contextlib import suppress
 from pathlib import Path
 from signal import Signals
 from typing import Any, Final
@@ -103,12 +104,12 @@ class Kubernetes:
 
     async def kill(self, pod: str, signal: str = "SIGKILL") -> None:
         """Send a signal to the main process of each of a pod's containers. The kubelet restarts those that exit."""
-        for pid in await self._main_pids(pod):
+        for pid in self._main_pids(pod):
             os.kill(pid, Signals[signal])
 
     async def freeze(self, pod: str) -> None:
         """Stop the main processes of a pod until SIGCONT. On return, none of their threads is in a system call."""
-        for pid in await self._main_pids(pod):
+        for pid in self._main_pids(pod):
             os.kill(pid, Signals.SIGSTOP)
             async with asyncio.timeout(READY_S_MAX):
                 while not _is_stopped(pid):  # noqa: ASYNC110
@@ -118,11 +119,17 @@ class Kubernetes:
         """Delete pods with the shortest grace period, and wait until they are gone."""
         await self.kubectl("delete", "pods", "--now", *pods)
 
-    async def _main_pids(self, pod: str) -> list[int]:
-        found = await self.get("pod", pod)
-        expect(found, f"there is no pod {pod}")
-        containers = [one["containerID"].removeprefix("containerd://") for one in found["status"]["containerStatuses"]]
-        return [int((_CONTAINERS / container / "init.pid").read_text()) for container in containers]
+    def _main_pids(self, pod: str) -> list[int]:
+        """Ask the container runtime, because the pod's status in the API lags behind restarts."""
+        wanted = {"container-type": "container", "sandbox-namespace": self.namespace, "sandbox-name": pod}
+        pids = []
+        for bundle in _CONTAINERS.iterdir():
+            with suppress(OSError, ValueError):  # the container is just being created or deleted
+                annotations = json.loads((bundle / "config.json").read_text())["annotations"]
+                if all(annotations[f"io.kubernetes.cri.{key}"] == value for key, value in wanted.items()):
+                    pids.append(int((bundle / "init.pid").read_text()))
+        expect(pids, f"no container of {pod} is running")
+        return pids
 
     async def describe_problems(self) -> str:
         """Return all pods, the latest warnings, and the end of the log of each pod that is not ready."""

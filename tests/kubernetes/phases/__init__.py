@@ -19,6 +19,7 @@ PHASES: Final = (
     PhaseSpec("grow", "from three members to five", scaling.grow),
     PhaseSpec("shrink", "back to three, rejected at first", scaling.shrink, ("grow",)),
     PhaseSpec("reinstall", "reinstallation on the same volumes", installation.reinstall),
+    PhaseSpec("degraded", "upgrade while a member is down, rejected", upgrade.reject_upgrade),
     PhaseSpec("upgrade", "rolling upgrade", upgrade.upgrade),
 )
 

@@ -6,6 +6,7 @@ import asyncio
 import json
 import shutil
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Final
 
 from tests.kubernetes.harness.cluster import expect, is_ready
@@ -66,6 +67,10 @@ async def roll_back_volume(scenario: KubernetesScenario) -> None:
     await kubernetes.run("cp", "--archive", str(directory), str(snapshot))
     await kubernetes.kill(restored, "SIGCONT")
     await scenario.expect_recovery()
+    # Detection needs a member that remembers progress after the snapshot; see docs/design/membership.md.
+    positions = await release.data_directory(third) / "positions.json"
+    for _ in range(3):
+        await _wait_for_change(scenario, positions)
 
     await kubernetes.freeze(third)
     await scenario.write_large_file()
@@ -94,13 +99,22 @@ async def empty_all_volumes(scenario: KubernetesScenario) -> None:
         await kubernetes.delete_pods(*emptied)
         for member in emptied:
             await scenario.wait_for_log(member, _WAITS_TO_JOIN)
-        await _expect_no_cluster(scenario, release.members)
+        await _expect_no_cluster(scenario, emptied)
     for member, directory in directories.items():
         await kubernetes.freeze(member)
         shutil.rmtree(directory)
         (scenario.folder / f"data-of-{member}").rename(directory)
     await kubernetes.delete_pods(*release.members)
     await scenario.expect_recovery()
+
+
+async def _wait_for_change(scenario: KubernetesScenario, file: Path) -> None:
+    before = await asyncio.to_thread(file.read_bytes)
+
+    async def has_changed() -> bool:
+        return await asyncio.to_thread(file.read_bytes) != before
+
+    await scenario.wait_until(f"{file} changes", has_changed)
 
 
 async def _expect_no_cluster(scenario: KubernetesScenario, members: Sequence[str]) -> None:

@@ -1,4 +1,4 @@
-"""A phase of the Kubernetes test: a rolling upgrade to the next release."""
+"""Phases of the Kubernetes test: rolling upgrades to the next release."""
 
 from __future__ import annotations
 
@@ -24,6 +24,18 @@ table bridge slow_link {{
 _POD_EVENT: Final = (
     '{.metadata.name},{.metadata.uid},{.metadata.deletionTimestamp},{.status.conditions[?(@.type=="Ready")].status}'
 )
+
+
+async def reject_upgrade(scenario: KubernetesScenario) -> None:
+    """While one member is down, an upgrade that would restart another is rejected."""
+    kubernetes, release, before = scenario.kubernetes, scenario.release, await scenario.release.pod_uids()
+    await kubernetes.freeze(release.members[1])
+    await scenario.wait_for_writes(5)
+    await release.try_upgrade("--set", f"image.tag={images.NEXT_TAG}")
+    await scenario.wait_for_log(f"job/{release.name}-upgrade-check", "could cost the quorum")
+    await kubernetes.kill(release.members[1], "SIGCONT")
+    await scenario.expect_recovery()
+    expect(await release.pod_uids() == before, "the rejected upgrade has restarted members")
 
 
 async def upgrade(scenario: KubernetesScenario) -> None:
