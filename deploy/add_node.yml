@@ -23,7 +23,8 @@
   tasks:
     - name: Group the new nodes
       ansible.builtin.group_by:
-        key: "raftfs_now_{{ 'joining' if raftfs_role_now in ['', 'learner'] else 'member' }}"
+        key: "raftfs_now_{{ 'member' if raftfs_role_now not in ['', 'learner']
+          else 'joining_last' if raftfs_witness | default(false) | bool else 'joining' }}"
       changed_when: false
 
 - name: Configure all hosts and allow access between the nodes
@@ -36,6 +37,8 @@
 
 - name: Update the frontends and restart services whose configuration changed
   ansible.builtin.import_playbook: plays/roll.yml
+  vars:
+    raftfs_sets_witness: true
 
 - name: Remount filesystems whose configuration changed
   ansible.builtin.import_playbook: plays/mounts.yml

@@ -34,6 +34,8 @@
 
 - name: Update the frontends and restart services whose configuration changed
   ansible.builtin.import_playbook: plays/roll.yml
+  vars:
+    raftfs_sets_witness: true
 
 - name: Remount filesystems whose configuration changed
   ansible.builtin.import_playbook: plays/mounts.yml

@@ -40,6 +40,8 @@
 
 - name: Apply configuration changes with a rolling restart
   ansible.builtin.import_playbook: plays/roll.yml
+  vars:
+    raftfs_sets_witness: true
 
 - name: Grant permissions to the services that use the cluster
   hosts: raftfs_nodes

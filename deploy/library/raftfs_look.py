@@ -6,6 +6,7 @@ from __future__ import annotations
 import json
 import os
 import platform
+import shutil
 import socket
 import time
 
@@ -138,6 +139,10 @@ data:
   type: list
   elements: str
   returned: always
+disk_bytes:
+  description: Size of the file system that holds the data directory, or that will hold it.
+  type: int
+  returned: always
 """
 
 _REFUSED = "refused"
@@ -185,8 +190,15 @@ def main() -> None:
         configured=configured,
         identity=json.loads(_text(os.path.join(configured.get("data_dir", given["data_dir"]), "node.json")) or "{}"),
         data=sorted(os.listdir(given["data_dir"])) if os.path.isdir(given["data_dir"]) else [],
+        disk_bytes=_disk_bytes(given["data_dir"]),
         **_system(),
     )
+
+
+def _disk_bytes(path: str) -> int:
+    while not os.path.exists(path):
+        path = os.path.dirname(os.path.abspath(path))
+    return shutil.disk_usage(path).total
 
 
 def _release(releases: str, version: str, wheel: str) -> tuple[str, bool]:

@@ -2,6 +2,7 @@
 # Restarts the servers that run with outdated settings, certificates or another release: one member at a time, the leader
 # last, then the frontends, the endpoints for other protocols and the replicators. raftfs_round: a different number for each
 # use of this play in one run, as Ansible never removes hosts from the groups that it makes here.
+# raftfs_sets_witness: true to apply the hosts' choice of a witness, too.
 - name: Find the nodes to restart
   hosts: raftfs_nodes:!raftfs_now_leaving
   gather_facts: false
@@ -51,6 +52,24 @@
       ansible.builtin.import_role:
         name: raftfs
         tasks_from: restart
+
+# All nodes run now, and in a new cluster no frontend or gateway has accepted data yet.
+- name: Set the witness
+  hosts: raftfs_nodes:!raftfs_now_leaving
+  gather_facts: false
+  become: true
+  any_errors_fatal: true
+  tasks:
+    - name: Load the role variables
+      ansible.builtin.import_role:
+        name: raftfs
+        tasks_from: variables
+
+    - name: Apply the choice of a witness
+      ansible.builtin.include_role:
+        name: raftfs
+        tasks_from: witness
+      when: raftfs_sets_witness | default(false) | bool and raftfs_witness_chosen | length > 0 and raftfs_is_up | bool
 
 - name: Restart the frontends, one at a time
   hosts: raftfs_frontends:!raftfs_now_leaving

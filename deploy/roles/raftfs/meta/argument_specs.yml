@@ -35,6 +35,12 @@ argument_specs:
         type: bool
         default: false
         description: Allow an even number of members, although it tolerates no more failures than one member fewer.
+      raftfs_witness:
+        type: bool
+        description: >-
+          Set it to true for the one node that is the witness, which votes but stores large files only while a data node
+          is down (docs/operations/witness.md). Set it to false to turn the witness into a data node. If no host sets
+          it, the playbooks do not change the witness.
       raftfs_wheel:
         type: path
         required: true

@@ -81,3 +81,9 @@
       To replace a lost member, the node must be stopped and its data directory must be empty.
     quiet: true
   when: raftfs_expects == 'replace' and inventory_hostname == raftfs_replace
+
+- name: Check the choice of the witness
+  ansible.builtin.include_tasks: witness_ready.yml
+  when: # in an existing cluster without a quorum, the current witness is unknown
+    - raftfs_expects in ['site', 'add', 'replace'] and raftfs_witness_chosen | length > 0
+    - raftfs_status.quorum | default(false) | bool or not raftfs_is_formed

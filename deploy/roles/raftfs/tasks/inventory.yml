@@ -10,7 +10,8 @@
     fail_msg: "{{ raftfs_problems | join('\n') }}"
     quiet: true
   vars:
-    raftfs_problems: "{{ raftfs_members | raftfs_inventory_problems(raftfs_even_members | bool) }}"
+    raftfs_problems: "{{ raftfs_members | raftfs_witness_inventory_problems(hostvars, groups)
+      + raftfs_members | raftfs_inventory_problems(raftfs_even_members | bool) }}"
   run_once: true
 
 - name: Validate the cluster ID

@@ -19,6 +19,14 @@
         raftfs_membership: "{{ (raftfs_settled.stdout | from_json).members | selectattr('id', 'equalto', raftfs_me.id)
           | map(attribute='role') | first | default('') }}"
 
+    # Before the node starts, or it would fetch more chunks than its disk holds.
+    - name: Make the new member the witness
+      ansible.builtin.include_tasks:
+        file: witness.yml
+        apply:
+          delegate_to: "{{ groups['raftfs_now_member'] | first }}"
+      when: raftfs_witness | default(false) | bool
+
 - name: Activate the release if the host had a different one
   ansible.builtin.import_tasks: switch.yml
 

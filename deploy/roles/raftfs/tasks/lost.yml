@@ -105,6 +105,13 @@
       loop: "{{ groups['raftfs_now_survivor'] }}"
       when: raftfs_is_left_alone | bool
 
+- name: Warn that a witness lacks the large files
+  ansible.builtin.debug:
+    msg: >-
+      {{ raftfs_me.id }} is the witness. It has all names and small files, but almost no large files. If only the witness
+      survived, rescue the disk of a data node or restore a backup instead of recovering from it.
+  when: raftfs_witness | default(false) | bool
+
 - name: Show the recovery command
   ansible.builtin.debug:
     msg:

@@ -18,6 +18,9 @@ raftfs_members: >-
 raftfs_me: "{{ raftfs_members | selectattr('host', 'equalto', inventory_hostname) | first | default({}) }}"
 raftfs_urls: "{{ raftfs_members | map(attribute='url') }}"
 
+# raftfs_witness by member ID, for the members that set it. It is not part of raftfs_me, because it needs no restart.
+raftfs_witness_chosen: "{{ raftfs_members | raftfs_witness_choices(hostvars) }}"
+
 # The certificate that the command `raftfs` uses on a machine, and with it the rights of the command: a member may do
 # everything, a host of backups may read, and a mount may do what its programs may.
 raftfs_tls_mine: "{{ 'node' if inventory_hostname in groups['raftfs_nodes'] | default([])
@@ -126,7 +129,7 @@ raftfs_pair: "{{ raftfs_sites_asked.results | raftfs_pair(raftfs_cluster_id) }}"
 raftfs_as_target: "{{ {'urls': raftfs_urls, 'files': {} if raftfs_insecure | bool else {'ca': 'ca.crt', 'cert': 'node.crt', 'key': 'node.key'}}
   | raftfs_site_words('to', raftfs_tls_on_machine) }}"
 
-# For apply.yml. Check mode does not start a cluster. A new cluster with replicators is about to become a standby.
+# For apply.yml and witness.yml. Check mode does not start a cluster. A new cluster with replicators is about to become a standby.
 raftfs_is_up: "{{ not ansible_check_mode or raftfs_status.quorum | default(false) }}"
 raftfs_is_standby: "{{ not (raftfs_standby_asked.stdout | from_json).is_promoted if raftfs_standby_asked.rc | default(3) == 0
   else groups['raftfs_replicators'] | default([]) | length > 0 }}"
