@@ -64,13 +64,14 @@ def _run_scenario(args: argparse.Namespace, folder: Path) -> DeployReport:
         building = pool.submit(wheels.build, folder / "wheels")
         ensure_rootfs()  # if the base system is not cached yet, this mostly waits for a mirror
     built = building.result()
-    fleet = Fleet(ALL)
+    fleet, steps = Fleet(ALL), select_steps(args.only)
     try:
         with fleet.network.enter_hub_namespace():
-            fleet.boot([*NODES, *FRONTENDS])
+            if not all(step.is_standalone for step in steps):
+                fleet.boot([*NODES, *FRONTENDS])
             trial = Scenario(fleet, built, folder, seed)
             try:
-                report = asyncio.run(trial.run(select_steps(args.only)))
+                report = asyncio.run(trial.run(steps))
             finally:
                 trial.save_journals()
     finally:

@@ -114,14 +114,11 @@ class ManagedCluster:
         self.trust.refresh()
         return recap
 
-    async def play_example(
-        self, path: Path, playbook: str = "site.yml", *, must_fail: bool = False, **variables: object
-    ) -> PlaybookResult:
+    async def play_example(self, path: Path, playbook: str = "site.yml", **variables: object) -> None:
         """Run a playbook with an example inventory. Extra variables adapt it to the machines."""
         extra = {name: self.variables[name] for name in ("raftfs_wheelhouse", "raftfs_check_time_sync")} | variables
-        recap = await self._controller.play_inventory(path, playbook, extra=extra, must_fail=must_fail)
+        await self._controller.play_inventory(path, playbook, extra=extra)
         self.trust.refresh()
-        return recap
 
     async def run(self, name: str, command: str, *, check: bool = True) -> str:
         """Run a shell command as root on a host's machine, and return its output. Raise ``CheckFailed`` if it fails."""

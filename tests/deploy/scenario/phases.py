@@ -22,6 +22,7 @@ from tests.deploy.scenario import (
     sign_in_phase,
     standby_phase,
     upgrade_phases,
+    witness_phase,
 )
 from tests.deploy.scenario.runner import CheckFailed, PhaseSpec, Scenario, log_progress
 
@@ -297,6 +298,13 @@ STEPS: Final = (
     PhaseSpec("power", "power off of the leader's machine", membership_phases.power_off),
     PhaseSpec("replace", "replacement of a machine", membership_phases.replace_machine),
     PhaseSpec("move", "a member at another address, and back", membership_phases.move_member),
+    PhaseSpec(
+        "witness",
+        "another cluster, of two data nodes and a witness",
+        witness_phase.outage_and_replacement,
+        is_concurrent=True,
+        is_standalone=True,
+    ),
     PhaseSpec("grow", "from three members to five, and back", membership_phases.grow_and_shrink),
     PhaseSpec(
         "life", "another cluster, large files on three machines", placement_phase.cluster_lifecycle, is_concurrent=True
@@ -317,5 +325,7 @@ def select_steps(names: Sequence[str]) -> list[PhaseSpec]:
     if not names:
         return list(STEPS)
     known = {step.name: step for step in STEPS}
-    selected = {word for name in names for word in (name, *REQUIRED_STEPS, *known[name].needs)}
+    selected = {word for name in names for word in (name, *known[name].needs)}
+    if not all(known[name].is_standalone for name in names):
+        selected.update(REQUIRED_STEPS)
     return [step for step in STEPS if step.name in selected]
