@@ -21,6 +21,7 @@ need jar default-jdk-headless
 need litmus litmus
 need make make
 need mkfs.btrfs btrfs-progs
+need mkfs.ext4 e2fsprogs
 need mount mount
 need mount.davfs davfs2
 need nft nftables
