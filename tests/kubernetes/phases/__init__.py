@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from tests.deploy.scenario.runner import PhaseSpec
-from tests.kubernetes.phases import failures, installation, scaling, upgrade
+from tests.kubernetes.phases import failures, installation, interrupted_provisioning, provisioning, scaling, upgrade
 
 PHASES: Final = (
     PhaseSpec("install", "installation, up to an S3 upload", installation.install),
@@ -21,6 +21,8 @@ PHASES: Final = (
     PhaseSpec("reinstall", "reinstallation on the same volumes", installation.reinstall),
     PhaseSpec("degraded", "upgrade while a member is down, rejected", upgrade.reject_upgrade),
     PhaseSpec("upgrade", "rolling upgrade", upgrade.upgrade),
+    PhaseSpec("provision", "volumes: quota, expansion, deletion, restore", provisioning.provisioning),
+    PhaseSpec("interrupted", "provisioner stopped at each write", interrupted_provisioning.interrupted_provisioning),
 )
 
 
