@@ -172,6 +172,16 @@ def test_member_is_drained_and_put_back(browser: Browser, cluster: LocalCluster,
     browser.find('tr:has([aria-label="Drain n4"])', "Active")
 
 
+def test_witness_is_shown_with_its_space(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    name = min({*cluster.nodes} - {cluster.leader()})
+    client.cluster_place(copies=3, witness=name)
+    log_in(browser, cluster, "capacity")
+    browser.find('[aria-label="Witness"] .figures', "Space for an outage")
+    browser.click("#admin-views a", "Cluster")
+    browser.find(f'#members [data-id="{name}"] .role', "witness")
+    client.cluster_place(copies=0, witness="")
+
+
 def test_leadership_is_transferred(browser: Browser, cluster: LocalCluster) -> None:
     before = cluster.leader()
     log_in(browser, cluster, "cluster")

@@ -455,7 +455,7 @@ def _placement_lines(found: PlacementReport) -> list[str]:
                 "warning: the stored data exceeds this capacity, so disks will fill up; add a member or delete files"
             )
     if found.with_one_more_bytes is not None:
-        assumed = "" if found.copies else f" (with replication factor {limits.COPIES_DEFAULT})"
+        assumed = "" if (plan or found).copies else f" (with replication factor {limits.COPIES_DEFAULT})"
         lines.append(f"with one more member: capacity {output.human_bytes(found.with_one_more_bytes)}{assumed}")
     if found.witness and plan is None:
         lines.append(found.witness.describe())

@@ -205,7 +205,7 @@ class ClusterAdminMixin(BaseClientMixin):
         query |= {"with_members": ",".join(with_members)} if with_members else {}
         query |= {} if witness is None else {"witness": witness}
         request = Request("GET", "/v1/cluster/placement", query=query, timeout_s=timeout)
-        return await self._send_placement_request(request, witness)
+        return await self._send_placement_request(request)
 
     async def cluster_place(
         self, *, copies: int | None = None, without: Collection[str] | None = None, with_members: Collection[str] = (),
@@ -226,13 +226,14 @@ class ClusterAdminMixin(BaseClientMixin):
             PlacementRequest, copies=copies, without=members, with_members=[*with_members] or None, witness=witness,
             number=number,
         )  # fmt: skip
-        return await self._send_placement_request(json_request("POST", "/v1/cluster/placement", body, timeout), witness)
+        return await self._send_placement_request(json_request("POST", "/v1/cluster/placement", body, timeout))
 
-    async def _send_placement_request(self, request: Request, witness: str | None) -> PlacementReport:
+    async def _send_placement_request(self, request: Request) -> PlacementReport:
         try:
             return await self._fetch_json(request, PlacementReport)
-        except InvalidRequest:  # an older node does not understand the request
-            if witness is not None and (await self.cluster_status(timeout=request.timeout_s)).format in range(1, 5):
+        except InvalidRequest as error:  # an older node does not know the parameter
+            timeout = request.timeout_s
+            if "witness" in error.detail and (await self.cluster_status(timeout=timeout)).format in range(1, 5):
                 detail = "a witness requires data format 5: upgrade all members"
                 raise UpgradeUnfinished(detail, outcome="not_applied") from None
             raise

@@ -22,6 +22,8 @@ from tests.support.clusters import WAIT_S_MAX, run_cluster, wait_until
 from tests.support.host_resources import MIB
 from tests.system.faults.test_full_disk import run_cli, small_disk
 
+pytestmark = pytest.mark.deep
+
 DISK_BYTES = {"n1": 400 * MIB, "n2": 300 * MIB, "n3": 64 * MIB}
 
 
@@ -92,7 +94,6 @@ def test_outage_fills_the_witness_and_its_end_frees_it(cluster: LocalCluster, cl
     check_files(client, files)
 
 
-@pytest.mark.deep
 def test_dead_data_node_is_replaced_and_the_other_one_can_then_fail(cluster: LocalCluster, client: Client) -> None:
     files: dict[str, bytes] = {}
     write(client, files, "/before", 70 * MIB)

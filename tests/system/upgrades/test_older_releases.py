@@ -134,6 +134,9 @@ def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int,
                 if name in cluster.nodes:  # a secret that looks generated would pass the checks of an older format
                     with pytest.raises(UpgradeUnfinished):
                         fs.token_create("chosen", s3=True, token="a1" * 20)
+                    for place in (fs.cluster_placement, fs.cluster_place) if format == 4 else ():
+                        with pytest.raises(UpgradeUnfinished):
+                            place(copies=2, witness="n3")
                 else:  # the nodes may use features that the old frontend cannot report
                     wait_until("the switch", lambda: fs.cluster_status().format == FORMAT_VERSION)
                     check_old_frontend(fs, format, tmp_path)
