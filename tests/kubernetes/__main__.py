@@ -47,9 +47,11 @@ def main(arguments: Sequence[str]) -> int:
         log_progress("interrupted; there is no verdict", TEST)
         exit_code = _INTERRUPTED
     finally:
-        has_evidence = exit_code not in (0, _INTERRUPTED) and (folder / "node").exists()
-        for path in (folder / "images", folder / "node/lib") if has_evidence else (folder,):
+        keeps_logs = exit_code not in (0, _INTERRUPTED) and (folder / "node").exists()
+        for path in (folder / "images", folder / "node/lib") if keeps_logs else (folder,):
             shutil.rmtree(path, ignore_errors=True)
+        if keeps_logs:
+            log_progress(f"the logs are in {folder}", TEST)
     return exit_code
 
 
