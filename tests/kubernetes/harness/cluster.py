@@ -6,6 +6,7 @@ import asyncio
 import json
 import os
 import shlex
+import time
 from contextlib import suppress
 from pathlib import Path
 from signal import Signals
@@ -98,9 +99,12 @@ class Kubernetes:
         """Run a command in a pod's default container."""
         return await self.kubectl("exec", pod, "--", *words, must_fail=must_fail)
 
-    async def wait_ready(self, pod: str) -> None:
-        for condition in ("create", "condition=Ready"):
-            await self.kubectl("wait", f"--for={condition}", f"pod/{pod}", f"--timeout={READY_S_MAX}s")
+    async def wait_ready(self, *pods: str) -> None:
+        """Wait until pods with these names exist, and are all ready."""
+        end = time.monotonic() + READY_S_MAX
+        while missing := {*pods} - {pod["metadata"]["name"] for pod in await self.list("pods") if is_ready(pod)}:
+            expect(time.monotonic() < end, f"not ready in {READY_S_MAX} s: {', '.join(sorted(missing))}")
+            await asyncio.sleep(1)
 
     async def kill(self, pod: str, signal: str = "SIGKILL") -> None:
         """Send a signal to the main process of each of a pod's containers. The kubelet restarts those that exit."""

@@ -84,8 +84,7 @@ class Release:
 
     async def wait_healthy(self) -> None:
         """Wait until exactly ``members`` vote, have all data that existed at the call, and have ready pods."""
-        for member in self.members:
-            await self._kubernetes.wait_ready(member)
+        await self._kubernetes.wait_ready(*self.members)
         async with self.connect() as client:
             found = sorted(member.id for member in (await client.cluster_wait(timeout=SETTLE_S_MAX)).members)
         expect(found == self.members, f"the members are {found}, not {self.members}")
