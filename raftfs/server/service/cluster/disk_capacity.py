@@ -241,6 +241,7 @@ class FullDiskPolicy:
         """Measure the local disk. On the leader, poll the peers and transfer the leadership if this disk is full."""
         await self._workers.run(self._space.measure)
         if not self._consensus.is_leader:
+            self._is_witness_full = False  # it may have freed its space by the time this node leads again
             return
         statuses = await self._poll_peer_disks()
         self._missed_polls = Counter(
