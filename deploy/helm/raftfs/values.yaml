@@ -157,6 +157,9 @@ csi:
     unsavedDir: /var/lib/raftfs-csi
     resources:
       requests: {cpu: 10m, memory: 96Mi}
+    # REPOSITORY:TAG. By default, the mounter keeps the image that it was installed with; see "Upgrade the mounter" in
+    # docs/how-to/kubernetes-volumes.md.
+    mounterImage: ""
     # Set no memory limit: exceeding it would kill all mounts of the node.
     mounterResources:
       requests: {cpu: 100m, memory: 256Mi}

@@ -31,15 +31,14 @@ _PR_SET_PDEATHSIG: Final = 1
 
 
 class Mounter:
-    """Use it in ``async with``, and call ``run``. ``command`` starts ``raftfs mount``. ``connection`` has the endpoints
-    and certificates; its token is never used."""
+    """Use it in ``async with``, and call ``run``. ``command`` starts ``raftfs mount``. Of ``connection``, only the
+    certificates are used."""
 
     loading = False
 
     def __init__(self, state_directory: Path, command: Sequence[str], connection: Options) -> None:
         self._state_directory, self._command = state_directory.resolve(), command
         self._environment = os.environ | {
-            environment.ENDPOINTS_VARIABLE: ",".join(connection.endpoints),
             environment.CA_VARIABLE: connection.ca or "",
             environment.CERT_VARIABLE: connection.cert or "",
             environment.KEY_VARIABLE: connection.key or "",
@@ -108,9 +107,10 @@ class Mounter:
                 return None
             options = ",".join(["nosuid", "nodev", "exit_on_rollback", *spec.options])
             token = f"@{volume.token_file}" if volume.token() else ""
+            source = f"{','.join(spec.endpoints)}:{spec.path}"
             log.info("mounting %s", volume.id)
             return subprocess.Popen(
-                [*self._command, "--foreground", "-o", options, f":{spec.path}", str(volume.mount_point)],
+                [*self._command, "--foreground", "-o", options, source, str(volume.mount_point)],
                 env=self._environment | {environment.TOKEN_VARIABLE: token}, stdin=subprocess.DEVNULL,
                 pass_fds=[lock], start_new_session=True, preexec_fn=_stop_with_parent,
             )  # fmt: skip

@@ -50,16 +50,16 @@ class NodeService:
     async def stage(self, request: StageRequest) -> Empty:
         """Have the mounter mount a volume. Nothing is mounted at the staging path, because the kubelet stats that."""
         volume = StagedVolume(self._state_directory, request.volume_id)
-        spec = MountSpec(
-            volume_path(self._root, volume.id), _mount_options(request.capability), _required(request.staging_path)
-        )
+        path, options = volume_path(self._root, volume.id), _mount_options(request.capability)
+        spec = MountSpec(self._connection.endpoints, path, options, _required(request.staging_path))
         token = request.secrets.get(TOKEN_KEY, "").strip() or None
         if token is not None and digest_of(token) is None:
             raise InvalidRequest(f"the key {TOKEN_KEY!r} of the volume's Secret does not hold a raftfs access token")
         if not volume.is_staged() or volume.token() != token:
             await self._fetch_quota(spec.path, token)  # the pod's events then say what is wrong
         async with self._lock(volume):
-            if (current := volume.spec()) not in (None, spec):
+            current = volume.spec()
+            if current is not None and (current.options, current.staging_path) != (options, spec.staging_path):
                 raise GRPCError(Status.ALREADY_EXISTS, f"{volume.id} is in use on this node with other mount options")
             if current is None and volume.has_process():
                 raise GRPCError(Status.ABORTED, f"the previous mount of {volume.id} is still saving files")

@@ -31,6 +31,7 @@ from raftfs.csi.volumes import check_volume_id, is_volume_id
 class MountSpec(msgspec.Struct, frozen=True):
     """``path`` is the directory in the store. ``staging_path`` only identifies the kubelet's request."""
 
+    endpoints: tuple[str, ...]
     path: str
     options: list[str]
     staging_path: str

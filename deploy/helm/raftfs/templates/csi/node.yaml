@@ -3,6 +3,12 @@
 {{- $account := printf "%s-csi-node" (include "raftfs.name" .) }}
 {{- $stateDir := printf "/run/raftfs-csi/%s" $csi.driverName }}
 {{- $kubeletDir := clean $csi.node.kubeletDir }}
+{{- /* Routine upgrades must not change the mounter's template: Helm 4 would wait until all its pods are replaced. */}}
+{{- $mounterImage := include "raftfs.image" . }}
+{{- with lookup "apps/v1" "DaemonSet" .Release.Namespace (printf "%s-csi-mounter" (include "raftfs.name" .)) }}
+{{- $mounterImage = (first .spec.template.spec.containers).image }}
+{{- end }}
+{{- $mounterImage = $csi.node.mounterImage | default $mounterImage }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -69,7 +75,7 @@ spec:
       {{- end }}
       containers:
         - name: raftfs
-          image: {{ include "raftfs.image" $ | quote }}
+          image: {{ ternary $mounterImage (include "raftfs.image" $) $isMounter | quote }}
           imagePullPolicy: {{ $.Values.image.pullPolicy }}
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext: {privileged: true, runAsUser: 0, runAsGroup: 0, readOnlyRootFilesystem: true}
@@ -79,16 +85,16 @@ spec:
             - csi
             - {{ $program }}
             - --state-dir={{ $stateDir }}
+            - --ca=/etc/raftfs/ca.crt
             {{- if not $isMounter }}
+            - --endpoint={{ include "raftfs.endpoints" $ }}
             - --driver-name={{ $csi.driverName }}
             - --node-name=$(NODE_NAME)
             - {{ printf "--kubelet-dir=%s" $kubeletDir | quote }}
             - {{ printf "--root=%s" $csi.root | quote }}
-            {{- end }}
           env:
-            - {name: RAFTFS_ENDPOINTS, value: {{ include "raftfs.endpoints" $ | quote }}}
-            - {name: RAFTFS_CA, value: /etc/raftfs/ca.crt}
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            {{- end }}
           volumeMounts:
             - {name: ca, mountPath: /etc/raftfs, readOnly: true}
             - {name: state, mountPath: {{ $stateDir }}, mountPropagation: Bidirectional}
