@@ -6,7 +6,15 @@ from collections.abc import Sequence
 from typing import Final
 
 from tests.deploy.scenario.runner import PhaseSpec
-from tests.kubernetes.phases import failures, installation, interrupted_provisioning, provisioning, scaling, upgrade
+from tests.kubernetes.phases import (
+    failures,
+    installation,
+    interrupted_provisioning,
+    provisioning,
+    scaling,
+    upgrade,
+    volume_mounts,
+)
 
 PHASES: Final = (
     PhaseSpec("install", "installation, up to an S3 upload", installation.install),
@@ -20,6 +28,8 @@ PHASES: Final = (
     PhaseSpec("shrink", "back to three, rejected at first", scaling.shrink, ("grow",)),
     PhaseSpec("reinstall", "reinstallation on the same volumes", installation.reinstall),
     PhaseSpec("degraded", "upgrade while a member is down, rejected", upgrade.reject_upgrade),
+    PhaseSpec("shared-volume", "pods append and lock during failures", volume_mounts.shared_volume),
+    PhaseSpec("no-quorum", "pod deleted without a quorum", volume_mounts.deletion_without_quorum),
     PhaseSpec("upgrade", "rolling upgrade", upgrade.upgrade),
     PhaseSpec("provision", "volumes: quota, expansion, deletion, restore", provisioning.provisioning),
     PhaseSpec("interrupted", "provisioner stopped at each write", interrupted_provisioning.interrupted_provisioning),
