@@ -55,9 +55,10 @@ test:  ## lint, types, import rules, quick tests and one real cluster: under 6 m
 	@$(ENVIRONMENT) test
 	@$(TOGETHER) check-style check-types check-imports pytest-quick
 
-test-cluster:  ## all else that needs real processes, playbook lint and the documentation: 20 to 30 minutes
+test-cluster:  ## all else that needs real processes, playbook and chart lint, the documentation: 20 to 30 minutes
 	@$(ENVIRONMENT) test conformance docs playbooks
 	@scripts/clients.sh --sign-in
+	@scripts/clients.sh --helm
 	@$(TOGETHER) pytest-cluster check-more
 
 test-clients:  ## real S3 clients of each SDK family do their everyday job: 2 minutes

@@ -59,7 +59,7 @@ async def check_upgrade(client: AsyncClient, options: Mapping[str, Any], pods: S
     status = await _read_best_status(options)
     if status is None:
         return "no member responds, so nothing was checked"
-    if surplus := [member.id for member in status.members if member.id not in pods]:
+    if surplus := sorted(member.id for member in status.members if member.id not in pods):
         raise Conflict(
             f"members.replicas={len(pods)} would delete the pods of the members {', '.join(surplus)}. Keep the "
             "previous value, or first run `raftfs cluster remove` for each of them"

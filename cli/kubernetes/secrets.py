@@ -25,7 +25,14 @@ def build_secrets(
     """Return a Kubernetes List of the Secrets. Raises ConfigError and OSError."""
     name = release if "raftfs" in release else f"{release}-raftfs"  # as in the chart's _helpers.tpl
     _validate(name, namespace, s3_keys)
-    if not (folder / "ca.crt").exists():
+    names = _certificate_names(name, namespace, [*map(certificates.normalize_name, hosts)])
+    for path in folder.glob("*-members.crt"):
+        if (domain := certificates.read(path)[0].names[-1]) != names["members"][-1]:
+            raise ConfigError(
+                f"{folder} belongs to the cluster at {domain}: pass its --release and --namespace, or use another "
+                "directory for another cluster"
+            )
+    if is_new_ca := not (folder / "ca.crt").exists():
         on_create(certificates.make_ca(folder))
     for file in [f"{token}.token" for token in _TOKENS] + [f"{key}.secret" for key in s3_keys]:
         if not (path := folder / file).exists():
@@ -34,16 +41,9 @@ def build_secrets(
             on_create(path)
     credentials = {f"{token}.token": tokens.read_token(f"@{folder / token}.token") for token in _TOKENS}
     credentials |= {path.name: tokens.read_secret_file(path) for path in sorted(folder.glob("*.secret"))}
-
-    # The members' certificate covers the largest cluster, so that growing needs no new one.
-    members = [f"{name}-{number}" for number in range(limits.CHART_MEMBERS_MAX)]
-    names = {"members": [*members, f"*.{name}-members.{namespace}.svc"]}
-    for kind in _GATEWAYS:
-        services = [f"{name}-{kind}.{namespace}{suffix}" for suffix in ("", ".svc", ".svc.cluster.local")]
-        names[kind] = [*services, "localhost", "127.0.0.1", *hosts]
     items = [_secret(release, namespace, release, "Opaque", credentials)]
     for kind, wanted in names.items():
-        certificate = _ensure_certificate(folder, f"{name}-{kind}", wanted, on_create)
+        certificate = _ensure_certificate(folder, f"{name}-{kind}", wanted, is_new_ca, on_create)
         files = {"tls.crt": certificate, "tls.key": certificate.with_suffix(".key"), "ca.crt": folder / "ca.crt"}
         entries = {entry: path.read_text() for entry, path in files.items()}
         items.append(_secret(release, namespace, f"{release}-{kind}-tls", "kubernetes.io/tls", entries))
@@ -62,12 +62,27 @@ def _validate(name: str, namespace: str, s3_keys: Sequence[str]) -> None:
             raise ConfigError(f"--s3-key: {key!r} must be 1 to 63 letters, digits, '.', '_' or '-'")
 
 
-def _ensure_certificate(folder: Path, subject: str, names: Sequence[str], on_create: Callable[[Path], None]) -> Path:
+def _certificate_names(name: str, namespace: str, hosts: Sequence[str]) -> dict[str, list[str]]:
+    """The members' certificate covers the largest cluster, so that growing needs no new one."""
+    members = [f"{name}-{number}" for number in range(limits.CHART_MEMBERS_MAX)]
+    if clashes := set(hosts) & set(members):
+        raise ConfigError(f"--host: {min(clashes)} is the ID of a member, and would give the gateways full access")
+    names = {"members": [*members, f"*.{name}-members.{namespace}.svc"]}
+    for kind in _GATEWAYS:
+        services = [f"{name}-{kind}.{namespace}{suffix}" for suffix in ("", ".svc", ".svc.cluster.local")]
+        names[kind] = [*services, "localhost", "127.0.0.1", *hosts]
+    return names
+
+
+def _ensure_certificate(
+    folder: Path, subject: str, names: Sequence[str], is_new_ca: bool, on_create: Callable[[Path], None]
+) -> Path:
     """Issue a certificate unless one exists that has the names and does not expire soon. Earlier names are kept."""
     path = folder / f"{subject}.crt"
     if path.exists():
         present = certificates.read(path)[0]
-        if set(names) <= set(present.names) and present.days_left() > limits.CERTIFICATE_RENEWAL_DAYS:
+        is_current = not is_new_ca and present.days_left() > limits.CERTIFICATE_RENEWAL_DAYS
+        if is_current and set(names) <= set(present.names):
             return path
         names = [*present.names, *names]
     on_create(certificates.issue(folder, subject, hosts=names, replace=True))

@@ -187,6 +187,11 @@ def _key_usage(*, ca: bool) -> x509.KeyUsage:
     )  # fmt: skip
 
 
+def normalize_name(name: str) -> str:
+    """Return a host name or IP address as it appears in ``Certificate.names``. Raises ConfigError if it is neither."""
+    return str(_subject_alt_name(name).value)
+
+
 def _subject_alt_name(name: str) -> x509.GeneralName:
     """Convert an IP address or host name to its X.509 form. Raises ConfigError if it is neither."""
     try:

@@ -1,4 +1,4 @@
-"""The event loop stays responsive while a node loads its data; otherwise systemd would consider the node hung."""
+"""The start of a node. Its event loop stays responsive while it loads; otherwise systemd would consider it hung."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.config import MemberConfig, NodeConfig
+from raftfs.config import MemberConfig, NodeConfig, RaftTimes
+from raftfs.errors import RaftfsError
 from raftfs.server.node import Node
 from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.support.ports import free_address
@@ -56,3 +57,24 @@ async def test_cancelled_start_releases_the_data_directory(slow: tuple[NodeConfi
     identity.write_bytes(content)
     async with Node(config) as again:  # the directory is unlocked
         assert not again.loading
+
+
+async def test_empty_node_forms_no_cluster_once_the_marker_exists(tmp_path: Path) -> None:
+    marker = tmp_path / "formed"
+    member = MemberConfig(id="n1", peer=free_address(), url=f"http://{free_address()}")
+    config = NodeConfig(
+        id="n1", cluster_id="c", data_dir=tmp_path / "data", reserve_bytes=SMALL_RESERVE_BYTES, members=[member],
+        formed_marker=marker, times=RaftTimes(5, 20, 30),
+    )  # fmt: skip
+    for _ in range(2):  # the marker does not affect a node with data
+        async with Node(config) as node:
+            await until(lambda: all(ok for _, ok, _ in node.service.cluster.readiness_checks()))
+        marker.touch()
+
+    async with Node(config.model_copy(update={"data_dir": tmp_path / "empty"})) as node:
+        with pytest.raises(RaftfsError):
+            await node.service.context.consensus.barrier(timeout_s=0.3)
+        assert not (tmp_path / "empty" / "founder").exists()
+        name, ok, text = node.service.cluster.readiness_checks()[0]
+        assert (name, ok) == ("leader", False)
+        assert f"does not form a new cluster because {marker} shows" in text

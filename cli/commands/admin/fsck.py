@@ -24,6 +24,9 @@ if TYPE_CHECKING:
 @connection.with_client_options
 def fsck(
     config: Annotated[Path | None, typer.Option("--config", "-c", help="Configuration file of a stopped node.")] = None,
+    node_id: Annotated[
+        str | None, typer.Option("--id", metavar="ID", help="With --config: ID of the member, as for `node run`.")
+    ] = None,
     data_dir: Annotated[
         Path | None, typer.Option(help="Data directory of a stopped node, instead of --config.")
     ] = None,
@@ -54,7 +57,7 @@ def fsck(
                 "--repair and --chunks apply only to a stopped node: specify it with --config or --data-dir"
             )
         return _scrub_cluster_and_report()
-    directory, values = resolve_data_dir(config, data_dir)
+    directory, values = resolve_data_dir(config, data_dir, node_id)
     if not directory.is_dir():
         raise FileNotFoundError(f"the data directory {directory} does not exist")
     lock_fd = lock(directory)

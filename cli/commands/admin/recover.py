@@ -102,7 +102,9 @@ def _log_errors_only() -> Iterator[None]:
         logger.setLevel(before)
 
 
-def resolve_data_dir(config: Path | None, data_dir: Path | None) -> tuple[Path, NodeConfig | None]:
+def resolve_data_dir(
+    config: Path | None, data_dir: Path | None, node_id: str | None = None
+) -> tuple[Path, NodeConfig | None]:
     """Return a node's data directory, and its settings if --config is given."""
     from raftfs.config import NodeConfig
 
@@ -111,7 +113,7 @@ def resolve_data_dir(config: Path | None, data_dir: Path | None) -> tuple[Path, 
     if config is None:
         assert data_dir is not None
         return data_dir, None
-    values = NodeConfig.load(config)
+    values = NodeConfig.load(config, id=node_id)
     return values.data_dir, values
 
 

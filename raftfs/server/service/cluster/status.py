@@ -294,7 +294,7 @@ class ClusterView:
         return f"{text}; no member has an intact replica of {lost} of them" if lost else text
 
     def _describe_missing_leader(self) -> str:
-        if not self._reader.applied_position().index and self._config.is_marked_as_formed:
+        if self._reader.applied_position().format == UNDECIDED and self._config.is_marked_as_formed:
             return f"none; {WAITING_TO_JOIN % self._config.formed_marker}"
         awaited = self._consensus.members_awaited_before_voting
         if not awaited:

@@ -94,3 +94,23 @@ async def test_complete_index_advances_once_the_chunks_are_backfilled(three: Fak
     await three.backfill("n3")
     await three.put("/g", b"small")  # writes continue in the meantime
     assert (await complete_index_of("n3") or 0) >= then
+
+
+async def test_member_is_complete_only_with_what_was_written_while_it_was_down(three: FakeCluster) -> None:
+    async def failed_checks() -> set[str]:
+        return {name for name, ok, _ in await three.services["n3"].cluster.completeness_checks() if not ok}
+
+    await three.put("/earlier", b"x")
+    assert await failed_checks() == {"complete"}
+    await three.backfill("n3")
+    assert await failed_checks() == set()
+    async with three.member_down("n3"):
+        await three.put("/f", BIG)
+        assert "complete" in await failed_checks()
+    assert await failed_checks() == {"complete"}  # although it has all chunks of the log that it had before
+    await three.services["n3"].backfill.run_round()
+    assert await failed_checks() == {"complete"}
+    await three.services["n3"].backfill.run_round()
+    await three.put("/later", b"later writes do not keep it waiting")
+    assert await failed_checks() == set()
+    assert three.digests("n3") == three.digests("n1")
