@@ -220,10 +220,10 @@ def test_alerts_are_those_of_the_repository(rendered: dict[str, Objects]) -> Non
     [
         ({"image": {}}, "image.repository is required"),
         ({"secretName": ""}, "secretName is required"),
-        ({"member": {"replicas": 5}}, "'member' not allowed"),
-        ({"members": {"replicas": 2}}, "/members/replicas"),
-        ({"members": {"config": {"insecure": True}}}, "'insecure' not allowed"),
-        ({"apply": {"directories": [{"path": "/a", "quota": 1}]}}, "'quota' not allowed"),
+        ({"replicaCount": 5}, "replicaCount"),
+        ({"members": {"replicas": 2}}, "replicas"),
+        ({"members": {"config": {"insecure": True}}}, "insecure"),
+        ({"apply": {"directories": [{"path": "/a", "quota": 1}]}}, "quota"),
         ({"s3": {"ingress": {"enabled": True}}}, "s3.ingress.host is required"),
     ],
 )

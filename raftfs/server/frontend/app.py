@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 _AUTH_CHECK_S_MAX: Final = 2.0
 _CACHED_CALLERS_MAX: Final = 100
 _HEALTH_QUERY: Final = {"verbose": FLAG_SCHEMA}
-_LOCAL_ROUTES: Final = {"livez": _HEALTH_QUERY, "readyz": _HEALTH_QUERY, "metrics": {}, "page": {}}
+_READINESS_QUERY: Final = _HEALTH_QUERY | {"complete": FLAG_SCHEMA}  # a frontend has no data, so it lacks none
+_LOCAL_ROUTES: Final = {"livez": _HEALTH_QUERY, "readyz": _READINESS_QUERY, "metrics": {}, "page": {}}
 """The routes that the frontend serves itself, with their query parameters."""
 
 

@@ -19,7 +19,8 @@ from raftfs.server.service.service import Service
 _VERBOSE: Final = Parameter("verbose", "Show the result of each check on its own line.", FLAG_SCHEMA)
 _COMPLETE: Final = Parameter(
     "complete",
-    "Also require that the node is a voter and has all its data, so that another member can be stopped. Nodes only.",
+    "Also require that the node is a voter and has all its data, so that another member can be stopped. This has no "
+    "effect on a frontend.",
     FLAG_SCHEMA,
 )
 _HEALTH_RESPONSES: Final = {

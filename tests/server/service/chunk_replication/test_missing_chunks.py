@@ -106,7 +106,8 @@ async def test_member_is_complete_only_with_what_was_written_while_it_was_down(t
     assert await failed_checks() == set()
     async with three.member_down("n3"):
         await three.put("/f", BIG)
-        assert "complete" in await failed_checks()
+        three.clock.advance(60.0)
+        assert await failed_checks() == {"quorum", "complete"}
     assert await failed_checks() == {"complete"}  # although it has all chunks of the log that it had before
     await three.services["n3"].backfill.run_round()
     assert await failed_checks() == {"complete"}
