@@ -53,7 +53,9 @@ async def _retry_while_unavailable(step: Callable[[], Awaitable[T]], report: Rep
         await asyncio.sleep(limits.KUBERNETES_RETRY_S)
 
 
-async def check_upgrade(client: AsyncClient, options: Mapping[str, Any], pods: Sequence[str]) -> str:
+async def check_upgrade(
+    client: AsyncClient, options: Mapping[str, Any], pods: Sequence[str], *, members_only: bool = False
+) -> str:
     """Return why the StatefulSet may be updated to consist of ``pods``, or raise Conflict. ``options`` are the
     arguments of ``client``. A cluster without a quorum passes, because the upgrade may be its repair."""
     status = await _read_best_status(options)
@@ -64,6 +66,8 @@ async def check_upgrade(client: AsyncClient, options: Mapping[str, Any], pods: S
             f"members.replicas={len(pods)} would delete the pods of the members {', '.join(surplus)}. Keep the "
             "previous value, or first run `raftfs cluster remove` for each of them"
         )
+    if members_only:
+        return "every member keeps its pod"
     if not status.quorum:
         return "the cluster has no quorum, so a restart cannot make it less available"
     # Kubernetes restarts the last pod first, whatever the state of the others, and then waits for it.

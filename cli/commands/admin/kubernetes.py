@@ -85,6 +85,9 @@ def prepare(
 @connection.with_client_options
 def check_upgrade(
     pods: Annotated[list[str], typer.Argument(metavar="POD...", help="The members' pods after the upgrade, in order.")],
+    members_only: Annotated[
+        bool, typer.Option("--members-only", help="Only check that every member keeps its pod.")
+    ] = False,
 ) -> None:
     """Fail if an upgrade would delete the pod of a member, or restart one member while another is down.
 
@@ -94,5 +97,7 @@ def check_upgrade(
 
     if not connection.endpoints():
         raise typer.BadParameter("specify the URL of each pod", param_hint="--endpoint")
-    reason = connection.run_with_client(lambda client: jobs.check_upgrade(client, connection.client_kwargs(), pods))
+    reason = connection.run_with_client(
+        lambda client: jobs.check_upgrade(client, connection.client_kwargs(), pods, members_only=members_only)
+    )
     output.result({"ok": True, "reason": reason}, reason)

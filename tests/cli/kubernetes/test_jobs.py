@@ -49,18 +49,19 @@ async def test_tokens_are_registered_only_after_the_cluster_is_recorded(cluster:
 
 
 async def test_upgrade_check(cluster: LocalCluster) -> None:
-    async def check(*pods: str, timeout_s: float = 60) -> str:
+    async def check(*pods: str, timeout_s: float = 60, members_only: bool = False) -> str:
         options = {"endpoints": [cluster.node_urls[pod] for pod in pods]}
         async with AsyncClient(cluster.url, deadline_s=timeout_s) as client:
-            while "no quorum" in (reason := await jobs.check_upgrade(client, options, pods)):
+            while "no quorum" in (reason := await jobs.check_upgrade(client, options, pods, members_only=members_only)):
                 await client.revision(timeout=60)  # an election on a busy machine
             return reason
 
     leader = cluster.leader()
     second, last = (name for name in cluster.nodes if name != leader)
     with pytest.raises(Conflict, match=f"would delete the pods of the members {second}, {last}"):
-        await check(leader)
+        await check(leader, members_only=True)
     cluster.kill(last)
     assert "one at a time" in await check(leader, second, last)
     with pytest.raises(Conflict, match="could cost the quorum"):
         await check(leader, last, second, timeout_s=0.5)
+    assert "keeps its pod" in await check(leader, last, second, members_only=True)

@@ -1,11 +1,16 @@
-{{- $component := list . "upgrade-check" }}
-# Rejects an upgrade that would delete the pod of a member, or restart one member while another is down.
+{{- /*
+Rejects an upgrade that would delete the pod of a member, or restart one member while another is down. A rollback is
+checked only for the former: it may follow a rejected upgrade automatically, and stays pending in Helm if it fails.
+*/}}
+{{- range $operation := list "upgrade" "rollback" }}
+{{- $component := list $ (printf "%s-check" $operation) }}
+---
 apiVersion: batch/v1
 kind: Job
 metadata:
   {{- include "raftfs.metadata" $component | nindent 2 }}
   annotations:
-    helm.sh/hook: pre-upgrade,pre-rollback
+    helm.sh/hook: pre-{{ $operation }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
 spec:
@@ -14,26 +19,30 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "raftfs.podLabels" (list . "upgrade-check" .Values.jobs) | nindent 8 }}
-      annotations: {{ toJson .Values.jobs.podAnnotations }}
+        {{- include "raftfs.podLabels" (list $ (last $component) $.Values.jobs) | nindent 8 }}
+      annotations: {{ toJson $.Values.jobs.podAnnotations }}
     spec:
-      {{- include "raftfs.podSpec" (list . .Values.jobs) | nindent 6 }}
+      {{- include "raftfs.podSpec" (list $ $.Values.jobs) | nindent 6 }}
       automountServiceAccountToken: false
       restartPolicy: Never
       containers:
         - name: check
-          {{- include "raftfs.container" (list . .Values.jobs) | nindent 10 }}
+          {{- include "raftfs.container" (list $ $.Values.jobs) | nindent 10 }}
           command:
             - raftfs
             - kubernetes
             - check-upgrade
-            - --endpoint={{ include "raftfs.endpoints" . }}
-            {{- range $n := until (int .Values.members.replicas) }}
+            {{- if eq $operation "rollback" }}
+            - --members-only
+            {{- end }}
+            - --endpoint={{ include "raftfs.endpoints" $ }}
+            {{- range $n := until (int $.Values.members.replicas) }}
             - {{ include "raftfs.name" $ }}-{{ $n }}
             {{- end }}
           env:
-            {{- include "raftfs.memberCredentials" . | nindent 12 }}
+            {{- include "raftfs.memberCredentials" $ | nindent 12 }}
           volumeMounts:
-            {{- include "raftfs.volumeMounts" . | nindent 12 }}
+            {{- include "raftfs.volumeMounts" $ | nindent 12 }}
       volumes:
-        {{- include "raftfs.volumes" (list . "members") | nindent 8 }}
+        {{- include "raftfs.volumes" (list $ "members") | nindent 8 }}
+{{- end }}
