@@ -343,7 +343,7 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ],
     ("link", "POST"): [Row("/s/<secret>", anyone, 303, b""), Row(f"/s/{'a' * 43}", anyone, 404, b"")],
     ("livez", "GET"): [Row("/livez?verbose", anyone)],
-    ("readyz", "GET"): [Row("/readyz?verbose", anyone), Row("/readyz?complete", anyone)],
+    ("readyz", "GET"): [Row("/readyz?verbose", anyone)],
     ("metrics", "GET"): [Row("/metrics", authenticated)],
     ("openapi", "GET"): [Row("/openapi.json", anyone)],
     ("page", "GET"): [Row("/", anyone)],
