@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
 from typing import Final, NamedTuple, get_args
@@ -246,10 +247,17 @@ class RetentionChecker:
         ]
         if not listed:
             raise Violation(_RULE, f"{what} is not in the history")
-        if reader.object_lock(listed[-1].stat) is None:
+        if promise.revision is None:  # the oldest version may date from an ended lock, and be listed for a snapshot
+            for one in listed[:-1]:
+                with suppress(Violation):
+                    return self._check_retained(reader, one, what)
+        return self._check_retained(reader, listed[-1], what)
+
+    def _check_retained(self, reader: Reader, version: PastVersion, what: str) -> tuple[str, int, bytes]:
+        if reader.object_lock(version.stat) is None:
             raise Violation(_RULE, f"{what} has no lock")
-        self._check_read(reader, listed[-1].stat, listed[-1].since, what)
-        return self._check_read(reader, listed[-1].stat, listed[-1].at, what)
+        self._check_read(reader, version.stat, version.since, what)
+        return self._check_read(reader, version.stat, version.at, what)
 
     def _check_snapshot(self, reader: Reader, name: str, revision: int) -> list[tuple[str, int, bytes]]:
         if not any((one.name, one.revision, one.is_locked) == (name, revision, True) for one in reader.snapshots()):
