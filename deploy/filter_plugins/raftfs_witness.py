@@ -12,6 +12,7 @@ from typing import Any
 SLOTS = 256
 DATA_NODES_MIN = 2
 COPIES_DEFAULT = 3
+USABLE_SHARE = 0.9  # of a disk; the doctor reports less than 10% of free space
 GROUP_NAMES = ("raftfs_witness", "raftfs_witnesses")
 
 Members = Sequence[Mapping[str, Any]]
@@ -67,9 +68,10 @@ def disk_problems(members: Members, hostvars: Mapping[str, Any], report: Mapping
             f"raftfs_data_dir. If this is intended, run `raftfs cluster place --copies 2 --witness {wanted}` yourself."
         )
     # Among more than three members, the former witness is assigned only a share that suits its disk.
-    if present in sizes and len(members) <= COPIES_DEFAULT and sizes[present] < (used := report["used_bytes"]):
+    used = report.get("used_bytes", 0)
+    if present in sizes and len(members) <= COPIES_DEFAULT and USABLE_SHARE * sizes[present] < used:
         problems.append(
-            f"{present} would become a data node, but its disk of {_format_size(sizes[present])} cannot hold the "
+            f"{present} would become a data node, but its disk of {_format_size(sizes[present])} is too small for the "
             f"cluster's {_format_size(used)}. Enlarge the disk first, or keep {present} as the witness."
         )
     return problems

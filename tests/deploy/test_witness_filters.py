@@ -54,7 +54,7 @@ def test_mistakes_in_the_inventory_are_reported(
         ({"n3": True}, (3900, 3900, 4000), FULL_REPLICAS, ""),
         ({"n1": True}, (4000, 4000, 100), {}, "n1 has a disk of 4,000.0 GB, but the data node n3 has only 100.0 GB"),
         ({"n3": True}, (600, 600, 4000), WITH_WITNESS, ""),
-        ({"n3": False}, (4000, 4000, 100), WITH_WITNESS, "its disk of 100.0 GB cannot hold the cluster's 500.0 GB"),
+        ({"n3": False}, (4000, 4000, 510), WITH_WITNESS, "510.0 GB is too small for the cluster's 500.0 GB"),
         ({"n3": False}, (4000, 4000, 600), WITH_WITNESS, ""),
         ({"n1": False}, (4000, 4000, 100), WITH_WITNESS, ""),
     ],
