@@ -26,7 +26,7 @@ _KERNEL_OPTIONS: Final = frozenset({
     "ro", "rw", "suid", "nosuid", "dev", "nodev", "exec", "noexec", "atime", "noatime", "sync", "async", "dirsync",
     "allow_other", "allow_root",
 })  # fmt: skip
-_FLAG_OPTIONS: Final = frozenset({"soft", "writeback", "exit_on_rollback"})
+_FLAG_OPTIONS: Final = frozenset({"soft", "soft_stat", "writeback", "exit_on_rollback"})
 _IGNORED_OPTIONS: Final = frozenset({
     "defaults", "auto", "noauto", "user", "nouser", "users", "owner", "group", "_netdev", "nofail", "relatime", "hard",
 })  # fmt: skip
@@ -51,6 +51,7 @@ class _MountOptions(NamedTuple):
     writeback: bool
     copy_links: bool
     exit_on_rollback: bool
+    soft_stat: bool
 
 
 @connection.with_connection_options
@@ -105,7 +106,8 @@ def mount(
     mounted = Mount(
         Path(words[-1]).absolute(), path, owner=owner, soft_s=tenths / 10 if parsed.soft else None,
         writeback=parsed.writeback, copy_links=parsed.copy_links, exit_on_rollback=parsed.exit_on_rollback,
-        options=parsed.kernel, **_resolve_mount_revision_kwargs(revision, at, arguments), **arguments,
+        soft_stat=parsed.soft_stat, options=parsed.kernel,
+        **_resolve_mount_revision_kwargs(revision, at, arguments), **arguments,
     )  # fmt: skip
     background = None if foreground else _Daemonizer()
     set_up_logging("INFO", log_format, "mount")
@@ -160,7 +162,7 @@ def _parse_options(options: str) -> _MountOptions:
     names = [name for name, _ in _split_options(options)]
     found = _MountOptions(
         {}, [], {}, soft="soft" in names, writeback="writeback" in names, copy_links="link" in names,
-        exit_on_rollback="exit_on_rollback" in names,
+        exit_on_rollback="exit_on_rollback" in names, soft_stat="soft_stat" in names,
     )  # fmt: skip
     for name, value in _split_options(options):
         if name in _CONNECTION_OPTIONS:

@@ -105,7 +105,7 @@ class Mounter:
             # The plugin deletes the spec and then tests the lock, so either it waits for this process or none starts.
             if (spec := volume.spec()) is None or os.fstat(lock).st_ino != volume.directory.stat().st_ino:
                 return None
-            options = ",".join(["nosuid", "nodev", "exit_on_rollback", *spec.options])
+            options = ",".join(["nosuid", "nodev", "exit_on_rollback", "soft_stat", *spec.options])
             token = f"@{volume.token_file}" if volume.token() else ""
             source = f"{','.join(spec.endpoints)}:{spec.path}"
             log.info("mounting %s", volume.id)

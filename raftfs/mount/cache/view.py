@@ -22,7 +22,7 @@ from raftfs.mount.cache.replies import Owner
 from raftfs.mount.cache.validation import CacheValidator
 from raftfs.mount.kernel.abi import FuseRequest
 from raftfs.mount.kernel.channel import FuseError, Reply
-from raftfs.mount.kernel.thread_status import is_in_create_syscall
+from raftfs.mount.kernel.thread_status import is_in_create_syscall, shares_pid_namespace
 from raftfs.mount.store_client import EntryAtRevision, MountClient
 
 _WRITEBACK_TTL_S: Final = 1.0
@@ -50,9 +50,10 @@ class CachedView:
         *,
         writes_back: bool = False,
         copies_links: bool = False,
+        has_soft_stat: bool = False,
     ) -> None:
         self.store, self.tree, self.owner, self.validator = store, tree, owner, validator
-        self.writes_back, self.copies_links = writes_back, copies_links
+        self.writes_back, self.copies_links, self.has_soft_stat = writes_back, copies_links, has_soft_stat
         # ``_invalidate_pages`` returns once the kernel has dropped a file's cached pages. ``_invalidate_attributes``
         # makes the kernel request the mounted directory's attributes again.
         self._invalidate_pages, self._invalidate_attributes = invalidate_pages, invalidate_attributes
@@ -242,7 +243,7 @@ class CachedView:
                 return replies.encode_attributes_reply(attributes, 0.0)
         if (node.is_current and self.validator.is_validation_fresh()) or node.is_dirty or self.tree.path(node) is None:
             return self.attributes_reply(node, self.validator.remaining_ttl_s())
-        return self._fetch_attributes_and_reply(node)
+        return self._fetch_attributes_and_reply(node, request.pid)
 
     def fake_hard_link_inode_once(self, copy: Inode, source: Inode, thread: int) -> None:
         """Show a copy with the inode number of its source, once, to the thread that called ``link``. Programs such as
@@ -251,11 +252,13 @@ class CachedView:
             thread, source.st_ino, asyncio.get_running_loop().time() + _LINK_OVERRIDE_S
         )
 
-    async def _fetch_attributes_and_reply(self, node: Inode) -> Reply:
+    async def _fetch_attributes_and_reply(self, node: Inode, thread: int) -> Reply:
         """Handle GETATTR after querying the store. For the mounted directory, fall back to the cached attributes after
-        a short timeout, because `umount` requests them and must work without a cluster."""
+        a short timeout, because `umount` requests them and must work without a cluster. With ``has_soft_stat``, do the
+        same for callers outside containers, which may be about to unmount a bind mount of any file."""
+        is_soft = node is self.tree.root or (self.has_soft_stat and shares_pid_namespace(thread))
         with suppress(TimeoutError):
-            async with asyncio.timeout(_ROOT_FETCH_TIMEOUT_S if node is self.tree.root else None):
+            async with asyncio.timeout(_ROOT_FETCH_TIMEOUT_S if is_soft else None):
                 if not (node.is_current and await self.validator.is_cache_confirmed_current() and node.is_current):
                     await self.refresh(node)
         return self.attributes_reply(node, self.validator.remaining_ttl_s())

@@ -1,4 +1,4 @@
-"""Reads from /proc whether a calling thread was killed, and which system call it is in."""
+"""Reads from /proc whether a calling thread was killed, which system call it is in, and if it is in a container."""
 
 from __future__ import annotations
 
@@ -22,6 +22,14 @@ def is_in_create_syscall(thread: int) -> bool:
         with open(f"/proc/{thread}/syscall", encoding="ascii") as file:
             return file.read().partition(" ")[0] in _CREATING_SYSCALLS
     except OSError:  # reading it requires permission to trace the thread
+        return False
+
+
+def shares_pid_namespace(thread: int) -> bool:
+    """Return True if a thread is known to be in the PID namespace of this process, and not in a container below it."""
+    try:
+        return os.readlink(f"/proc/{thread}/ns/pid") == os.readlink("/proc/self/ns/pid")
+    except OSError:
         return False
 
 

@@ -24,7 +24,7 @@ from grpclib.exceptions import GRPCError
 from raftfs.csi.kubernetes import Kubernetes
 from raftfs.csi.node import messages
 from raftfs.csi.node.monitor import Monitor
-from raftfs.csi.node.mount_table import detach, read_mounts
+from raftfs.csi.node.mount_table import bind, detach, read_mounts
 from raftfs.mount.cache.rollback_detection import VERIFY_INTERVAL_S
 from raftfs.mount.content.unsaved_files import default_unsaved_directory, list_unsaved
 from tests.csi.node.machine import DRIVER, QUOTA_BYTES, Machine, Pod, Volume
@@ -274,12 +274,17 @@ async def test_a_frozen_mount_blocks_no_call_and_unsaved_files_are_reported(mach
 async def test_a_pod_is_deleted_without_a_quorum_and_its_data_is_kept(machine: Machine) -> None:
     volume, other = machine.new_volume(), machine.new_volume()
     pod = await machine.attach(volume)
+    sub_path = machine.directory / "sub-path"
+    sub_path.touch()
+    bind(pod.files / "greeting", sub_path)
     with writing(pod.files / "last") as program:
         program.write(b"one\n")
         machine.cluster.kill("n1")
         program.process.kill()
     try:
         assert (await machine.stats(volume, pod)).condition.abnormal
+        assert sub_path.stat().st_size == len(b"hello")  # as the kubelet does before it unmounts a subPath
+        detach(sub_path)
         assert await status_of(machine.stage(other)) == Status.UNAVAILABLE
         await machine.detach(volume, pod)
     finally:

@@ -23,7 +23,7 @@ _PLUGIN, _MOUNTER = (f"app.kubernetes.io/component=csi-{name}" for name in ("nod
 _LAST_WORDS: Final = """
 import os, signal
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
-file = os.open("/data/last", os.O_WRONLY | os.O_CREAT)
+file = os.open("/part/last", os.O_WRONLY | os.O_CREAT)
 print("opened", flush=True)
 signal.sigwait([signal.SIGUSR1])
 os.write(file, b"last words")
@@ -154,9 +154,11 @@ async def _check_isolation(scenario: KubernetesScenario, kubernetes: Kubernetes,
 
 
 async def deletion_without_quorum(scenario: KubernetesScenario) -> None:
-    """A pod that is blocked in ``close`` is deleted while one member of three runs."""
+    """A pod that has a ``subPath`` and is blocked in ``close`` is deleted while one member of three runs."""
     kubernetes, volume = await _create_volume(scenario, "blocked")
-    await kubernetes.apply(_object("v1", "Pod", "app", _pod_spec(scenario, ["python", "-c", _LAST_WORDS])))
+    spec = _pod_spec(scenario, ["python", "-c", _LAST_WORDS])
+    spec["containers"][0]["volumeMounts"].append({"name": "data", "mountPath": "/part", "subPath": "part"})
+    await kubernetes.apply(_object("v1", "Pod", "app", spec))
 
     async def wait_for_log(text: str) -> None:
         async def is_logged() -> bool:
@@ -172,10 +174,10 @@ async def deletion_without_quorum(scenario: KubernetesScenario) -> None:
     await wait_for_log("written")
     await kubernetes.kubectl("delete", "pod", "app", f"--timeout={READY_S_MAX}s")
 
-    await _wait_for_event(scenario, "UnsavedFiles", f"/volumes/{volume}/last could not be saved", by="reason")
+    await _wait_for_event(scenario, "UnsavedFiles", f"/volumes/{volume}/part/last could not be saved", by="reason")
     status = ("sh", "-c", "raftfs mount --status 2>&1; cat /var/lib/raftfs-mount/*/bytes/last")
     report = await scenario.kubernetes.execute(await _pod_name(scenario, _MOUNTER), *status)
-    expect(f"{volume}/last" in report and report.endswith("last words"), f"the unsaved file is missing: {report}")
+    expect(f"{volume}/part/last" in report and report.endswith("last words"), f"the unsaved file is missing: {report}")
     await scenario.kubernetes.kubectl(*scale, f"--replicas={len(members)}")
     await scenario.expect_recovery()
     await kubernetes.kubectl("delete", "namespace", kubernetes.namespace, "--wait=false")
