@@ -1,0 +1,26 @@
+"""The DaemonSets of the CSI driver."""
+
+from __future__ import annotations
+
+from tests.support.helm import render
+
+_MOUNTER, _PLUGIN = (("DaemonSet", f"files-raftfs-csi-{name}") for name in ("mounter", "node"))
+
+
+def test_an_upgrade_changes_the_plugin_but_not_the_mounter() -> None:
+    csi = {"enabled": True, "node": {"mounterImage": "localhost/raftfs:old"}}
+    before = render(csi=csi)
+    after = render(csi=csi, image={"repository": "localhost/raftfs", "tag": "new"}, members={"replicas": 5})
+    assert before[_PLUGIN] != after[_PLUGIN]
+    assert before[_MOUNTER] == after[_MOUNTER]
+    assert after[_MOUNTER]["spec"]["updateStrategy"] == {"type": "OnDelete"}
+
+
+def test_the_nodes_get_no_secret_but_the_ca_certificate() -> None:
+    objects = render(csi={"enabled": True})
+    for daemon_set in (_MOUNTER, _PLUGIN):
+        volumes = objects[daemon_set]["spec"]["template"]["spec"]["volumes"]
+        from_api = [volume for volume in volumes if not {"hostPath", "emptyDir"} & volume.keys()]
+        assert [volume["secret"]["items"] for volume in from_api] == [[{"key": "ca.crt", "path": "ca.crt"}]]
+    rules = objects["ClusterRole", "csi.raftfs-node"]["rules"]
+    assert [rule["resources"] for rule in rules] == [["pods/eviction"], ["events"]]
