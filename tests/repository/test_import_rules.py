@@ -48,6 +48,7 @@ FORBIDDEN = [
     ("raftfs/testing/x.py", "import raftfs_cli", "no-command-line"),
     ("raftfs/client/x.py", "import fsspec", "fsspec"),
     ("raftfs/client/x.py", "import django", "django"),
+    ("raftfs/client/x.py", "import grpclib", "grpclib"),
     ("raftfs/testing/x.py", "import raftfs.fault_injection.nemesis", "no-fault-injection"),
     ("cli/x.py", "import raftfs.fault_injection.simulation", "no-fault-injection"),
     ("raftfs/server/api/protocol/x.py", "import raftfs.server.api.files", "server.api"),
@@ -87,6 +88,7 @@ def skeleton(tmp_path: Path) -> Path:
     (tmp_path / "raftfs/server/consensus/core/engine.py").write_text("import pysyncobj\n")
     (tmp_path / "raftfs/fsspec/x.py").write_text("import fsspec\n")
     (tmp_path / "raftfs/django.py").write_text("import django\n")
+    (tmp_path / "raftfs/csi/x.py").write_text("import grpclib\n")
     (tmp_path / "raftfs_cli").symlink_to("cli")
     return tmp_path
 
