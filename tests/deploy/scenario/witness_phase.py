@@ -6,10 +6,11 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Set
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
-from raftfs.errors import StorageFull
+from raftfs.errors import NotFound, StorageFull, UnknownOutcome
 from raftfs.limits import CHUNK_BYTES, INLINE_BYTES_MAX
 from raftfs.server.chunks import hash_chunk
 from tests.deploy.harness.fleet import DATA
@@ -87,8 +88,14 @@ class _Steps:
         await trial.wait_for_writes()
         chunks = set[str]()
         try:
-            for number in range(_MORE_THAN_FITS):
-                chunks.add(await self._write(trial, f"/during/{number}", CHUNK_BYTES))
+            for _ in range(_MORE_THAN_FITS):
+                path = f"/during/{len(chunks)}"
+                try:
+                    chunks.add(await self._write(trial, path, CHUNK_BYTES))
+                except UnknownOutcome:  # rejected after a leader change, such as the witness's handover
+                    async with trial.site.connect() as client:
+                        with suppress(NotFound):
+                            await client.remove(path)
         except StorageFull:
             if len(chunks) < _MORE_THAN_FITS // 4:  # the clients write large files, too
                 raise

@@ -5,17 +5,16 @@ Requires permission to mount a small tmpfs; otherwise the tests are skipped with
 
 from __future__ import annotations
 
-import itertools
 import os
 import shutil
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
 
 from raftfs.client import Client
-from raftfs.errors import StorageFull
+from raftfs.errors import NotFound, StorageFull, UnknownOutcome
 from raftfs.models import WitnessReport
 from raftfs.testing import LocalCluster
 from tests.support.clusters import WAIT_S_MAX, run_cluster, wait_until
@@ -63,8 +62,12 @@ def write(client: Client, files: dict[str, bytes], path: str, size: int) -> None
 
 def fill_witness(client: Client, files: dict[str, bytes]) -> None:
     with pytest.raises(StorageFull, match=r"the witness n3 has no space left .*raftfs cluster replace n1"):  # noqa: PT012
-        for number in itertools.count():
-            write(client, files, f"/during-{number}", 6 * MIB)
+        for number in range(DISK_BYTES["n3"] // MIB):
+            try:
+                write(client, files, f"/during-{number}", 6 * MIB)
+            except UnknownOutcome:  # rejected after a leader change, such as the witness's handover
+                with suppress(NotFound):
+                    client.remove(f"/during-{number}")
     assert len(files) > 3
 
 
