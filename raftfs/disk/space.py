@@ -44,12 +44,6 @@ def is_out_of_space(error: OSError) -> bool:
     return isinstance(error, StorageFull) or error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
 
-def witness_headroom_bytes(total_bytes: int) -> int:
-    """Return the space, besides the reserve, that chunks must leave free on a witness's disk of this size."""
-    proportion = total_bytes * limits.WITNESS_HEADROOM_PERCENTS // 100
-    return max(limits.ROOM_BYTES_MIN, min(proportion, limits.WITNESS_HEADROOM_BYTES_MAX))
-
-
 class Volume:
     """The file system operations that ``Space`` uses. The simulator substitutes its own."""
 
@@ -171,6 +165,9 @@ class Space:
         """True while new data is rejected."""
         self.is_witness = False
         """True on the witness, which rejects chunks before its disk is full, so that small writes can continue."""
+        self.get_snapshot_bytes: Callable[[], int] = lambda: 0
+        """Returns the space that a state snapshot needs. Only the witness calls it."""
+        self._snapshot_bytes = 0
         self._logged_full = False  # the last value of ``full`` that was logged
         self.is_reserve_exhausted = False
         """True while the log or the state is out of space although the whole reserve has been released."""
@@ -219,8 +216,18 @@ class Space:
         """True if only the last part of the reserve is left, which is saved for pruning history."""
         return self.full and self.free_bytes < min(self.reserve_bytes // 4, limits.RESERVE_CRITICAL_BYTES_MAX)
 
+    @property
+    def headroom_bytes(self) -> int:
+        """The space, besides the reserve, that chunks must leave free if this node is the witness: for new small files,
+        and for a state snapshot, without which a lagging data node could not restore the quorum."""
+        proportion = min(self.total_bytes * limits.WITNESS_HEADROOM_PERCENTS // 100, limits.WITNESS_HEADROOM_BYTES_MAX)
+        return max(limits.ROOM_BYTES_MIN, proportion) + self._snapshot_bytes
+
     def measure(self) -> None:
         """Measure the free space again, and grow the reserve as far as space allows."""
+        if self.is_witness:
+            with suppress(FileNotFoundError):  # a pack was deleted in the meantime
+                self._snapshot_bytes = self.get_snapshot_bytes()
         with self._lock:
             if self._failed_directory is not None and self._volume.can_write(
                 self._failed_directory / _PROBE_FILE, limits.CHUNK_BYTES
@@ -315,7 +322,7 @@ class Space:
             self.full = self.full or left_bytes < 0
             if self.full:
                 raise StorageFull(self.describe(), outcome="not_applied")
-            if self.is_witness and not may_use_headroom and left_bytes < witness_headroom_bytes(self.total_bytes):
+            if self.is_witness and not may_use_headroom and left_bytes < self.headroom_bytes:
                 raise StorageFull("the witness has no space left for large files", outcome="not_applied")
             self._in_flight_bytes += size
         try:

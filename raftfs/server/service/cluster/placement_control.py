@@ -155,7 +155,7 @@ def _witness(request: PlacementChange, table: Placement, members: Set[str], drai
     name = table.witness if request.witness is None else request.witness
     if request.witness and name not in members:
         raise InvalidRequest(f"not a member: {name}; the members are {', '.join(sorted(members))}")
-    if request.witness and name in draining and name != table.witness:
+    if request.witness and name in draining:
         raise InvalidRequest(f"{name} cannot become the witness while it is draining: pass --with {name}")
     return name
 

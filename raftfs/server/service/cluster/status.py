@@ -65,6 +65,7 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     undecided_chunks: tuple[bytes, ...] = ()  # digests that its proposals may yet reference; see UndecidedChunks
     reserve_bytes: int | None = None  # the configured size of its disk reserve
     write_bytes_per_s: int | None = None  # the recent rate of new chunks in the cluster; only a witness measures it
+    headroom_bytes: int = 0  # the space besides the reserve that it keeps free of chunks if it is the witness
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -238,6 +239,7 @@ class ClusterView:
             erasure=self.erasure.local_report(applied, self._reader.erasure_log_indexes()),
             reserve_low=self._space.is_reserve_low, reserve_critical=self._space.is_reserve_critical,
             reserve_bytes=self._space.reserve_bytes, write_bytes_per_s=self.write_bytes_per_s,
+            headroom_bytes=self._space.headroom_bytes,
         )  # fmt: skip
 
     async def _on_status_request(self, peer: str, payload: memoryview) -> bytes:

@@ -7,11 +7,12 @@ import logging
 import math
 from collections import deque
 from collections.abc import Mapping
+from functools import partial
 
 from raftfs import limits
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.state import Placement, Reader
+from raftfs.server.state import Placement, Reader, copy_size_upper_bound
 
 log = logging.getLogger(__name__)
 
@@ -42,6 +43,7 @@ class WitnessRole:
         self._backoff_s, self._next_transfer_s = 0.0, -math.inf
         self._samples = deque[tuple[float, int]]()  # (monotonic time, total bytes of new chunks)
         self._sampled_seq: int | None = None
+        self._space.get_snapshot_bytes = partial(copy_size_upper_bound, context.config.data_dir / "state.db")
 
     def __repr__(self) -> str:
         return f"<WitnessRole, fit to lead: {sorted(self._fit_rounds)}>"

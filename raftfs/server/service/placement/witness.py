@@ -9,7 +9,6 @@ from collections.abc import Mapping, Set
 from typing import Protocol
 
 from raftfs import limits, models
-from raftfs.disk.space import witness_headroom_bytes
 from raftfs.server.consensus import Configuration
 from raftfs.server.state import Placement
 
@@ -22,7 +21,7 @@ class MemberDiskStatus(Protocol):
     @property
     def free_bytes(self) -> int | None: ...
     @property
-    def total_bytes(self) -> int | None: ...
+    def headroom_bytes(self) -> int: ...
     @property
     def reserve_bytes(self) -> int | None: ...
     @property
@@ -36,8 +35,7 @@ def active_witness(table: Placement, members: Configuration) -> str | None:
 
 def free_bytes_for_chunks(witness: MemberDiskStatus) -> int:
     """Return how many more bytes of chunks the witness accepts; 0 if a whole chunk does not fit."""
-    kept_bytes = (witness.reserve_bytes or 0) + witness_headroom_bytes(witness.total_bytes or 0)
-    free_bytes = (witness.free_bytes or 0) - kept_bytes
+    free_bytes = (witness.free_bytes or 0) - (witness.reserve_bytes or 0) - witness.headroom_bytes
     return 0 if witness.full or free_bytes < limits.CHUNK_BYTES else free_bytes
 
 

@@ -108,6 +108,16 @@ async def test_impossible_tables_are_rejected_with_a_way_out(three: FakeCluster)
     assert three.leader.reader.placement() == table
 
 
+async def test_draining_witness_is_not_accepted_as_the_witness_again(three: FakeCluster) -> None:
+    """A witness that was removed and added again is still draining, and cannot stand in."""
+    await place(three, without=["n3"])
+    with pytest.raises(errors.InvalidRequest, match="while it is draining: pass --with n3"):
+        await place(three, copies=2, witness="n3")
+    await place(three, copies=2, witness="n3", with_members=["n3"])
+    three.network.down.add("n2")
+    assert await put_large(three, "/during") == ["n1", "n3"]
+
+
 async def test_witness_requires_format_5(tmp_path: Path) -> None:
     async with fake_cluster(tmp_path, version=4) as old:
         with pytest.raises(errors.UpgradeUnfinished):
@@ -159,6 +169,26 @@ async def test_full_witness_rejects_only_large_files_during_an_outage(three: Fak
     three.network.down.clear()
     await three.leader.capacity.run_round()
     assert await put_large(three, "/large") == ["n1", "n2"]
+
+
+async def test_chunks_leave_room_for_a_state_snapshot_of_any_size(three: FakeCluster) -> None:
+    """If n1 fails before n2 has caught up, the cluster depends on a snapshot from the witness."""
+    await three.put("/small", os.urandom(limits.INLINE_BYTES_MAX))
+    (pack,) = (three.folder / "n3").glob("*/*.pack")
+    os.truncate(pack, 2 * HEADROOM_BYTES)  # a large state, without the time that writing it takes
+    await three.services["n3"].capacity.run_round()
+    three.volumes["n3"].free_bytes -= (await report(three)).free_bytes or 0
+    three.network.down.add("n2")
+    await poll(three)
+    with pytest.raises(errors.StorageFull, match="witness n3 has no space"):
+        await put_large(three, "/large")
+    with pytest.raises(errors.StorageFull, match="witness has no space"):  # also if the leader's view is outdated
+        three.stores["n3"].put(hash_chunk(b"chunk"), b"chunk")
+
+    three.network.down = {"n1"}
+    three.log.set_leader("n3")
+    await three.services["n2"].context.transport.request("n3", "snapshot.open", b"", timeout_s=3600)
+    assert [*(three.folder / "n3" / "snapshot-out").iterdir()]
 
 
 async def test_rejection_names_a_full_data_node(three: FakeCluster) -> None:
