@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.support.helm import render
+
+pytestmark = pytest.mark.cluster
 
 _MOUNTER, _PLUGIN = (("DaemonSet", f"files-raftfs-csi-{name}") for name in ("mounter", "node"))
 
