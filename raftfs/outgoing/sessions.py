@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from weakref import WeakSet
 
 import aiohttp
 from aiohttp.abc import AbstractResolver, ResolveResult
@@ -70,6 +72,7 @@ class NodeConnector(aiohttp.TCPConnector):
 
     def __init__(self, **options: Any) -> None:
         super().__init__(resolver=CachingResolver(), **options)
+        self._transports = WeakSet[asyncio.Transport]()
 
     async def connect(
         self, req: aiohttp.ClientRequest, traces: list[Trace], timeout: aiohttp.ClientTimeout
@@ -79,7 +82,17 @@ class NodeConnector(aiohttp.TCPConnector):
             # Data has arrived since the last response, and aiohttp would mistake it for the next one.
             connection.close()
             raise ConnectFailed("the node sent unsolicited data")
+        if isinstance(connection.transport, asyncio.Transport):  # not under uvloop, whose loops end with the process
+            self._transports.add(connection.transport)
         return connection
+
+    async def close(self, **options: Any) -> None:
+        """Also abort the connections of abandoned uploads, which stay open until the node has read their data."""
+        await super().close(**options)
+        for transport in list(self._transports):
+            with suppress(AttributeError):  # asyncio raises it for some transports that are already closed
+                transport.abort()
+        await asyncio.sleep(0)  # an aborted transport closes its socket in a callback
 
 
 async def _prevent_implicit_retry(request: aiohttp.ClientRequest, handler: ClientHandlerType) -> aiohttp.ClientResponse:
