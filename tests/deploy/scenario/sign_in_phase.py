@@ -60,6 +60,8 @@ async def single_sign_on(trial: Scenario) -> None:
     await site.play("site.yml")
     if left := await site.run("n1", "ls /etc/raftfs | grep provider-", check=False):
         raise CheckFailed(f"the files of a removed provider remain: {left}")
+    async with site.connect() as client:
+        await client.binding_delete("staff")  # or the doctor would report a binding without a provider
     await trial.wait_for_writes()
 
 
