@@ -1,4 +1,4 @@
-"""What the Kubernetes client does in cases that a real API server does not produce on demand."""
+"""The Kubernetes client, in cases that a real API server does not produce on demand."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""What a node does while it is the witness: it keeps disk space for the log, measures the write rate, and passes the
-leadership on to a data node, since a leader receives and serves most file data."""
+"""The witness's background tasks: it reserves disk space for the log, measures the write rate, and transfers the
+leadership to a data node, since a leader receives and serves most file data."""
 
 from __future__ import annotations
 
