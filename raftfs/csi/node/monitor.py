@@ -8,8 +8,8 @@ from pathlib import Path
 
 from raftfs import limits
 from raftfs.csi.kubernetes import Kubernetes, KubernetesError, Object
-from raftfs.csi.node.mount_table import read_mounts
 from raftfs.csi.node.staged_volume import Publication, StagedVolume
+from raftfs.disk.mounts import read_mounts
 from raftfs.mount.content.unsaved_files import default_unsaved_directory, list_unsaved
 
 log = logging.getLogger("raftfs.csi")

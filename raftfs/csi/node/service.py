@@ -24,9 +24,10 @@ from raftfs.client import AsyncClient
 from raftfs.client.options import Options, create_client_ignoring_env
 from raftfs.csi.node import messages, mount_table
 from raftfs.csi.node.messages import Empty, PublishRequest, StageRequest, VolumeAtPath, VolumeCapability, VolumeStats
-from raftfs.csi.node.mount_table import read_mounts
+from raftfs.csi.node.mount_table import is_mount_of
 from raftfs.csi.node.staged_volume import MountSpec, Publication, StagedVolume
 from raftfs.csi.volumes import TOKEN_KEY, check_mount_options, volume_path
+from raftfs.disk.mounts import read_mounts
 from raftfs.errors import InvalidRequest, RaftfsError
 from raftfs.models import Quota
 from raftfs.mount.content.unsaved_files import default_unsaved_directory, list_unsaved
@@ -106,7 +107,7 @@ class NodeService:
                 volume.add_publication(Publication(str(target), namespace, name, pod_uid))
                 await asyncio.to_thread(_bind, volume, target, device, read_only)
                 log.info("published %s for %s/%s", volume.id, namespace, name)
-            elif not entry.is_volume(volume.id) or ("ro" in entry.options) != read_only:
+            elif not is_mount_of(entry, volume.id) or ("ro" in entry.options) != read_only:
                 raise GRPCError(Status.ALREADY_EXISTS, f"{target} has another volume, or another access mode")
             elif entry.device != device:  # a new bind mount would not reach running containers, but would hide this
                 raise GRPCError(Status.UNAVAILABLE, f"the pod's mount of {volume.id} has died: delete the pod")
@@ -115,7 +116,7 @@ class NodeService:
     async def unpublish(self, request: VolumeAtPath) -> Empty:
         volume, (target, _) = StagedVolume(self._state_directory, request.volume_id), self._check_target(request.path)
         async with self._lock(volume):
-            if (entry := read_mounts().get(target)) is None or entry.is_volume(volume.id):
+            if (entry := read_mounts().get(target)) is None or is_mount_of(entry, volume.id):
                 await asyncio.to_thread(mount_table.detach, target)
                 with suppress(FileNotFoundError):
                     target.rmdir()
@@ -126,7 +127,7 @@ class NodeService:
         """Report the quota and its usage, as the store has them, and whatever is wrong with the volume."""
         volume, target = StagedVolume(self._state_directory, request.volume_id), Path(_required(request.path))
         mounts, spec = read_mounts(), volume.spec()
-        if spec is None or target not in mounts or not mounts[target].is_volume(volume.id):
+        if spec is None or target not in mounts or not is_mount_of(mounts[target], volume.id):
             raise GRPCError(Status.NOT_FOUND, f"{volume.id} is not published at this path")
         problems, usage = [], [messages.Usage(unit=messages.BYTES)]  # the kubelet rejects a response without usage
         if mounts[target].device != volume.live_device(mounts):

@@ -24,8 +24,9 @@ from typing import Self
 
 import msgspec
 
-from raftfs.csi.node.mount_table import MountEntry, detach
+from raftfs.csi.node.mount_table import detach
 from raftfs.csi.volumes import check_volume_id, is_volume_id
+from raftfs.disk.mounts import MountEntry
 
 
 class MountSpec(msgspec.Struct, frozen=True):

@@ -18,6 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from raftfs.disk.mounts import read_mounts
 from raftfs.errors import ConfigError
 from raftfs.mount.kernel.helper_process import StatHelperProcess
 from raftfs.mount.kernel.mount_replacement import attach_mount_beneath
@@ -134,10 +135,5 @@ def _is_dead_mount(real_path: str) -> bool:
 
 def _read_mount_info(real_path: str) -> tuple[str, int]:
     """Return the type and minor device number of the topmost file system that is mounted at ``real_path``."""
-    found, encoded_path = ("", 0), os.fsencode(real_path)
-    for line in Path("/proc/self/mountinfo").read_bytes().splitlines():
-        before, _, after = line.partition(b" - ")
-        _, _, device, _, at, *_ = before.split()
-        if at.decode("unicode_escape").encode("latin-1") == encoded_path:
-            found = after.split()[0].decode(), int(device.partition(b":")[2])
-    return found
+    entry = read_mounts().get(Path(real_path))
+    return ("", 0) if entry is None else (entry.type, int(entry.device.partition(":")[2]))

@@ -24,7 +24,8 @@ from grpclib.exceptions import GRPCError
 from raftfs.csi.kubernetes import Kubernetes
 from raftfs.csi.node import messages
 from raftfs.csi.node.monitor import Monitor
-from raftfs.csi.node.mount_table import bind, detach, read_mounts
+from raftfs.csi.node.mount_table import bind, detach
+from raftfs.disk.mounts import read_mounts
 from raftfs.mount.cache.rollback_detection import VERIFY_INTERVAL_S
 from raftfs.mount.content.unsaved_files import default_unsaved_directory, list_unsaved
 from tests.csi.node.machine import DRIVER, QUOTA_BYTES, Machine, Pod, Volume

@@ -20,6 +20,7 @@ from raftfs.client.local import symlinks
 from raftfs.client.local.filters import ExcludeRules
 from raftfs.client.local.names import ancestor_paths
 from raftfs.client.synchronization.two_way.record import SyncedFile, VolumeIdentity
+from raftfs.disk.mounts import read_mounts
 
 _TIMESTAMP_RESOLUTION_NS: Final = 20_000_000  # two changes within this time may produce the same timestamps
 
@@ -118,9 +119,8 @@ def _mount_points_and_basenames() -> frozenset[str]:
     found: set[str] = set()
     if sys.platform == "linux":
         with suppress(OSError):
-            for line in Path("/proc/self/mountinfo").read_bytes().splitlines():
-                path = os.fsdecode(line.split(b" ")[4].decode("unicode_escape").encode("latin-1"))
-                found |= {path, os.path.basename(path)}
+            for path in read_mounts():
+                found |= {str(path), path.name}
     return frozenset(found)
 
 
