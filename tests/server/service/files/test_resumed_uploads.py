@@ -101,7 +101,7 @@ async def test_body_with_a_digest_is_accepted_entirely_or_not_at_all(three: Fake
     await create(three)
     digest = hashlib.sha1(BIG).digest()
     with pytest.raises(errors.DigestMismatch):
-        await append(three, BIG[:-1] + b"x", 0, algorithm="sha1", digest=digest)
+        await append(three, BIG[:-1] + bytes([BIG[-1] ^ 1]), 0, algorithm="sha1", digest=digest)
     with pytest.raises(errors.IncompleteBody):
         await three.leader.uploads.append(
             NAME, UploadBody(interrupted_body(BIG, 9_000_000), None), WRITE, algorithm="sha1", digest=digest
