@@ -9,6 +9,7 @@ import pytest
 
 from raftfs.net.semaphore import WeightedSemaphore
 from raftfs.server.service.workers import Throttle
+from tests.support.seeds import choose_seed
 
 
 async def run_loop_iterations(number: int = 5) -> None:
@@ -66,9 +67,7 @@ async def test_cancelled_acquire_leaks_no_capacity(when: str) -> None:
 
 
 async def test_semaphore_never_exceeds_its_limit_under_random_schedules() -> None:
-    seed = random.randrange(2**32)
-    print(f"seed {seed}")
-    rng = random.Random(seed)
+    rng = random.Random(choose_seed())
     budget = WeightedSemaphore(10)
 
     async def work(amount: int, steps: int) -> None:

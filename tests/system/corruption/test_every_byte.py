@@ -13,7 +13,6 @@ from __future__ import annotations
 import asyncio
 import os
 import random
-import secrets
 import shutil
 from collections import Counter
 from collections.abc import AsyncIterator
@@ -27,6 +26,7 @@ from raftfs.http import header_names
 from raftfs.server.node import Node
 from raftfs.server.state.storage import page_checksums
 from raftfs.testing.ports import free_block
+from tests.support.seeds import choose_seed
 from tests.system.corruption.cluster import (
     NO_RESPONSE,
     Ledger,
@@ -43,7 +43,7 @@ pytestmark = pytest.mark.deep
 
 VICTIM, UP_TO_DATE, LAGGING = "n2", "n1", "n3"
 SAMPLE_SIZE = os.environ.get("RAFTFS_TEST_DAMAGE", "30")
-SEED = int(os.environ.get("RAFTFS_TEST_SEED", secrets.randbits(32)))
+SEED = choose_seed()
 STEP_BYTES = 9_973
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import re
-import secrets
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
@@ -36,6 +35,7 @@ from raftfs.server.frontend.upstream import Upstream
 from raftfs.server.offline.recovery import Recovery
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.commands import Command, decode_envelope
+from tests.support.seeds import choose_seed
 from tests.support.stages import quick_first
 from tests.system.fuzz import file_targets, targets
 from tests.system.fuzz import http_targets as over_http
@@ -43,17 +43,13 @@ from tests.system.fuzz.run import Finding, fuzz_target
 from tests.system.fuzz.seeds import COMMANDS, CORPUS
 
 EXAMPLES = int(os.environ.get("RAFTFS_TEST_FUZZ_EXAMPLES", "300"))
-SEED = int(os.environ.get("RAFTFS_TEST_SEED", "1"))
-"""0 picks a random seed for each run."""
 COST_FACTORS = {"messages": 5, "http": 4, "frontend": 40, "client": 40, "commands": 2, "journal": 2, "greetings": 4}
 """Slow targets get fewer inputs: the count is divided by this factor."""
 
 
 @pytest.mark.parametrize("name", [*targets.TARGETS, *over_http.HTTP_TARGETS])
 def test_target_survives_a_short_fuzzing_run(name: str) -> None:
-    seed = SEED or secrets.randbits(32)
-    print(f"seed {seed}")
-    tried = fuzz_target(name, EXAMPLES // COST_FACTORS.get(name, 1), seed)
+    tried = fuzz_target(name, EXAMPLES // COST_FACTORS.get(name, 1), choose_seed())
     print(f"{tried} inputs")
 
 

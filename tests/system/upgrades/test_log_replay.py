@@ -25,6 +25,7 @@ from raftfs.server.state import (
 from raftfs.testing.processes import raftfs_environment
 from tests.support.next_release import NEXT_COPY_ENTRIES_MAX, NEXT_EDITS, NEXT_FORMAT, Release, build_release
 from tests.support.repository import ROOT
+from tests.support.seeds import choose_seed
 
 REPLAY = ROOT / "tests/server/state/replay.py"
 Entries = list[list[bytes]]
@@ -112,8 +113,7 @@ def next_format_commands(time_ms: int) -> list[bytes]:
 
 
 def test_two_releases_reach_the_same_state_before_and_after_the_format_switch(release: Release, tmp_path: Path) -> None:
-    seed = random.SystemRandom().getrandbits(32)
-    print(f"seed {seed}")
+    seed = choose_seed()
     before = [
         [switch_format(UNDECIDED, FORMAT_VERSION)],
         *common_entries(seed, 60),

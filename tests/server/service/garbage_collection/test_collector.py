@@ -14,6 +14,7 @@ from raftfs import errors, limits
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.chunks.store import Data
 from raftfs.server.service import WriteOptions
+from tests.support.seeds import choose_seed
 from tests.support.three_services import GRACE_S, LINEAR, FakeCluster, fake_cluster, pieces, until
 
 EPOCHS = 10
@@ -116,9 +117,7 @@ async def test_longest_grace_period_applies_to_all_members(three: FakeCluster) -
 
 
 async def test_upload_that_races_garbage_collection_keeps_all_replicas(three: FakeCluster) -> None:
-    seed = random.randrange(2**32)
-    print(f"seed {seed}")
-    rng = random.Random(seed)
+    rng = random.Random(choose_seed())
     digests = []
     for epoch in range(EPOCHS):
         three.log.set_leader(rng.choice(three.names))

@@ -25,6 +25,7 @@ from raftfs.server.state import (
 from raftfs.server.state.queries.export import SubtreeExport
 from raftfs.server.state.storage import namespace, schema
 from tests.server.state.driver import Driver, chunk
+from tests.support.seeds import choose_seed
 
 SMALL_PAGE_BYTES = 1_000
 
@@ -163,9 +164,7 @@ def test_invalid_path_limit_revision_or_cursor_is_rejected(tree: Driver) -> None
 
 
 def test_export_at_an_old_revision_matches_the_export_taken_then(tmp_path: Path) -> None:
-    seed = random.randrange(2**32)
-    print(f"seed {seed}")
-    rng = random.Random(seed)
+    rng = random.Random(choose_seed())
     with Driver(tmp_path / "random.db") as driver:
         seen = {}
         for step in range(120):
