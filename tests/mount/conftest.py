@@ -71,7 +71,12 @@ class MountProcess:
 
     def start(self) -> None:
         self.process = subprocess.Popen(self._command)
-        wait_until_mounted(self.directory, self.process)
+        try:
+            wait_until_mounted(self.directory, self.process)
+        except AssertionError:  # or the leaked process would fail an unrelated test later
+            self.process.kill()
+            self.process.wait()
+            raise
 
     def stop(self) -> int:
         self.process.terminate()
