@@ -1,4 +1,4 @@
-"""Large files with a replication factor of 3 on five nodes: writes, rebalancing, reads and node losses."""
+"""Large files with a replication factor: writes, rebalancing, reads and node losses."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from raftfs.client import Client
-from raftfs.errors import Conflict
+from raftfs.errors import Conflict, StorageFull
 from raftfs.server.chunks import is_whole
 from raftfs.server.state import Reader
 from raftfs.testing import LocalCluster
@@ -125,3 +125,25 @@ def test_recovery_from_quorum_loss_uses_the_replicas_of_all_survivors(cluster: L
         assert len(kept) >= 5  # the small ones at least
         check_files([cluster.node_urls[best]], kept)
         client.write("/after", FILES["/f2"])
+
+
+def test_recovered_data_node_says_why_it_rejects_large_files() -> None:
+    with LocalCluster(nodes=3, backfill_period_s=1) as cluster:
+        with Client(cluster.url) as client:
+            client.cluster_place(copies=2, witness="n3")
+            client.write("/before", FILES["/f1"])
+            client.cluster_wait(timeout=60)
+        for node in cluster.nodes:
+            cluster.kill(node)
+        recover(cluster, "n1", "--yes")
+        cluster.start("n1", wait=False)
+        url = cluster.node_urls["n1"]
+        with Client(url) as client:
+            client.write("/small", FILES["/f0"])
+            with pytest.raises(StorageFull, match=r"too few members.*\(raftfs cluster place --copies all\)"):
+                client.write("/after", FILES["/f4"])
+        place = [*raftfs_command(), "cluster", "place", "--copies", "all", "--endpoint", url]
+        subprocess.run(place, env=raftfs_environment(), timeout=120, check=True)
+        with Client(url) as client:
+            client.write("/after", FILES["/f4"])
+        check_files([url], {"/before": FILES["/f1"], "/after": FILES["/f4"]})

@@ -170,6 +170,12 @@ class ChunkPusher:
         return bytes(digest in in_flight for digest in parse_digests(payload, limits.BACKFILL_FETCH_CHUNKS))
 
     def _quorum_error(self, put: _PushState) -> RaftfsError:
+        if not put.quorum.is_reachable_without(()):  # after a recovery from quorum loss
+            return StorageFull(
+                "the cluster has too few members for its replication factor, so it rejects large files. Add a member "
+                "(raftfs cluster add), or accept a single replica until then (raftfs cluster place --copies all)",
+                outcome="not_applied",
+            )
         if not put.quorum.is_reachable_without(put.full):
             full = ", ".join(sorted(put.full))
             return StorageFull(
