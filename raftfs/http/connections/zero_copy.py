@@ -6,6 +6,7 @@ import asyncio
 import fcntl
 import os
 import sys
+from contextlib import suppress
 from typing import Final
 
 from raftfs.errors import Unavailable
@@ -43,7 +44,7 @@ class ZeroCopySender:
 
     async def _splice(self, part: SocketPart) -> None:
         if sys.platform != "linux":
-            raise NotImplementedError("``Peer.takes_sockets`` is False")
+            raise NotImplementedError("``Peer.supports_zero_copy`` is False")
         flags = os.SPLICE_F_NONBLOCK | os.SPLICE_F_MOVE
         read_end, write_end = self._pipe = self._pipe or _create_pipe()
         left = len(part)
@@ -98,7 +99,9 @@ def _create_pipe() -> tuple[Descriptor, Descriptor]:
     if sys.platform != "linux":
         raise NotImplementedError
     read_end, write_end = map(Descriptor, os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK))
-    fcntl.fcntl(write_end.fd, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
+    # By default, the pipes of a user other than root hold 64 MiB in total. A small pipe is only slower.
+    with suppress(PermissionError):
+        fcntl.fcntl(write_end.fd, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
     return read_end, write_end
 
 
