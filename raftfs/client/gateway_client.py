@@ -8,8 +8,6 @@ from functools import cached_property
 from typing import Final, TypeVar
 from urllib.parse import quote
 
-import msgspec
-
 from raftfs import limits, paths
 from raftfs.client.api.staging import try_delete_upload
 from raftfs.client.async_client import AsyncClient
@@ -24,9 +22,11 @@ from raftfs.client.http.upload_relay import relay_upload
 from raftfs.client.options import Options
 from raftfs.errors import BadAnswer, NoSuchRoute, UpgradeUnfinished
 from raftfs.http import header_names
-from raftfs.models import Entry, EntryList, EntryType, S3Secret, UploadList, VersionList
+from raftfs.models import Entry, EntryList, S3Secret, UploadList, VersionList
 from raftfs.models.bucket_policy import PolicyEntry, PolicyRequest
+from raftfs.net import key_listing
 from raftfs.net.decoding import UNDECODABLE
+from raftfs.net.key_listing import KeyListingPage
 from raftfs.outgoing.sessions import NodeResponse, response_url
 from raftfs.paths import StorePath
 
@@ -35,31 +35,12 @@ _POLICIES_SINCE_FORMAT: Final = 5
 
 _CREATED: Final = frozenset({201})
 _NO_CONTENT: Final = frozenset({204})
-
-
-class KeyListingEntry(msgspec.Struct, gc=False):
-    """The fields of an ``Entry`` that a listing of keys needs. Decoding it costs a fraction of the model's CPU time."""
-
-    path: str
-    type: EntryType
-    size: int
-    revision: int
-    modified_ms: int
-    metadata: dict[str, str] = {}
-    contents_revision: int = 0  # missing in responses of older servers
-
-
-class KeyListingPage(msgspec.Struct):
-    """One page of a listing in S3 key order: an ``EntryList`` whose entries are ``KeyListingEntry`` objects."""
-
-    entries: list[KeyListingEntry]
-    next: str | None
-    revision: int
+_ACCEPT_COMPACT: Final = {"Accept": key_listing.MEDIA_TYPE}
 
 
 async def _read_key_page(response: NodeResponse) -> KeyListingPage:
     try:
-        return msgspec.json.decode(await read_response(response), type=KeyListingPage)
+        return key_listing.decode_page(await read_response(response), response.headers.get("Content-Type"))
     except UNDECODABLE as error:
         raise BadAnswer(f"the response from {response.url} is not a valid listing ({error})") from None
 
@@ -206,7 +187,7 @@ class GatewayClient(AsyncClient):
         flags = encoding.flag_query_params(recursive=recursive)
         query = {"order": "keys", "limit": str(limit), "prefix": prefix, **flags}
         query |= {} if after is None else {"after": after}
-        request = Request("GET", encoding.directory_url_path(path), query=query)
+        request = Request("GET", encoding.directory_url_path(path), query=query, headers=_ACCEPT_COMPACT)
         return await self._transport.send(request, _read_key_page)
 
     async def list_versions_page(

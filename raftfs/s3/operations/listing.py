@@ -9,10 +9,10 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 from raftfs import errors, limits
-from raftfs.client.gateway_client import KeyListingEntry
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.models import Entry
+from raftfs.net.key_listing import KeyListingEntry
 from raftfs.s3.call import OWNER_ELEMENT, S3Call, directory_for_key_prefix, xml_response
 from raftfs.s3.protocol import attributes
 from raftfs.s3.protocol.errors import S3Error, to_s3_error

@@ -7,10 +7,10 @@ from itertools import groupby
 from typing import Final, NamedTuple
 
 from raftfs import errors, paths
-from raftfs.client.gateway_client import KeyListingEntry
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.models import Entry, Removal, Version, VersionList
+from raftfs.net.key_listing import KeyListingEntry
 from raftfs.s3.bucket_settings import NULL_ID
 from raftfs.s3.call import OWNER_ELEMENT, S3Call, directory_for_key_prefix, xml_response
 from raftfs.s3.operations.listing import KEYS_MAX, MAX_CHAR, KeyEncoder, list_page, object_listing_xml

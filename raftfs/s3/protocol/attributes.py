@@ -16,9 +16,9 @@ from urllib.parse import parse_qsl, urlencode
 
 from raftfs import limits
 from raftfs.client.checksums import CHECKSUMS_KEY, PART_CHECKSUMS_KEY, PARTS_KEY, UPLOAD_KEY, without_checksums
-from raftfs.client.gateway_client import KeyListingEntry
 from raftfs.limits import METADATA_BYTES_MAX
 from raftfs.models import Entry
+from raftfs.net.key_listing import KeyListingEntry
 from raftfs.net.multiplexing_protocol import FramedEntry
 from raftfs.s3.protocol import checksums
 from raftfs.s3.protocol.errors import S3Error

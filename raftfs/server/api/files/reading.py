@@ -12,7 +12,9 @@ from raftfs import errors, models
 from raftfs.http import Request, Response, header_names, json_response, problem_response
 from raftfs.http.request import QueryParameters
 from raftfs.limits import FILE_BYTES_MAX, PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX
+from raftfs.net import key_listing
 from raftfs.net.file_parts import LocalPart
+from raftfs.net.key_listing import KeyListingEntry, KeyListingPage
 from raftfs.paths import ROOT, normalize
 from raftfs.server import state
 from raftfs.server.api.protocol.authors import (
@@ -169,11 +171,15 @@ class ReadRoutes(RouteGroup):
             None if tops else path, read, _build_listing_reader(path, query, read.revision, tops),
             cursor=None if is_share_visitor() else query.get("cursor"), prefix=query.get("prefix") or "",
         )  # fmt: skip
-        authors = VisibleAuthors(is_wanted=wants_authors(request))
-        authors.load(self.service.reader, (one.revision for one in page.entries))
+        if request.headers.get("Accept") == key_listing.MEDIA_TYPE:
+            respond = partial(_compact_listing_response, page, info)
+        else:
+            authors = VisibleAuthors(is_wanted=wants_authors(request))
+            authors.load(self.service.reader, (one.revision for one in page.entries))
+            respond = partial(_listing_response, page, info, authors)
         if len(page.entries) > PAGE_ENTRIES_DEFAULT:  # encode large pages in a thread to keep the loop responsive
-            return await asyncio.to_thread(_listing_response, page, info, authors)
-        return _listing_response(page, info, authors)
+            return await asyncio.to_thread(respond)
+        return respond()
 
     @operation(
         "GET /v1/uploads", "List incomplete uploads.", text="Requires the `writer` role on `path`.", query=(
@@ -346,6 +352,20 @@ def _upload_json(one: UploadState) -> dict[str, Any]:
 def json_read_response(value: object, info: ReadInfo) -> Response:
     """Return a JSON response with the revision and staleness headers of a read."""
     response = json_response(value)
+    add_freshness_headers(response.headers, info)
+    return response
+
+
+def _compact_listing_response(page: Page, info: ReadInfo) -> Response:
+    entries = [
+        KeyListingEntry(
+            one.path, "directory" if one.is_directory else "file", one.size, one.revision, one.modified_ms,
+            one.metadata, one.contents_rev or one.revision,
+        )
+        for one in page.entries
+    ]  # fmt: skip
+    body = key_listing.encode_page(KeyListingPage(entries, page.next, page.revision))
+    response = Response(body, headers={"Cache-Control": "no-store"}, content_type=key_listing.MEDIA_TYPE)
     add_freshness_headers(response.headers, info)
     return response
 

@@ -12,10 +12,12 @@ from urllib.parse import quote
 
 import aiohttp
 import pytest
+from msgspec.structs import astuple
 
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.limits import CHUNK_BYTES
 from raftfs.models import Entry, EntryList
+from raftfs.net import key_listing
 from tests.server.api.calls import ApiDriver
 
 
@@ -74,6 +76,22 @@ async def test_metadata_is_set_by_headers_and_updated_by_patch(api: ApiDriver) -
     seen = (await api.send("HEAD", "/v1/files/m")).headers
     assert seen["Content-Type"] == "text/csv"
     assert (seen["Raftfs-Meta-%43olor"], seen["Raftfs-Meta-owner"]) == ("red", "J%C3%BCrgen%20M")
+
+
+async def test_compact_listing_matches_the_json_listing(api: ApiDriver) -> None:
+    for name in ("a/x", "b", quote("ü&"), quote("ÿ")):
+        await api.send("PUT", f"/v1/files/d/{name}?parents", b"123", Raftfs_Meta_Colour="red")
+    change = {"op": "metadata", "path": "/d/b", "metadata": {"colour": "blue"}}
+    assert (await api("POST", "transactions", {"do": [change]}))[0] == 200
+    pages = []
+    for media_type in (key_listing.MEDIA_TYPE, "application/json"):
+        response = await api.send("GET", "/v1/dirs/d?order=keys&limit=3", Accept=media_type)
+        assert response.headers["Content-Type"] == media_type
+        page = key_listing.decode_page(response.body, media_type)
+        assert [entry.path for entry in page.entries] == ["/d/a", "/d/b", "/d/ü&"]
+        assert page.entries[1].contents_revision < page.entries[1].revision
+        pages.append((list(map(astuple, page.entries)), page.next, page.revision))
+    assert pages[0] == pages[1]
 
 
 async def test_directory_can_be_created_listed_and_deleted(api: ApiDriver) -> None:
