@@ -59,7 +59,7 @@ class ImageStage:
 def build_wheels(folder: Path) -> None:
     """Put the wheels into ``folder`` that pip needs in the steps of the Containerfile."""
     pip = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check"]
-    subprocess.run([*pip, "wheel", "--wheel-dir", folder, f"{ROOT}[csi]", "hatchling"], check=True)
+    subprocess.run([*pip, "wheel", "--use-pep517", "--wheel-dir", folder, f"{ROOT}[csi]", "hatchling"], check=True)
 
 
 def build(fleet: Fleet, wheels: Path) -> ImageStage:

@@ -71,7 +71,7 @@ def _build_derived(folder: Path, version: str, edits: Sequence[SourceEdit]) -> P
 
 
 def _build_wheel(source: Path, folder: Path, *options: str) -> Path:
-    _pip("wheel", *options, "--wheel-dir", str(folder), str(source))
+    _pip("wheel", "--use-pep517", *options, "--wheel-dir", str(folder), str(source))
     (found,) = folder.glob("raftfs-*.whl")
     return found
 

@@ -4,7 +4,8 @@
 # A unique name for the cluster. It cannot be changed later.
 raftfs_cluster_id: files
 
-# The raftfs release to install. Build the wheel in the repository with `pip wheel --wheel-dir deploy/wheels .`
+# The raftfs release to install. Build the wheel in the repository with
+# `pip wheel --use-pep517 --wheel-dir deploy/wheels .`
 raftfs_wheel: "{{ inventory_dir }}/../../wheels/raftfs-0.2.0-py3-none-any.whl"
 
 # For hosts without access to a package index: a directory with the wheels of all dependencies. The same command builds
