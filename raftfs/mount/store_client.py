@@ -220,6 +220,19 @@ class MountClient(AsyncClient):
         """Send or resend a request from ``prepare_append``."""
         return await self._fetch_json(prepared.request, TransactionResult)
 
+    async def remove_entry(
+        self, path: str, if_match: int | None, *, is_directory: bool, lease: HeldLease | None
+    ) -> int:
+        """Delete a file or an empty directory, and return the revision of the deletion."""
+
+        async def consume(response: NodeResponse) -> int:
+            await read_response(response)
+            return responses.parse_int_header(response.headers, _REVISION_HEADER, str(response.url))
+
+        target = encoding.directory_url_path(path) if is_directory else encoding.file_url_path(path)
+        headers = encoding.condition_headers(if_match, lease=lease)
+        return await self._transport.send(Request("DELETE", target, headers=headers, mutation=True), consume)
+
     async def lock(self, target: LockTarget, lease: HeldLease, requested: RangeLock) -> int | None:
         """Lock or unlock a byte range. Return the store's revision, or None if the server is too old to report it.
         Raise LeaseHeld if another owner has a conflicting lock, or LeaseLost."""

@@ -1,4 +1,4 @@
-"""Creates, deletes and renames files and directories. Each system call is one transaction in the store."""
+"""Creates, deletes and renames files and directories. Each system call is one atomic change in the store."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import stat
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Final, TypeVar
 
 from raftfs import paths
@@ -198,12 +199,12 @@ class NamespaceHandlers:
     # Deleting
 
     async def unlink(self, request: FuseRequest) -> Reply:
-        return await self._remove(request, Transaction.remove)
+        return await self._remove(request, is_directory=False)
 
     async def rmdir(self, request: FuseRequest) -> Reply:
-        return await self._remove(request, Transaction.rmdir)
+        return await self._remove(request, is_directory=True)
 
-    async def _remove(self, request: FuseRequest, add_operation: Callable[[Transaction, str], None]) -> Reply:
+    async def _remove(self, request: FuseRequest, *, is_directory: bool) -> Reply:
         parent, name = self._get_directory_unless_stale(request.node_id, request), decode_file_name(request.body[:-1])
         node = parent.children.get(name)
         if node is not None and (
@@ -216,33 +217,42 @@ class NamespaceHandlers:
         if node is not None and node.content is not None:
             await node.content.prepare_for_unlink()
 
-        async def remove(path: str) -> TransactionResult:
-            transaction = Transaction()
-            add_operation(transaction, path)
-            return await self._commit_unless_parent_moved(transaction, node, path, self._locks.lease_for_paths(path))
+        async def remove(path: str) -> int:
+            lease = self._locks.lease_for_paths(path)
+            change = partial(self._store.remove_entry, path, is_directory=is_directory, lease=lease)
+            return await self._change_unless_parent_moved(node, path, change)
 
-        result = await self._run_retrying_if_parent_moved(parent, name, remove)
-        self._view.note_local_namespace_change(result.revision, result.revision, parent)
+        revision = await self._run_retrying_if_parent_moved(parent, name, remove)
+        self._view.note_local_namespace_change(revision, revision, parent)
         parent.drop_possible_child_name(name)
         if node is not None and (parent_path := self._tree.path(parent)) is not None:
             await self._detach_removed_inode(node, paths.join(parent_path, name))
         return b""
 
+    async def _change_unless_parent_moved(
+        self, node: Inode | None, path: str, change: Callable[[int | None], Awaitable[T]]
+    ) -> T:
+        """Delete or rename ``node`` with ``change``, whose argument is the revision to require, if any. Raise NotFound
+        if the node's directory has left that path: another directory may be there now, with a file of the same name."""
+        parent = None if node is None else node.parent
+        if node is not None and node.entry.revision and parent is not None and parent is not self._tree.root:
+            with suppress(PreconditionFailed, IsADirectory):  # a deletion checks the type before the revision
+                return await change(node.entry.revision)
+            if await self._view.validator.was_directory_moved_or_removed(parent, paths.split(path)[0]):
+                raise NotFound(f"the directory of {path} was renamed or deleted")
+        return await change(None)
+
     async def _commit_unless_parent_moved(
         self, transaction: Transaction, node: Inode | None, path: str, lease: HeldLease | None
     ) -> TransactionResult:
-        """Commit a transaction that deletes or renames ``node``. Raise NotFound if its directory has left that path:
-        another directory may be there now, with another file of the same name."""
-        parent = None if node is None else node.parent
-        if node is not None and node.entry.revision and parent is not None and parent is not self._tree.root:
+        async def commit(revision: int | None) -> TransactionResult:
             checked = Transaction()
             checked.conditions, checked.operations = list(transaction.conditions), transaction.operations
-            checked.require(path, revision=node.entry.revision)
-            with suppress(PreconditionFailed):
-                return await self._store.commit(checked, lease=lease)
-            if await self._view.validator.was_directory_moved_or_removed(parent, paths.split(path)[0]):
-                raise NotFound(f"the directory of {path} was renamed or deleted")
-        return await self._store.commit(transaction, lease=lease)
+            if revision is not None:
+                checked.require(path, revision=revision)
+            return await self._store.commit(checked, lease=lease)
+
+        return await self._change_unless_parent_moved(node, path, commit)
 
     async def _save_deferred_creates(self, *nodes: Inode | None) -> None:
         """Save these inodes if they are new, and any new files in them, before the store deletes or renames them."""

@@ -19,7 +19,14 @@ from raftfs.http.interned_headers import InternedHeaders
 from raftfs.http.response import Response
 from raftfs.server.api.access.s3_keys import find_key_caller
 from raftfs.server.api.fast_path_reads import FastPathReads
-from raftfs.server.api.files.writing import file_deleted_response, put_file_command, put_response, revision_headers
+from raftfs.server.api.files.writing import (
+    file_deleted_response,
+    not_found_as_412,
+    put_file_command,
+    put_response,
+    revision_headers,
+)
+from raftfs.server.api.protocol.conditions import parse_write_if_match
 from raftfs.server.api.protocol.entry_fields import parse_idempotency_key
 from raftfs.server.api.write_response import encode_entry_response
 from raftfs.server.service.authorization import Caller
@@ -47,8 +54,11 @@ def _send_response(respond: Callable[[Result], Response], call: FastPathCall, re
     call.respond(response, encode_response(response))
 
 
-async def _await_response(respond: Callable[[Result], Response], proposal: asyncio.Future[Result]) -> Response:
-    return respond(raise_if_rejected(await proposal))
+async def _await_deletion(
+    respond: Callable[[Result], Response], proposal: asyncio.Future[Result], must_exist: bool
+) -> Response:
+    with not_found_as_412(must_exist):
+        return respond(raise_if_rejected(await proposal))
 
 
 class SlowPathApp(Protocol):
@@ -111,8 +121,11 @@ class NodeFastPath:
         assert isinstance(request.headers, InternedHeaders), "fast-path requests have interned headers"
         if request.method == "DELETE":
             respond = partial(self._deletion_response, request.path, caller)
-            remove, key = Remove(request.path, "file", False, None), parse_idempotency_key(request.headers)
-            return partial(_await_response, respond, self._propose(call, remove, key, partial(_send_response, respond)))
+            key = parse_idempotency_key(request.headers)
+            must_exist, if_match = parse_write_if_match(request.headers)
+            remove = Remove(request.path, "file", False, if_match)
+            proposal = self._propose(call, remove, key, partial(_send_response, respond))
+            return partial(_await_deletion, respond, proposal, must_exist)
         data = request.body.bytes_or_stream()
         assert isinstance(data, bytes), "fast-path requests have complete bodies"
         command, key = _parse_put_headers(request.headers, request.query_contains("parents=true"))

@@ -19,6 +19,7 @@ from raftfs.client.gateway_client import GatewayClient
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.http import HttpServer
 from raftfs.http.fast_path import FAST_PATH_VARIABLE, Continuation, FastPathCall, FastPathHandler
+from raftfs.mount.store_client import MountClient
 from tests.support.raw_http import request
 
 pytestmark = requires_fast_path = pytest.mark.skipif(
@@ -129,6 +130,23 @@ async def test_delete_responses_are_identical_on_both_paths(tmp_path: Path) -> N
         assert first.counter.accepted == len(deletes)
 
 
+async def test_conditional_deletes_get_identical_responses(tmp_path: Path) -> None:
+    deletes = [
+        ("a", '"r2"', 412), ("a", '"other"', 412), ("a", '"r1", "r2"', 400), ("a", '"r1"', 204), ("a", '"r1"', 412),
+        ("b", "*", 204), ("b", "*", 412),
+    ]  # fmt: skip
+    async with server_pair(tmp_path / "1") as first, server_pair(tmp_path / "2") as second:
+        for url in (first.slow_url, second.slow_url):
+            for name in "ab":
+                await exchange(url, request("PUT", f"/v1/files/{name}", b"x"))
+        for name, etag, status in deletes:
+            sent = request("DELETE", f"/v1/files/{name}", If_Match=etag)
+            fast, slow = [await exchange(url, sent) for url in (first.fast_url, second.slow_url)]
+            assert fast.startswith(b"HTTP/1.1 %d " % status), fast
+            assert _TIME_DEPENDENT_PARTS.sub(b"", fast) == _TIME_DEPENDENT_PARTS.sub(b"", slow)
+        assert first.counter.accepted == len(deletes)
+
+
 @pytest.mark.parametrize("headers", [{}, {"Idempotency_Key": "k"}])
 async def test_lost_proposal_result_is_handled_identically_on_both_paths(
     tmp_path: Path, headers: dict[str, str]
@@ -200,6 +218,14 @@ async def test_small_writes_of_the_library_take_the_fast_path(tmp_path: Path, cl
         await fs.write("/a/b", b"y", if_match=entry.revision)
         await fs.put(local, "/a/c")
         assert (both.counter.accepted, entry.metadata) == (3, {"s3:sums": "1 ö"})
+
+
+async def test_small_requests_of_the_mount_take_the_fast_path(tmp_path: Path) -> None:
+    async with server_pair(tmp_path) as both, MountClient(both.fast_url, direct=False) as store:
+        entry = await store.write("/f", b"data", if_absent=True)
+        assert await store.read_version(await store.read_entry("/f"), 1, 3) == b"at"
+        assert await store.remove_entry("/f", entry.revision, is_directory=False, lease=None) == entry.revision + 1
+        assert both.counter.accepted == 4
 
 
 _NAMES = st.sampled_from(["a", "b", "a/b", ".", "..", "a/../b", "a//b", "a/", "", "%61", "A~=+,@-", "x" * 256, "a?b=c"])

@@ -152,7 +152,7 @@ class WriteRoutes(RouteGroup):
 
     async def _remove_file_or_directory(self, request: Request, kind: str, write: WriteOptions) -> Result:
         must_exist, if_match = _parse_if_match_only(request)
-        with _not_found_as_412(must_exist):
+        with not_found_as_412(must_exist):
             return await self.service.files.remove(
                 request.path, kind=kind, recursive=bool(request.query.get("recursive")), if_match=if_match, write=write
             )
@@ -193,7 +193,7 @@ class WriteRoutes(RouteGroup):
 
         async def run() -> Response:
             command = set_metadata_command(request.path, await read_json(request, models.MetadataPatch), if_match)
-            with _not_found_as_412(must_exist):
+            with not_found_as_412(must_exist):
                 return entry_response(await self.service.proposer.write(command, parse_write_options(request)))
 
         return run
@@ -216,7 +216,7 @@ class WriteRoutes(RouteGroup):
                 content_type=content_type,
             )  # fmt: skip
             body = UploadBody(request.body.bytes_or_stream(), request.body.size, size_max=limits.APPEND_BYTES_MAX)
-            with _not_found_as_412(must_exist):
+            with not_found_as_412(must_exist):
                 return entry_response(
                     await self.service.uploads.put(command, body, parse_write_options(request), sha256=sha256)
                 )
@@ -281,7 +281,7 @@ def revision_headers(result: Result) -> dict[str, str]:
 
 
 @contextmanager
-def _not_found_as_412(must_exist: bool) -> Iterator[None]:
+def not_found_as_412(must_exist: bool) -> Iterator[None]:
     """Turn NotFound into PreconditionFailed if If-Match requires the entry to exist."""
     try:
         yield
