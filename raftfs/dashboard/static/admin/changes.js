@@ -20,7 +20,7 @@ const suggestions = make("datalist", {id: "authors"});
 const authorInput = make("input", {required: true, list: "authors", autocomplete: "off", spellcheck: "false"});
 const timeInput = make("input", {type: "datetime-local", required: true});
 const outcome = make("div", {class: "undo-outcome", role: "status"});
-const listing = make("div");
+const listing = make("div", {class: "change-list"});
 
 const problem = error => make("p", {class: "problem", role: "alert"}, error.message);
 
