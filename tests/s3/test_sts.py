@@ -18,7 +18,7 @@ from botocore.exceptions import ClientError
 
 from tests.s3.conftest import Endpoint, run_endpoint
 from tests.s3.test_notifications import wait_for
-from tests.support.identity_providers import CLIENT_ID, oidc_provider
+from tests.support.identity_providers import CLIENT_ID, lemonldap, oidc_provider
 from tests.support.issuer import Issuer, new_key
 
 ROLE = "arn:aws:iam::000000000000:role/raftfs"
@@ -164,10 +164,11 @@ def test_malformed_requests(gateway: Endpoint, form: bytes, code: str) -> None:
 
 
 @pytest.mark.cluster
+@pytest.mark.parametrize("run_provider", [oidc_provider, lemonldap])
 def test_boto3_exchanges_a_real_provider_s_token_by_itself(
-    tmp_path_factory: pytest.TempPathFactory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    run_provider, tmp_path_factory: pytest.TempPathFactory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with oidc_provider(tmp_path) as provider:
+    with run_provider(tmp_path) as provider:
         config = {"name": "company", "issuer": provider.issuer, "audiences": [CLIENT_ID]}
         with contextmanager(run_endpoint)(tmp_path_factory, providers=[config]) as gateway:
             gateway.fs.binding_set("job", "company", "sub", "editor", ["writer:/team"])
