@@ -21,7 +21,7 @@ from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.request import Request
 from raftfs.client.http.retry import CallDeadline
 from raftfs.client.http.transport import Transport
-from raftfs.errors import DeadlineExceeded, Diverged, UpgradeUnfinished
+from raftfs.errors import DeadlineExceeded, Diverged, RaftfsError, UpgradeUnfinished
 from raftfs.http.header_names import REVISION
 from raftfs.models import Bookmark, WatchEvent
 from raftfs.mount.store_client import EntryAtRevision, MountClient
@@ -54,6 +54,7 @@ class RollbackGuardedClient(MountClient):
         self._position: Bookmark | None = None
         # The highest revision in any response about files. It may be ahead of ``_position``, which follows the watch.
         self._newest_revision = 0
+        self._is_watch_advancing = False
         self._verified_s = float("-inf")
         self._verify_task: asyncio.Task[None] | None = None
 
@@ -74,13 +75,15 @@ class RollbackGuardedClient(MountClient):
         await self.verify_no_rollback()  # the first attempt bypasses the transport's check
         return await super().read_version(observed, start, stop)
 
-    async def verify_no_rollback(self, within_s: float | None = None) -> None:
+    async def verify_no_rollback(self, within_s: float | None = None, *, through_revision: int = 0) -> None:
         """Raise Diverged if a recent check shows that the store has lost revisions that this client has observed. Raise
-        the store's error if the check fails, and DeadlineExceeded after ``within_s`` seconds."""
+        the store's error if the check fails, and DeadlineExceeded after ``within_s`` seconds. A check from before
+        ``through_revision`` does not count as recent."""
         if _is_verifying.get():
             return
         for _ in range(2):  # the first response may be from before this process was frozen
-            if self._diverged is None and _now_s() > self._verified_s + VERIFY_INTERVAL_S:
+            is_due = _now_s() > self._verified_s + VERIFY_INTERVAL_S or self._is_past_bookmark(through_revision)
+            if self._diverged is None and is_due:
                 if self._verify_task is None:
                     self._verify_task = asyncio.create_task(self._verify_history_with_store(), name="mount-history")
                     self._verify_task.add_done_callback(lambda task: task.cancelled() or task.exception())
@@ -106,9 +109,18 @@ class RollbackGuardedClient(MountClient):
         finally:
             self._verify_task = None
 
-    def note_response_revision(self, response: NodeResponse) -> None:
-        if (revision := response.headers.get(REVISION, "")).isdecimal():
-            self._newest_revision = max(self._newest_revision, int(revision))
+    def note_revision(self, revision: int) -> None:
+        self._newest_revision = max(self._newest_revision, revision)
+
+    async def learn_timeline(self, revision: int) -> None:
+        """Advance the bookmark to the revision of a response, unless the watch will. The number alone cannot reveal a
+        rollback once the store has reached it again."""
+        if not self._is_watch_advancing and self.pinned_revision is None and self._is_past_bookmark(revision):
+            with suppress(RaftfsError):  # the request itself succeeded
+                await self.verify_no_rollback(VERIFY_INTERVAL_S, through_revision=revision)
+
+    def _is_past_bookmark(self, revision: int) -> bool:
+        return self._position is not None and revision > self._position.revision
 
     def _advance_bookmark(self, position: Bookmark) -> None:
         if self._position is None or position.revision >= self._position.revision:
@@ -132,6 +144,20 @@ class RollbackGuardedClient(MountClient):
             self._mark_diverged(error)
             raise
 
+    async def _watch_until_disconnect(
+        self, path: StorePath, since: int | Bookmark | None, *, progress: bool = False
+    ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
+        # A disconnect suggests an election, whose timeline starts only with the next change.
+        first: Bookmark | None = None
+        try:
+            async with aclosing(super()._watch_until_disconnect(path, since, progress=progress)) as steps:
+                async for position, events in steps:
+                    first = first or position
+                    self._is_watch_advancing = position.revision > first.revision
+                    yield position, events
+        finally:
+            self._is_watch_advancing = False
+
 
 class _RollbackGuardedTransport(Transport):
     """Checks for a store rollback before each attempt, because a retry during an outage may reach another store."""
@@ -141,14 +167,20 @@ class _RollbackGuardedTransport(Transport):
         self._store = store
 
     async def send(self, request: Request, consume: Callable[[NodeResponse], Awaitable[T]]) -> T:
+        revision = 0
+
         async def record_and_consume(response: NodeResponse) -> T:
-            if request.target.startswith(_FILE_ROUTES):
-                self._store.note_response_revision(response)
+            nonlocal revision
+            if request.target.startswith(_FILE_ROUTES) and (text := response.headers.get(REVISION, "")).isdecimal():
+                revision = int(text)
+                self._store.note_revision(revision)
             return await consume(response)
 
         if request.timeout_s is None:
             await self._store.verify_no_rollback()  # before an endpoint is chosen, since the check may find one down
-        return await super().send(request, record_and_consume)
+        result = await super().send(request, record_and_consume)
+        await self._store.learn_timeline(revision)
+        return result
 
     async def _attempt(
         self, request: Request, headers: Mapping[str, str], endpoint: str, deadline: CallDeadline,

@@ -8,13 +8,15 @@ import signal
 import subprocess
 import sys
 import time
+from contextlib import aclosing
 from pathlib import Path
 
 import pytest
 
 from raftfs import LocalCluster
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from raftfs.mount.cache.rollback_detection import VERIFY_INTERVAL_S
+from raftfs.errors import Diverged
+from raftfs.mount.cache.rollback_detection import VERIFY_INTERVAL_S, RollbackGuardedClient
 from raftfs.mount.content.unsaved_files import list_unsaved
 from tests.mount.conftest import MountProcess, skip_unless_mountable
 
@@ -34,6 +36,46 @@ except OSError as error:
 """
 
 
+def copy_disk(cluster, copy):
+    cluster.stop("n1")
+    shutil.copytree(cluster.data_dir("n1"), copy)
+    cluster.start("n1")
+
+
+def restore_disk(cluster, copy):
+    cluster.stop("n1")
+    time.sleep(VERIFY_INTERVAL_S)  # the mount trusts its last check this long; test nodes start faster
+    shutil.rmtree(cluster.data_dir("n1"))
+    shutil.copytree(copy, cluster.data_dir("n1"))
+    cluster.start("n1")
+
+
+@pytest.mark.parametrize("is_watching", [False, True])
+async def test_the_loss_of_a_revision_that_the_watch_has_not_reported_is_detected(tmp_path, is_watching):
+    with LocalCluster(nodes=1) as cluster, cluster.client() as fs:
+        while fs.cluster_status().format != FORMAT_VERSION:
+            pass
+        before = fs.write("/before", b"").revision
+        copy_disk(cluster, tmp_path / "copy")
+        fs.stat("/before")
+        async with (
+            RollbackGuardedClient(endpoints=cluster.url) as store,
+            aclosing(store.watch_with_progress("/", before)) as watch,
+        ):
+            await store.verify_no_rollback()
+            if is_watching:
+                await anext(watch)
+            revision = fs.write("/file", b"lost history").revision
+            assert (await store.read_entry("/file")).revision == revision
+
+            restore_disk(cluster, tmp_path / "copy")
+            assert fs.write("/file", b"new history!").revision == revision
+
+            with pytest.raises(Diverged):
+                await store.write("/file", b"based on lost history", if_match=revision)
+        assert fs.read("/file") == b"new history!"
+
+
 def test_a_mount_neither_reads_nor_writes_after_a_rollback(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     skip_unless_mountable()
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
@@ -43,9 +85,7 @@ def test_a_mount_neither_reads_nor_writes_after_a_rollback(tmp_path: Path, monke
         fs.write("/before", b"")
         mounted = MountProcess(tmp_path / "mount", cluster.url)
         try:
-            cluster.stop("n1")
-            shutil.copytree(cluster.data_dir("n1"), tmp_path / "copy")
-            cluster.start("n1")
+            copy_disk(cluster, tmp_path / "copy")
             revisions = [fs.write(f"/{name}", b"lost history").revision for name in ("read", "written")]
             assert (mounted.directory / "read").read_bytes() == b"lost history", "a restart is no rollback"
             command = [sys.executable, "-c", WRITER_SCRIPT, str(mounted.directory / "written")]
@@ -54,11 +94,7 @@ def test_a_mount_neither_reads_nor_writes_after_a_rollback(tmp_path: Path, monke
             assert writer.stdout.readline() == "\n"
             mounted.process.send_signal(signal.SIGSTOP)
 
-            cluster.stop("n1")
-            time.sleep(VERIFY_INTERVAL_S)  # the mount trusts its last check this long; test nodes start faster
-            shutil.rmtree(cluster.data_dir("n1"))
-            shutil.copytree(tmp_path / "copy", cluster.data_dir("n1"))
-            cluster.start("n1")
+            restore_disk(cluster, tmp_path / "copy")
             assert [fs.write(f"/{name}", b"new history!").revision for name in ("read", "written")] == revisions
 
             mounted.process.send_signal(signal.SIGCONT)
