@@ -156,7 +156,8 @@ def test_mount_cannot_destroy_a_locked_version(vault: Vault, tmp_path: Path) -> 
     try:
         directory = mount.directory / vault.path[1:]
         script = "echo more >> f; echo X | dd of=f conv=notrunc,fsync; cp -p f g; ln g h; chmod 600 h; : > f; mv h f"
-        subprocess.run(["sh", "-ec", f"{script}; rm f g"], cwd=directory, check=True)
+        # Not cwd=: Debian 12's Python holds the GIL until the child has started, and the node runs in this process.
+        subprocess.run(["sh", "-ec", f'cd "$0"; {script}; rm f g', directory], check=True)
         for attempt in (directory.rmdir, lambda: os.rename(directory, mount.directory / "moved")):
             with pytest.raises(PermissionError) as rejection:
                 attempt()
