@@ -5,7 +5,7 @@ import os
 from concurrent.futures import ThreadPoolExecutor
 
 import pyarrow
-from deltalake import DeltaTable, write_deltalake
+from deltalake import DeltaTable, QueryBuilder, write_deltalake
 
 url = f"s3://{os.environ['BUCKET']}/table"
 names = ("AWS_ENDPOINT_URL", "AWS_REGION", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
@@ -17,7 +17,9 @@ def append(number: int) -> None:
 
 
 def read(version: int | None = None) -> list[int]:
-    return sorted(DeltaTable(url, version, storage_options=options).to_pyarrow_table()["number"].to_pylist())
+    # Not to_pyarrow_table(): its threads call into Python, and sometimes abort the interpreter as it exits.
+    query = QueryBuilder().register("numbers", DeltaTable(url, version, storage_options=options))
+    return query.execute("select number from numbers order by number").read_all()["number"].to_pylist()
 
 
 append(0)
