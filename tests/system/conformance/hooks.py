@@ -25,10 +25,11 @@ def before_call(context: Any, case: Any, kwargs: Any) -> None:
 @schemathesis.hook
 def filter_failure(context: Any, failure: Any, case: Any, response: Any) -> bool:
     """Return False for expected failures. Unknown headers are legal, and 503 is correct for a stale or bounded read of
-    a future revision, or with a tiny ``max_staleness``."""
+    a future revision, or with a tiny ``max_staleness``. It is also a documented response of ``/readyz``, which waits
+    for neither an election nor the check of chunks."""
     if "x-schemathesis-unknown-property" in (case.headers or {}):
         return False
     query = case.query or {}
     ahead = "revision" in query and query.get("consistency") in ("bounded", "stale")
     instant = "max_staleness" in query and query.get("consistency") == "bounded"
-    return not (response.status_code == 503 and (ahead or instant))
+    return not (response.status_code == 503 and (ahead or instant or case.path == "/readyz"))
