@@ -21,6 +21,7 @@ from tests.support.counting_relay import CountingRelay
 from tests.support.host_resources import MIB
 from tests.support.http_requests import fetch, put_local, send
 from tests.support.next_release import build_release
+from tests.support.processes import background_process
 
 SIZE = 40 * MIB
 PART = 9 * MIB  # more than two chunks
@@ -79,7 +80,7 @@ def test_cli_put_resumes_after_it_was_killed(cluster: LocalCluster, source: Path
     with CountingRelay(cluster.url) as relay:
         command = [*raftfs_command(), "--no-direct", "put", "--endpoint", relay.url, str(source), "/killed"]
         relay.hold_after(2 * PART)
-        with subprocess.Popen(command, env=environment) as first:
+        with background_process(command, env=environment) as first:
             held = wait_until_stalled(relay, cluster.url)
             first.kill()
         relay.resume()

@@ -8,7 +8,6 @@ import os
 import shutil
 import signal
 import ssl
-import subprocess
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -24,6 +23,7 @@ from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.support.clusters import WAIT_S_MAX, run_cluster, wait_until
 from tests.support.ports import free_address
+from tests.support.processes import background_process
 from tests.system.tls.invalid_certificates import issue_with_validity, unverified_context, valid_certificate
 from tests.system.tls.peer_handshake import build_hello, try_handshake
 
@@ -96,13 +96,10 @@ def test_every_http_port_requires_tls(cluster: LocalCluster) -> None:
 def test_frontend_without_a_configured_ca_uses_the_system_trust_store(cluster: LocalCluster) -> None:
     address = free_address()
     words = [*raftfs_command(), "frontend", "run", "--listen", address, "--node", cluster.node_urls["n1"]]
-    with subprocess.Popen(words, env=raftfs_environment() | {"SSL_CERT_FILE": str(cluster.ca)}) as frontend:
-        try:
-            with Client(f"http://{address}", deadline_s=WAIT_S_MAX) as client:
-                client.write("/trusted", b"x")
-                assert client.read("/trusted") == b"x"
-        finally:
-            frontend.terminate()
+    environment = raftfs_environment() | {"SSL_CERT_FILE": str(cluster.ca)}
+    with background_process(words, env=environment), Client(f"http://{address}", deadline_s=WAIT_S_MAX) as client:
+        client.write("/trusted", b"x")
+        assert client.read("/trusted") == b"x"
 
 
 @pytest.mark.deep

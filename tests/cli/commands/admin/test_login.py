@@ -42,6 +42,7 @@ from tests.mount.conftest import skip_unless_mountable, wait_until_mounted
 from tests.support import identity_providers
 from tests.support.clusters import wait_until
 from tests.support.issuer import Issuer
+from tests.support.processes import background_process
 from tests.support.repository import ROOT
 
 PAGE = (ROOT / "docs/how-to/single-sign-on.md").read_text()
@@ -111,11 +112,8 @@ def as_admin(cluster: LocalCluster) -> str:
 def running(*words: str, **variables: str) -> Iterator[subprocess.Popen[Any]]:
     command, pipe = [*raftfs_command(), *words], subprocess.PIPE
     environment = raftfs_environment() | variables
-    with subprocess.Popen(command, env=environment, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as process:
-        try:
-            yield process
-        finally:
-            process.terminate()
+    with background_process(command, env=environment, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as process:
+        yield process
 
 
 def shown_url(process: subprocess.Popen[str]) -> str:

@@ -18,6 +18,7 @@ from raftfs.testing.ports import free_block
 from raftfs.testing.processes import raftfs_command
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import Raftfs
+from tests.support.processes import background_process
 
 pytestmark = pytest.mark.cluster
 
@@ -65,7 +66,7 @@ def test_detached_cluster_is_controlled_with_dev_commands(alone: Path) -> None:
 def test_foreground_cluster_stops_on_a_signal(alone: Path, number: signal.Signals) -> None:
     port = free_block()
     words = ["dev", "up", "--nodes", "1", "--port", str(port)]
-    with subprocess.Popen(
+    with background_process(
         [*raftfs_command(), *words], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     ) as child:
         assert child.stdout is not None

@@ -22,6 +22,7 @@ from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import Raftfs
 from tests.support.clusters import wait_until
+from tests.support.processes import background_process
 
 LOG_CHANGE_COMMAND = (
     'echo "$RAFTFS_CHANGE $RAFTFS_PATH $RAFTFS_TYPE $RAFTFS_FROM" >> notes; [ "$RAFTFS_PATH" != "/w/bad" ]'
@@ -95,11 +96,8 @@ def test_failed_command_is_retried_without_further_changes(home: Path) -> None:
     with Client(os.environ["RAFTFS_ENDPOINTS"]) as fs:
         since = fs.write("/idle", b"").revision - 1
     words = [*raftfs_command(), "watch", "/idle", "--exec", command, "--since", str(since)]
-    with subprocess.Popen(words, env=environment, cwd=home) as process:
-        try:
-            wait_until("the retry", (home / "done").exists)
-        finally:
-            process.terminate()
+    with background_process(words, env=environment, cwd=home):
+        wait_until("the retry", (home / "done").exists)
 
 
 def test_failed_removal_is_not_retried_after_the_file_is_recreated(raftfs: Raftfs, home: Path) -> None:
@@ -164,7 +162,7 @@ def test_only_the_interrupted_command_is_run_again(home: Path) -> None:
 
     with Client(os.environ["RAFTFS_ENDPOINTS"]) as fs:
         since = fs.mkdir("/cut").revision
-        with subprocess.Popen([*words, "--since", str(since)], env=environment, cwd=home) as process:
+        with background_process([*words, "--since", str(since)], env=environment, cwd=home) as process:
             with fs.transaction() as transaction:
                 transaction.write("/cut/a", b"")
                 transaction.write("/cut/b", b"")
