@@ -16,6 +16,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from raftfs.errors import Pruned
+from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.simulation.planted.catalog import owner_of_guarded_handler, skip_transaction_rollback
 from raftfs.server.state import (
     Append,
@@ -193,5 +194,5 @@ def test_comparison_finds_a_planted_bug(name: str) -> None:
             run_random_history(WithBug, seed)
 
     # The state machine detects some bugs itself: a rejection that wrote, or a missing or duplicate row.
-    with pytest.raises((AssertionError, RuntimeError, TypeError, Pruned, sqlite3.IntegrityError)):
+    with pytest.raises((AssertionError, Violation, RuntimeError, TypeError, Pruned, sqlite3.IntegrityError)):
         try_all()

@@ -63,7 +63,7 @@ def run_pysyncobj_schedule(seed: int, **configuration: Any) -> None:
             cluster.close()
 
 
-def run_raftfs_schedule(seed: int, names: str = "abc", **options: Any) -> int:
+def run_raftfs_schedule(seed: int, names: str = "abc", *, converge: bool = True, **options: Any) -> int:
     """Run one schedule and return the number of acknowledged proposals."""
     with virtual_engine(seed) as clock, memory_directory() as directory:
         cluster = GuardedCluster(
@@ -71,7 +71,7 @@ def run_raftfs_schedule(seed: int, names: str = "abc", **options: Any) -> int:
         )  # fmt: skip
         try:
             schedule = RandomSchedule(cluster, seed, power=True)
-            schedule.run(STEPS)
+            schedule.run(STEPS, converge=converge)
             return len(schedule.acknowledged_at)
         finally:
             cluster.close()
@@ -117,13 +117,13 @@ def test_read_index_response_from_before_a_restart_is_ignored() -> None:
 @pytest.mark.deep
 @pytest.mark.parametrize(
     "options",
-    [{"guard": AcksBeforeDurable}, {"guard": TruncatesMatchingEntries}, {"apply_what_is_not_durable": True}],
+    [{"raft": AcksBeforeDurable}, {"raft": TruncatesMatchingEntries}, {"apply_what_is_not_durable": True}],
     ids=["acknowledgements before durability", "removal of what matches", "application before durability"],
 )
 def test_schedules_detect_a_missing_rule(options: dict[str, Any]) -> None:
     for seed in range(400):
         try:
-            run_raftfs_schedule(seed, **options)
+            run_raftfs_schedule(seed, converge=False, **options)  # faulty nodes may exchange messages forever
         except (Violation, SafetyViolation, CorruptData) as error:
             if not (isinstance(error, Violation) and error.rule == "liveness"):
                 return

@@ -64,12 +64,13 @@ class RandomSchedule:
         self._actions = list(actions.values())
         self._weights = [WEIGHTS[name] for name in actions]
 
-    def run(self, steps: int) -> None:
+    def run(self, steps: int, *, converge: bool = True) -> None:
         """Run the schedule. Raises Violation, or the error of a node that detects an impossible state."""
         for _ in range(steps):
             self.step += 1
             self.random.choices(self._actions, self._weights)[0]()
-        self._converge()
+        if converge:
+            self._converge()
 
     # --- events --------------------------------------------------------------------------------------------------
 
