@@ -294,12 +294,11 @@ class NonVerifyingNode(Node):
 
 
 async def test_checker_detects_a_node_that_skips_checksum_verification(image: ClusterImage, tmp_path: Path) -> None:
-    found = [
-        d
-        for d in all_corruptions(image.directory / VICTIM, step=STEP_BYTES)
-        if d.file == "state.db" and d.kind == "flip"
+    database = (image.directory / VICTIM / "state.db").read_bytes()
+    offsets = [database.index(data) for data in image.ledger.acknowledged.values() if data in database]
+    corruptions = [
+        FileCorruption("state.db", offset, "file content", "flip") for offset in random.Random(SEED).sample(offsets, 12)
     ]
-    corruptions = random.Random(SEED).sample([d for d in found if d.part == "overflow or free: middle"], 12)
     outcomes = await run_with_lagging_peer(image, tmp_path, corruptions, NonVerifyingNode)
     assert outcomes.violations, "wrong bytes were not noticed"
     print("\n".join(outcomes.violations))
