@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
 from base64 import b64encode
 from urllib.parse import urlsplit
 
@@ -18,6 +17,7 @@ from tests.dashboard.browser import Browser
 from tests.dashboard.helpers import ROW, axe_violations, log_in, run_action, show_details, wait_for_dialog_to_close
 from tests.support.clusters import NO_ELECTIONS
 from tests.support.http_requests import send
+from tests.support.processes import background_process
 
 REQUEST_BEFORE_LOGIN = """
 return import(new URL("ui/api/client.js", document.baseURI)).then(({getJson, token}) => {
@@ -243,15 +243,13 @@ def test_source_and_standby_both_show_the_replication_lag(
     with LocalCluster(1) as target, target.client() as other:
         names = f"{client.cluster_status().cluster_id} → {other.cluster_status().cluster_id}"
         words = ["follow", "--from", cluster.url, "--token", f"@{cluster.token}", "--to", target.url, "--rate", "1"]
-        with subprocess.Popen([*raftfs_command(), *words, "/followed"], env=raftfs_environment()) as replicator:
-            try:
-                browser.open(f"{target.url}/#replication")
-                browser.find("#following", "Read-only standby of")
-                browser.find("#marker", "the initial copy is not complete")
-                assert names in browser.find("#sites li", "9 MiB").text
-                assert axe_violations(browser) == []
-                log_in(browser, cluster, "replication")
-                assert names in browser.find("#sites li", "9 MiB").text
-                assert not browser.find_all("#following:not([hidden])")
-            finally:
-                replicator.terminate()  # SIGTERM lets it release its hold on the revision
+        # SIGTERM at the end lets the replicator release its hold on the revision.
+        with background_process([*raftfs_command(), *words, "/followed"], env=raftfs_environment()):
+            browser.open(f"{target.url}/#replication")
+            browser.find("#following", "Read-only standby of")
+            browser.find("#marker", "the initial copy is not complete")
+            assert names in browser.find("#sites li", "9 MiB").text
+            assert axe_violations(browser) == []
+            log_in(browser, cluster, "replication")
+            assert names in browser.find("#sites li", "9 MiB").text
+            assert not browser.find_all("#following:not([hidden])")

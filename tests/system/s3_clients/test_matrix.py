@@ -20,6 +20,7 @@ import pytest
 from raftfs import Client
 from tests.s3.test_notifications import wait_for
 from tests.support.host_resources import skip_unsupported
+from tests.support.processes import background_process
 from tests.support.repository import ROOT
 from tests.system.s3_clients.conftest import CLIENTS_DIR, FILES, LARGE, MODE, MTIME, Shell
 
@@ -198,13 +199,11 @@ def s3fs_mount(run: Shell) -> Iterator[None]:
     passwords.write_text(f"{found['AWS_ACCESS_KEY_ID']}:{found['AWS_SECRET_ACCESS_KEY']}\n")
     options = f"url={found['AWS_ENDPOINT_URL']},endpoint=us-east-1,use_path_request_style,passwd_file={passwords}"
     command = ["s3fs", run.bucket, str(point), "-f", "-o", f"{options},multipart_size=5"]
-    with subprocess.Popen(command, env=found, stdin=subprocess.DEVNULL) as process:
-        try:
-            wait_for(lambda: point.is_mount() or process.poll() is not None)
-            assert point.is_mount()
-            yield
-        finally:
-            process.terminate()  # it unmounts
+    # s3fs unmounts when it is terminated.
+    with background_process(command, env=found, stdin=subprocess.DEVNULL) as process:
+        wait_for(lambda: point.is_mount() or process.poll() is not None)
+        assert point.is_mount()
+        yield
 
 
 @client("s3fs-fuse", "libcurl")
