@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import gc
+import itertools
 import signal
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from hypothesis import settings
+
+from tests.support.durations import duration_table
 
 TESTS_ROOT = Path(__file__).parent
 CLUSTER_TEST_DIRS = tuple(TESTS_ROOT / name for name in ("dashboard", "django", "follow", "fsspec", "mount"))
@@ -55,3 +58,12 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if any(folder in item.path.parents for folder in CLUSTER_TEST_DIRS):
             item.add_marker(pytest.mark.cluster)
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    results = itertools.chain.from_iterable(terminalreporter.stats.values())
+    lines = duration_table(result for result in results if isinstance(result, pytest.TestReport))
+    if len(lines) > 1:
+        terminalreporter.section("duration by directory, summed over all workers")
+        for line in lines:
+            terminalreporter.line(line)
