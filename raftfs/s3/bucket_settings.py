@@ -9,8 +9,10 @@ from typing import Final, NamedTuple
 
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.disk.file_attributes import S3_VERSIONING, S3_VERSIONING_TOGGLES
-from raftfs.errors import Forbidden, NoSuchRoute, NotADirectory, NotFound, RaftfsError
+from raftfs.errors import Forbidden, NoSuchRoute, NotADirectory, NotFound, RaftfsError, Unauthorized
+from raftfs.http.request import is_digits
 from raftfs.s3.protocol.attributes import StoredObject
+from raftfs.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.s3.protocol.expiration import NO_LIFECYCLE, BucketLifecycle
 
 CORS_KEY: Final = "s3:cors"
@@ -64,9 +66,23 @@ class BucketSettings(NamedTuple):
 
 
 def settings_from_metadata(metadata: dict[str, str]) -> BucketSettings:
+    """Parse the metadata of a bucket's directory. Raise S3Error if it is malformed: any client can write there."""
     versioning = metadata.get(S3_VERSIONING, "")
-    toggles = tuple(map(int, metadata.get(S3_VERSIONING_TOGGLES, "0" if versioning else "").split()))
-    return BucketSettings(versioning, toggles, metadata.get(CORS_KEY, ""), metadata.get(OWNERSHIP_KEY, ""))
+    if versioning not in ("", "Enabled", "Suspended"):
+        raise malformed_setting_error(S3_VERSIONING, "Enabled or Suspended")
+    toggles = metadata.get(S3_VERSIONING_TOGGLES, "0" if versioning else "").split()
+    if not all(map(is_digits, toggles)) or (versioning and not toggles):
+        raise malformed_setting_error(S3_VERSIONING_TOGGLES, "a list of revisions")
+    return BucketSettings(
+        versioning, tuple(map(int, toggles)), metadata.get(CORS_KEY, ""), metadata.get(OWNERSHIP_KEY, "")
+    )
+
+
+def malformed_setting_error(key: str, expected: str) -> S3Error:
+    return S3Error(
+        "InternalError",
+        f"The metadata key {key} of the bucket's directory must be {expected}. Correct it with `raftfs meta`",
+    )
 
 
 class BucketSettingsCache:
@@ -79,17 +95,34 @@ class BucketSettingsCache:
         self._stale_paths: set[str] = set()  # for which the next ``read`` bypasses the cache
 
     async def read(self, path: str) -> BucketSettings:
-        """Return the settings of the bucket at ``path``, which may be a few seconds old."""
+        """Like ``read_current``, but the settings may be a few seconds old. Never base a permanent deletion on them."""
         if path not in self._stale_paths and (cached := self.get_cached(path)) is not None:
             return cached
+        return await self.read_current(path)
+
+    async def read_current(self, path: str) -> BucketSettings:
+        """Return the settings of the bucket at ``path`` from a linearizable read, or the defaults if there is no such
+        bucket. Raise S3Error if they cannot be read."""
         self._stale_paths.discard(path)
-        now_s = time.monotonic()
         try:
-            entry, lifecycle_version = await self._store.stat_directory(path)
+            return await self._read_and_cache(path)
+        except (NotFound, NotADirectory):
+            self.invalidate(path)
+            return BucketSettings()
+        except (Unauthorized, Forbidden) as error:  # the client's own key is not at fault
+            self.invalidate(path)
+            message = f"The gateway cannot read the bucket's settings; check its token: {error.detail}"
+            raise S3Error("ServiceUnavailable", message) from None
         except RaftfsError as error:
-            self._cache.pop(path, None)
-            # An empty list of CORS rules, so that the default origins do not replace rules that could not be read.
-            return BucketSettings(cors="" if isinstance(error, NotFound | NotADirectory) else "[]")
+            self.invalidate(path)
+            raise to_s3_error(error) from None
+        except S3Error:
+            self.invalidate(path)
+            raise
+
+    async def _read_and_cache(self, path: str) -> BucketSettings:
+        now_s = time.monotonic()
+        entry, lifecycle_version = await self._store.stat_directory(path)
         found = settings_from_metadata(entry.metadata)
         if lifecycle_version:
             found = found._replace(lifecycle=await self._read_lifecycle(path, lifecycle_version))
@@ -102,10 +135,7 @@ class BucketSettingsCache:
         """Return the bucket's lifecycle rules, with a request only if the cached ones have another version."""
         if (cached := self._cache.get(path)) is not None and cached[1].lifecycle.version == version:
             return cached[1].lifecycle
-        try:
-            found = await self._store.lifecycle(path)
-        except RaftfsError:  # the next refresh tries again
-            return NO_LIFECYCLE
+        found = await self._store.lifecycle(path)
         return BucketLifecycle(found.version, found.rules, self._lifecycle_day_s)
 
     def get_cached(self, path: str) -> BucketSettings | None:
@@ -128,8 +158,8 @@ class BucketSettingsCache:
                 origins = await self._store.cluster_cors()
             except (Forbidden, NoSuchRoute):  # NoSuchRoute: from a node of an older release
                 origins = []
-            except RaftfsError:
-                return []
+            except RaftfsError as error:
+                raise to_s3_error(error) from None
             self._default_origins = now_s, origins
         return origins
 

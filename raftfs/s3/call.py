@@ -146,8 +146,11 @@ class S3Call:
             exists = (await self.store.stat(bucket_path(bucket))).type == "directory"
         except errors.NotFound:
             exists = False
-        except RaftfsError as error:  # a client with access to only a part of a bucket cannot stat the bucket itself
-            if isinstance(error, errors.Unauthorized) and self.store is not self.anonymous_store:
+        except errors.Forbidden:  # a client with access to only a part of a bucket cannot stat the bucket itself
+            exists = True
+        except RaftfsError as error:
+            is_private = isinstance(error, errors.Unauthorized) and self.store is self.anonymous_store
+            if not is_private:
                 raise to_s3_error(error) from None
             exists = True
         if not exists:
@@ -176,8 +179,12 @@ class S3Call:
         return entry
 
     async def bucket_settings_for(self, path: str) -> BucketSettings:
-        """Return the settings of the bucket that contains ``path``."""
-        return await self.bucket_cache.read(f"/{path.split('/')[1]}")
+        """Return the settings of the bucket that contains ``path``, which may be a few seconds old."""
+        return await self.bucket_cache.read(_bucket_path_of(path))
+
+    async def current_bucket_settings_for(self, path: str) -> BucketSettings:
+        """Like ``bucket_settings_for``, but never from the cache. They decide which versions the id "null" names."""
+        return await self.bucket_cache.read_current(_bucket_path_of(path))
 
     async def version_header(self, entry: Entry, bucket: str | None = None) -> dict[str, str]:
         """Return the object's version id header, or no header if ``bucket`` (default: the request's) is unversioned."""
@@ -186,7 +193,10 @@ class S3Call:
 
     async def headers_after_write(self, revision: int, size: int, metadata: Mapping[str, str]) -> dict[str, str]:
         """Return the headers with the version id and the expiration of an object just written, if it has them."""
-        settings = await self.bucket_settings_for(self.bucket_path)
+        try:
+            settings = await self.bucket_settings_for(self.bucket_path)
+        except S3Error:  # the write has succeeded, and an error would make the client repeat it
+            return {}
         version = {"x-amz-version-id": str(revision)} if settings.is_versioning_enabled else {}
         return version | settings.lifecycle.expiration_header(self.key, size, metadata)
 
@@ -202,6 +212,10 @@ def bucket_path(bucket: str) -> str:
     if not is_bucket_name(bucket):
         raise S3Error("InvalidBucketName", BucketName=bucket)
     return f"/{bucket}"
+
+
+def _bucket_path_of(path: str) -> str:
+    return f"/{path.split('/')[1]}"
 
 
 def object_path(bucket: str, key: str) -> str:

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple, TypeVar
 
 from raftfs.errors import NotADirectory, NotFound
 from raftfs.http.proxies import Headers
+from raftfs.http.request import is_digits
 from raftfs.models import Entry
 from raftfs.s3.call import S3Call
 from raftfs.s3.protocol import attributes
@@ -42,15 +43,19 @@ class DeleteCondition(NamedTuple):
     @classmethod
     def parse(cls, etag: str | None, size: str | None, modified: str | None) -> DeleteCondition:
         """Build a condition from the values of headers or XML elements."""
-        if size is not None and not (size.isascii() and size.isdigit()):
+        if size is not None and not is_digits(size):
             raise S3Error("InvalidArgument", f"The size {size!r} is not a number of bytes")
         when = None if modified is None else parse_date(modified)
         if modified is not None and when is None:
             raise S3Error("InvalidArgument", f"The time {modified!r} is not a date")
         return cls(etag, None if size is None else int(size), when)
 
-    def check(self, entry: Entry) -> None:
-        """Raise PreconditionFailed unless the object meets the preconditions."""
+    def check(self, entry: Entry | None) -> None:
+        """Raise PreconditionFailed unless the object meets the preconditions. A delete marker (None) meets none."""
+        if self == DeleteCondition():
+            return
+        if entry is None:
+            raise S3Error("PreconditionFailed")
         if self.etag is not None and not etag_matches(self.etag, attributes.stored_checksums(entry).etag):
             raise S3Error("PreconditionFailed", Condition="If-Match")
         if self.size not in (None, entry.size):

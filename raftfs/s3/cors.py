@@ -5,10 +5,13 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Mapping
-from typing import Any, Final, TypedDict
+from typing import Final, TypedDict
+
+import msgspec
 
 from raftfs import limits
 from raftfs.http.request import is_digits
+from raftfs.s3.bucket_settings import CORS_KEY, malformed_setting_error
 from raftfs.s3.protocol.errors import S3Error
 from raftfs.s3.protocol.request import S3Request
 from raftfs.s3.protocol.xml import Element, Value
@@ -74,8 +77,11 @@ def to_json(rules: list[CorsRule]) -> str:
 
 
 def rules_from_json(text: str) -> list[CorsRule]:
-    found: Any = json.loads(text)
-    return list(found)
+    """Parse the rules in a bucket's metadata. Raise S3Error if they are malformed: any client can write there."""
+    try:
+        return msgspec.json.decode(text, type=list[CorsRule])
+    except msgspec.MsgspecError:
+        raise malformed_setting_error(CORS_KEY, "a list of CORS rules") from None
 
 
 def rules_to_xml(rules: list[CorsRule]) -> list[Value]:

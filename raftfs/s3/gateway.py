@@ -28,7 +28,7 @@ from raftfs.s3.operations import buckets, policies, post_forms, sts
 from raftfs.s3.operations.table import find_operation
 from raftfs.s3.protocol import xml
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
-from raftfs.s3.protocol.request import S3Request, new_request_id
+from raftfs.s3.protocol.request import S3Request, is_bucket_name, new_request_id
 
 log = logging.getLogger(__name__)
 
@@ -88,7 +88,8 @@ class S3Gateway:
             response = _error_response(raw, failure, id)
         await _handle_unread_body(raw, response)
         if request is not None and "Origin" in request.headers:
-            response.headers.update(await self._cors_headers(request))
+            with suppress(S3Error):  # the request has been handled; without these headers, browsers deny access
+                response.headers.update(await self._cors_headers(request))
         response.headers["x-amz-request-id"] = id
         return response
 
@@ -191,11 +192,12 @@ class S3Gateway:
 
     async def _cors_headers(self, request: S3Request) -> dict[str, str]:
         """Return the CORS response headers, or no headers if no rule allows the request. The cluster's default applies
-        only if the bucket has no rules."""
-        try:
-            own = (await self._bucket_cache.read(bucket_path(request.bucket))).cors if request.bucket else ""
-        except S3Error:
-            return {}
+        only if the bucket has no rules. Raise S3Error if the rules cannot be read."""
+        own = ""
+        if request.bucket:
+            if not is_bucket_name(request.bucket):
+                return {}
+            own = (await self._bucket_cache.read(bucket_path(request.bucket))).cors
         rules = (
             cors.rules_from_json(own) if own else [cors.default_rule(await self._bucket_cache.default_cors_origins())]
         )

@@ -21,6 +21,7 @@ from raftfs.s3.notify.position import DeliveryPosition
 from raftfs.s3.notify.rules import NotificationRule
 from raftfs.s3.protocol import attributes, xml
 from raftfs.s3.protocol.attributes import OWNER_ID
+from raftfs.s3.protocol.errors import S3Error
 from raftfs.s3.protocol.request import is_bucket_name
 
 log = logging.getLogger(__name__)
@@ -114,7 +115,7 @@ class WebhookMessageBuilder:
                 bucket_settings.settings_from_metadata(entry.metadata),
                 [one for one in found if one.receiver == self._name],
             )
-        except ValueError as error:
+        except (ValueError, S3Error) as error:
             log.error("no notifications are sent for bucket %s, because its settings cannot be read: %s", name, error)
             return _BucketConfig(BucketSettings(), [])
 

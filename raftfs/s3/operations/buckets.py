@@ -113,8 +113,9 @@ def _validate_object_ownership(ownership: str) -> str:
 
 
 async def delete_bucket(call: S3Call) -> Response:
+    settings = await call.current_bucket_settings_for(call.bucket_path)
     try:
-        if (await call.bucket_settings_for(call.bucket_path)).versioning and await bucket_has_versions(call):
+        if settings.versioning and await bucket_has_versions(call, settings):
             raise S3Error(
                 "BucketNotEmpty", "The bucket you tried to delete is not empty. You must delete all versions in the "
                 "bucket.", BucketName=call.bucket,

@@ -16,7 +16,7 @@ from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.limits import REVISIONS_MAX, TRANSACTION_OPERATIONS_MAX
 from raftfs.models.transactions import RemoveOperation, TransactionRequest, WriteOperation
-from raftfs.s3.bucket_settings import NULL_ID
+from raftfs.s3.bucket_settings import NULL_ID, BucketSettings
 from raftfs.s3.call import S3Call, object_path, translate_write_errors, xml_response
 from raftfs.s3.conditions import DeleteCondition, write_conditionally
 from raftfs.s3.operations import writing
@@ -35,11 +35,24 @@ class _DeletionResult(NamedTuple):
     may_be_empty: bool = True
 
 
+class _DeleteItem(NamedTuple):
+    """What a DeleteObject request, or one ``Object`` element of a DeleteObjects request, deletes."""
+
+    key: str
+    version: str | None
+    condition: DeleteCondition
+
+
 async def delete_object(call: S3Call) -> Response:
     version = call.request.query.get("versionId")
-    if version is not None and (version != NULL_ID or (await call.bucket_settings_for(call.bucket_path)).versioning):
+    if version is not None and (version != NULL_ID or await _has_versioning(call)):
         return await _delete_version(call, version)
     return await _clean_up_and_respond(call, await _delete_conditionally(call, call.key, _condition_from_headers(call)))
+
+
+async def _has_versioning(call: S3Call) -> bool:
+    """Return True if versioning was ever configured. Otherwise the id "null" names the current object."""
+    return bool((await call.current_bucket_settings_for(call.bucket_path)).versioning)
 
 
 async def finish_pending_delete(call: S3Call, pending: PendingWrite) -> Response:
@@ -68,29 +81,30 @@ async def _delete_version(call: S3Call, version: str) -> Response:
     if (condition := _condition_from_headers(call)) != DeleteCondition():
         condition.check(await stat_version(call))
     await call.require_bucket()  # an older version that becomes current would recreate the directory
-    is_marker = (await _purge_versions(call, call.key, [version])).get(version, False)
+    is_marker = (await _purge_versions(call, [_DeleteItem(call.key, version, condition)])).get(version, False)
     if isinstance(is_marker, S3Error):
         raise is_marker
     await writing.remove_empty_directories(call.store, call.bucket_path, [_parent_directory(call, call.key)])
     return Response(status=204, headers=delete_marker_headers(version) if is_marker else {"x-amz-version-id": version})
 
 
-async def _purge_versions(call: S3Call, key: str, versions: Sequence[str]) -> dict[str, bool | S3Error]:
-    """Permanently delete versions of a key. Map the id of each one that existed to whether it was a delete marker, or
+async def _purge_versions(call: S3Call, items: Sequence[_DeleteItem]) -> dict[str, bool | S3Error]:
+    """Permanently delete versions of one key. Map the id of each one that existed to whether it was a delete marker, or
     to an error if it is locked."""
+    key = items[0].key
     try:
         path = object_path(call.bucket, key)
     except S3Error:
         return {}  # no object can have such a key
     if key.endswith("/"):  # a directory has only the null version; others belong to the key without the slash
-        if NULL_ID not in versions:
+        if not any(item.version == NULL_ID for item in items):
             return {}
         with translate_write_errors(key), suppress(errors.NotFound, errors.NotADirectory):
             await _delete_directory_key(call, path)
         return {NULL_ID: False}
     found: dict[str, bool | S3Error] = {}
     while True:
-        ids, current = await _find_revisions_of_versions(call, path, versions)
+        ids, current = await _find_revisions_to_purge(call, path, items)
         # If a newer version or a metadata change has appeared meanwhile, look up the revisions again.
         with translate_write_errors(key), suppress(errors.PreconditionFailed):
             await _forget_unless_locked(call, path, ids, current, found)
@@ -120,18 +134,38 @@ async def _forget_unless_locked(
             await _forget_unless_locked(call, path, one, current, outcomes)
 
 
-async def _find_revisions_of_versions(
-    call: S3Call, path: str, versions: Sequence[str]
+async def _find_revisions_to_purge(
+    call: S3Call, path: str, items: Sequence[_DeleteItem]
 ) -> tuple[dict[int, str], int | None]:
-    """Return a map from each store revision of ``versions`` to its version id (a metadata change adds a revision), and
-    the revision of the current version if that is in ``versions``, otherwise None."""
+    """Like ``_find_revisions_of_versions``. The id "null" names every version that was written while versioning was
+    not enabled, so with outdated settings it would also name versions that have ids of their own."""
+    if not any(item.version == NULL_ID for item in items):
+        return await _find_revisions_of_versions(call, path, items, await call.bucket_settings_for(path))
+    settings = await call.current_bucket_settings_for(path)
+    found = await _find_revisions_of_versions(call, path, items, settings)
+    afterwards = await call.current_bucket_settings_for(path)
+    if not settings.versioning or afterwards.versioning_toggles != settings.versioning_toggles:
+        raise S3Error("OperationAborted", "The bucket's versioning changed during the request. Please try again.")
+    return found
+
+
+async def _find_revisions_of_versions(
+    call: S3Call, path: str, items: Sequence[_DeleteItem], settings: BucketSettings
+) -> tuple[dict[int, str], int | None]:
+    """Return a map from each store revision of ``items`` to its version id (a metadata change adds a revision), and
+    the revision of the current version if that is among them, otherwise None."""
+    versions = [item.version for item in items if item.version is not None]
     ids = {parse_version_id(version): version for version in versions if version != NULL_ID}
     ids.pop(0, None)
     oldest = 0 if NULL_ID in versions else min(ids, default=REVISIONS_MAX)
     found, current, numbered = dict[int, str](), None, set[int]()
-    async for one in iter_key_history(call, path):
+    async for one in iter_key_history(call, path, settings):
         if one.start_revision < oldest:
             break
+        if one.id == NULL_ID:  # a write may have replaced the null version since its conditions were checked
+            for item in items:
+                if item.version == NULL_ID:
+                    item.condition.check(one.entry)
         if one.id.isdigit():
             numbered.add(one.origin_revision)
         if one.is_null and NULL_ID in versions and one.origin_revision not in numbered:
@@ -220,32 +254,26 @@ async def _delete_directory_key(call: S3Call, path: str, if_match: int | None = 
             await call.store.set_metadata(path, dict.fromkeys(entry.metadata), if_match=if_match)
 
 
-class _BatchDeleteItem(NamedTuple):
-    """One ``Object`` element of a DeleteObjects request."""
-
-    key: str
-    version: str | None
-    condition: DeleteCondition
-
-
 async def delete_objects(call: S3Call) -> Response:
     document = await call.read_xml_body("Delete")
-    objects, quiet = document.find_all("Object"), (document.stripped_text("Quiet") or "").lower() == "true"
+    objects = document.find_all("Object")
+    quiet = (document.stripped_text("Quiet") or "").lower() in ("true", "1")
     if not 1 <= len(objects) <= limits.S3_OBJECTS_DELETED_MAX:
         raise S3Error("MalformedXML")
     await call.require_bucket()
-    by_key = defaultdict[str, list[_BatchDeleteItem]](list)
+    by_key = defaultdict[str, list[_DeleteItem]](list)
     for one in objects:
         condition = DeleteCondition.parse(
             one.stripped_text("ETag"), one.stripped_text("Size"), one.stripped_text("LastModifiedTime")
         )
         key = one.required_text("Key")
-        by_key[key.removeprefix("/")].append(_BatchDeleteItem(key, one.stripped_text("VersionId"), condition))
+        by_key[key.removeprefix("/")].append(_DeleteItem(key, one.stripped_text("VersionId"), condition))
+    has_versioning = await _has_versioning(call)
     semaphore = asyncio.Semaphore(_CONCURRENCY)
 
-    async def delete(items: list[_BatchDeleteItem]) -> list[tuple[_BatchDeleteItem, str | S3Error | None]]:
+    async def delete(items: list[_DeleteItem]) -> list[tuple[_DeleteItem, str | S3Error | None]]:
         async with semaphore:
-            return await _delete_items_of_key(call, items)
+            return await _delete_items_of_key(call, items, has_versioning=has_versioning)
 
     done = [each for some in await asyncio.gather(*map(delete, by_key.values())) for each in some]
     deleted_keys = {one.key for one, outcome in done if not isinstance(outcome, S3Error)}
@@ -264,16 +292,15 @@ async def delete_objects(call: S3Call) -> Response:
 
 
 async def _delete_items_of_key(
-    call: S3Call, objects: Sequence[_BatchDeleteItem]
-) -> list[tuple[_BatchDeleteItem, str | S3Error | None]]:
+    call: S3Call, objects: Sequence[_DeleteItem], *, has_versioning: bool
+) -> list[tuple[_DeleteItem, str | S3Error | None]]:
     """Delete one key's items, all versions at once so that no older one briefly becomes current. Return (item, outcome)
     pairs; an outcome is an error, the id of the delete marker created or deleted, or None."""
     outcomes: dict[int, str | S3Error | None] = {}
-    has_versions = bool((await call.bucket_settings_for(call.bucket_path)).versioning)
     versions = dict[int, str]()
     for number, one in enumerate(objects):
         try:
-            if one.version is not None and (has_versions or one.version != NULL_ID):
+            if one.version is not None and (has_versioning or one.version != NULL_ID):
                 await _check_version_preconditions(call, one)
                 versions[number] = one.version
             else:
@@ -282,7 +309,7 @@ async def _delete_items_of_key(
             outcomes[number] = error
     if versions:
         try:
-            markers = await _purge_versions(call, objects[0].key, list(versions.values()))
+            markers = await _purge_versions(call, [objects[number] for number in versions])
             for number, version in versions.items():
                 found = markers.get(version)
                 outcomes[number] = found if isinstance(found, S3Error) else version if found else None
@@ -291,7 +318,7 @@ async def _delete_items_of_key(
     return [(one, outcomes[number]) for number, one in enumerate(objects)]
 
 
-async def _check_version_preconditions(call: S3Call, item: _BatchDeleteItem) -> None:
+async def _check_version_preconditions(call: S3Call, item: _DeleteItem) -> None:
     """Raise S3Error if the version id is invalid or the version fails the item's preconditions."""
     assert item.version is not None
     try:

@@ -97,9 +97,11 @@ def assign_version_ids(
             seen.add(origin)
 
 
-async def iter_key_history(call: S3Call, path: str) -> AsyncIterator[KeyHistoryEntry]:
+async def iter_key_history(call: S3Call, path: str, settings: BucketSettings) -> AsyncIterator[KeyHistoryEntry]:
     """Yield the whole history of the file at ``path``, newest first, including hidden entries."""
-    settings, before, had_null, seen = await call.bucket_settings_for(path), None, False, set[int]()
+    before = None
+    had_null = False
+    seen = set[int]()
     while True:
         try:
             page = await call.store.history(path, limit=PAGE_ENTRIES_MAX, before=before)
@@ -116,7 +118,7 @@ async def iter_key_history(call: S3Call, path: str) -> AsyncIterator[KeyHistoryE
         before = page.next
 
 
-async def _find_version(call: S3Call, path: str, version: str) -> KeyHistoryEntry | None:
+async def _find_version(call: S3Call, path: str, version: str, settings: BucketSettings) -> KeyHistoryEntry | None:
     """Return the version or delete marker with this id, if any."""
     revision = 0 if version == NULL_ID else parse_version_id(version)
     if version != NULL_ID and not revision:
@@ -128,7 +130,7 @@ async def _find_version(call: S3Call, path: str, version: str) -> KeyHistoryEntr
         following = None if found.until is None else await _version_at(call, path, found.until)
         if following is None or following.revision == revision or following.contents_revision != revision:
             return KeyHistoryEntry(version, revision, revision, found.since, False, found)
-    async for one in iter_key_history(call, path):
+    async for one in iter_key_history(call, path, settings):
         if one.id == version or (revision and one.origin_revision == revision):
             return one
     return None
@@ -148,18 +150,15 @@ async def stat_version(call: S3Call, path: str | None = None, version: str | Non
     if path is None:
         path, version = call.path, call.request.query.get("versionId")
     bucket = path.split("/")[1]
-    if version is None or (version == NULL_ID and not (await call.bucket_settings_for(path)).versioning):
-        try:
-            pending = call.request.pending_read if call.request.method == "HEAD" else None
-            entry = await (call.store.stat(path) if pending is None else call.store.await_pending_stat(path, pending))
-        except (errors.NotFound, errors.NotADirectory):
-            raise await _missing_key_error(call, path, bucket) from None
-        except RaftfsError as error:
-            raise to_s3_error(error) from None
-        if entry.type == "directory":
-            raise await call.not_found_error(bucket=bucket)
-        return entry
-    found = await _find_version(call, path, version)
+    if version is None:
+        return await _stat_current_version(call, path, bucket)
+    if version == NULL_ID:
+        settings = await call.current_bucket_settings_for(path)
+        if not settings.versioning:
+            return await _stat_current_version(call, path, bucket)
+    else:
+        settings = await call.bucket_settings_for(path)
+    found = await _find_version(call, path, version, settings)
     if found is None:
         unknown = await call.not_found_error("NoSuchVersion", bucket)
         unknown.fields["VersionId"] = version
@@ -172,6 +171,19 @@ async def stat_version(call: S3Call, path: str | None = None, version: str | Non
     return found.entry
 
 
+async def _stat_current_version(call: S3Call, path: str, bucket: str) -> Entry:
+    try:
+        pending = call.request.pending_read if call.request.method == "HEAD" else None
+        entry = await (call.store.stat(path) if pending is None else call.store.await_pending_stat(path, pending))
+    except (errors.NotFound, errors.NotADirectory):
+        raise await _missing_key_error(call, path, bucket) from None
+    except RaftfsError as error:
+        raise to_s3_error(error) from None
+    if entry.type == "directory":
+        raise await call.not_found_error(bucket=bucket)
+    return entry
+
+
 async def _missing_key_error(call: S3Call, path: str, bucket: str) -> S3Error:
     """Return the error for a missing object, with headers that say whether a delete marker is the cause."""
     # A response to HEAD has no error code, so it is not worth a request to find out whether the bucket exists.
@@ -179,8 +191,9 @@ async def _missing_key_error(call: S3Call, path: str, bucket: str) -> S3Error:
     if error.code != "NoSuchKey" or call.store is call.anonymous_store:
         return error
     error.headers = {"x-amz-delete-marker": "false"}
-    if (await call.bucket_settings_for(path)).versioning:
-        async for one in iter_key_history(call, path):
+    settings = await call.bucket_settings_for(path)
+    if settings.versioning:
+        async for one in iter_key_history(call, path, settings):
             if one.entry is None and one.id:
                 error.headers = delete_marker_headers(one.id)
             break

@@ -102,5 +102,5 @@ async def remove_public_share(call: S3Call, path: str) -> None:
 
 async def require_acls_enabled(call: S3Call) -> None:
     """Raise S3Error if the bucket's object ownership setting disables ACLs."""
-    if (await call.bucket_settings_for(call.bucket_path)).ownership == OWNER_ENFORCED:
+    if (await call.current_bucket_settings_for(call.bucket_path)).ownership == OWNER_ENFORCED:
         raise S3Error("AccessControlListNotSupported")

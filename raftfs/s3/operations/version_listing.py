@@ -11,7 +11,7 @@ from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.models import Entry, Removal, Version, VersionList
 from raftfs.net.key_listing import KeyListingEntry
-from raftfs.s3.bucket_settings import NULL_ID
+from raftfs.s3.bucket_settings import NULL_ID, BucketSettings
 from raftfs.s3.call import OWNER_ELEMENT, S3Call, directory_for_key_prefix, xml_response
 from raftfs.s3.operations.listing import KEYS_MAX, MAX_CHAR, KeyEncoder, list_page, object_listing_xml
 from raftfs.s3.operations.object_versions import (
@@ -21,9 +21,9 @@ from raftfs.s3.operations.object_versions import (
     parse_version_id,
 )
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
-from raftfs.s3.protocol.xml import RawXml, escape, render_children, time_from_ms
+from raftfs.s3.protocol.xml import IN_SEQUENCE, RawXml, Value, escape, render_children, time_from_ms
 
-_MARKER_PATTERN: Final = re.compile(r"([0-9]{1,16})(-null)?")
+_MARKER_PATTERN: Final = re.compile(r"([0-9]{1,19})(-null)?")
 _HISTORY_PAGES_MAX: Final = 20
 
 
@@ -65,8 +65,10 @@ async def list_versions(call: S3Call) -> Response:
     limit = query.get_int("max-keys", KEYS_MAX, KEYS_MAX)
     if query.get_text("version-id-marker") and not marker:
         raise S3Error("InvalidArgument", "A version-id marker cannot be specified without a key marker.")
-    if (await call.bucket_settings_for(call.bucket_path)).versioning:
-        page = await _list_version_page(call, prefix, delimiter, await _parse_cursor(call, marker), limit)
+    settings = await call.current_bucket_settings_for(call.bucket_path)  # clients delete the ids that are listed
+    if settings.versioning:
+        cursor = await _parse_cursor(call, settings, marker)
+        page = await _list_version_page(call, settings, prefix, delimiter, cursor, limit)
     else:
         found = await list_page(call, prefix, delimiter, marker, limit)
         versions = [_ListedVersion(key, NULL_ID, entry, True) for key, entry in found.objects]
@@ -78,55 +80,57 @@ async def list_versions(call: S3Call) -> Response:
         "EncodingType": encoder.encoding or None,
         "NextKeyMarker": None if page.next_cursor is None else encoder.encode(page.next_cursor.key),
         "NextVersionIdMarker": None if page.next_cursor is None else page.next_cursor.version_id_marker,
-        "Version": [
-            RawXml(
-                object_listing_xml(escape(encoder.encode(one.key)), one.entry, True)
-                + render_children({"VersionId": one.id, "IsLatest": one.is_latest})
-            )
-            for one in page.versions if one.entry is not None
-        ],
-        "DeleteMarker": [
-            {"Key": encoder.encode(one.key), "VersionId": one.id, "IsLatest": one.is_latest,
-             "LastModified": time_from_ms(one.removed_ms), "Owner": OWNER_ELEMENT}
-            for one in page.versions if one.entry is None
-        ],
+        IN_SEQUENCE: RawXml("".join(_version_xml(one, encoder) for one in page.versions)),
         "CommonPrefixes": [{"Prefix": encoder.encode(each)} for each in page.prefixes],
     })  # fmt: skip
 
 
-async def bucket_has_versions(call: S3Call) -> bool:
+def _version_xml(version: _ListedVersion, encoder: KeyEncoder) -> str:
+    """Return a Version or DeleteMarker element. Clients such as mc infer the order of events from their sequence."""
+    key = encoder.encode(version.key)
+    identity: dict[str, Value] = {"VersionId": version.id, "IsLatest": version.is_latest}
+    if version.entry is None:
+        marker = {"Key": key, **identity, "LastModified": time_from_ms(version.removed_ms), "Owner": OWNER_ELEMENT}
+        return render_children({"DeleteMarker": marker})
+    content = object_listing_xml(escape(key), version.entry, True) + render_children(identity)
+    return render_children({"Version": RawXml(content)})
+
+
+async def bucket_has_versions(call: S3Call, settings: BucketSettings) -> bool:
     """Return True if the bucket has any versions or delete markers."""
     cursor: _Cursor | None = _Cursor("")
     while cursor is not None:
-        page = await _list_version_page(call, "", "", cursor, 1)
+        page = await _list_version_page(call, settings, "", "", cursor, 1)
         if page.versions:
             return True
         cursor = page.next_cursor
     return False
 
 
-async def _parse_cursor(call: S3Call, key: str) -> _Cursor:
+async def _parse_cursor(call: S3Call, settings: BucketSettings, key: str) -> _Cursor:
     """Return the cursor for the key marker ``key`` and the request's version id marker, which may be any version id."""
     marker = call.request.query.get_text("version-id-marker")
     if not marker or (marker == NULL_ID and key.endswith("/")):
         return _Cursor(key)
     if (match := _MARKER_PATTERN.fullmatch(marker)) is not None:
-        return _Cursor(key, int(match[1]), match[2] is not None)
+        return _Cursor(key, parse_version_id(match[1]), match[2] is not None)
     if marker != NULL_ID:
         parse_version_id(marker)
         return _Cursor(key)
     directory, name = directory_for_key_prefix(call.bucket, key), key.rpartition("/")[2]
     if directory is None or name in (".", ".."):
         return _Cursor(key)
-    async for one in iter_key_history(call, paths.join(directory, name)):
+    async for one in iter_key_history(call, paths.join(directory, name), settings):
         if one.id == NULL_ID:
             return _Cursor(key, one.start_revision, True)
     return _Cursor(key)
 
 
-async def _list_version_page(call: S3Call, prefix: str, delimiter: str, last: _Cursor, limit: int) -> _VersionPage:
+async def _list_version_page(
+    call: S3Call, settings: BucketSettings, prefix: str, delimiter: str, last: _Cursor, limit: int
+) -> _VersionPage:
     """Return up to ``limit`` versions and common prefixes after ``last``. A page can be short even if more follow."""
-    settings, pages = await call.bucket_settings_for(call.bucket_path), 0
+    pages = 0
     versions, prefixes = list[_ListedVersion](), list[str]()
     if not limit:
         await call.require_bucket()

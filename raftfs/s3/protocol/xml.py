@@ -36,6 +36,8 @@ UNSUPPORTED: Final = None
 """The schema of an element that requests a feature that raftfs does not provide."""
 CLOSED: Final[Schema] = {"*": UNSUPPORTED}
 """Part of the schema of an element whose unknown children are rejected, because ignoring one could delete data."""
+IN_SEQUENCE: Final = ""
+"""The name in a tree for ``RawXml`` without an enclosing element: elements of several names whose order matters."""
 
 Value: TypeAlias = "str | int | bool | datetime | Mapping[str, Value] | Sequence[Value] | None"
 
@@ -71,7 +73,9 @@ def render_document(name: str, content: Value, *, namespace: str | None = NAMESP
 def _append_element(name: str, value: Value, pieces: list[str]) -> None:
     if value is None:
         return
-    if isinstance(value, (str, int, datetime)):
+    if name == IN_SEQUENCE and isinstance(value, RawXml):
+        pieces.append(value)
+    elif isinstance(value, (str, int, datetime)):
         pieces.append(f"<{name}>{_format_scalar(value)}</{name}>")
     elif isinstance(value, Mapping):
         pieces.append(f"<{name}>")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import re
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -289,3 +290,18 @@ def test_paginated_version_listing_with_a_delimiter_has_no_duplicates(s3: Any, v
             for one in page.get(kind, [])
         ]
         assert len(set(found)) == len(found) == 4 + 2 + 4
+
+
+@pytest.mark.parametrize("size", [3, 1000])
+def test_versions_and_delete_markers_are_listed_in_one_sequence(s3: Any, versioned: str, size: int) -> None:
+    expected = []
+    for key in ("b", "a"):
+        for _ in range(2):
+            expected.insert(0, ("Version", key, put(s3, versioned, "data", key=key)[0]))
+            expected.insert(0, ("DeleteMarker", key, s3.delete_object(Bucket=versioned, Key=key)["VersionId"]))
+    bodies = []
+    s3.meta.events.register(
+        "after-call.s3.ListObjectVersions", lambda http_response, **_: bodies.append(http_response.text)
+    )
+    list(s3.get_paginator("list_object_versions").paginate(Bucket=versioned, PaginationConfig={"PageSize": size}))
+    assert re.findall(r"<(Version|DeleteMarker)><Key>(\w)</Key>.*?<VersionId>(\d+)<", "".join(bodies)) == expected

@@ -14,6 +14,7 @@ from botocore.exceptions import ClientError
 from raftfs import Client, errors
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.s3.bucket_settings import BucketSettingsCache
+from raftfs.s3.protocol.errors import S3Error
 from tests.s3.conftest import Endpoint
 from tests.s3.operations.test_objects import error_code
 from tests.support.clusters import wait_until
@@ -278,4 +279,6 @@ async def test_a_bucket_with_unreadable_settings_does_not_get_the_default_cors(e
     token = endpoint.fs.token_create(f"{bucket}-elsewhere", ["reader:/missing"])
     async with GatewayClient(endpoint.fs.options.endpoints, token=token) as store:
         cache = BucketSettingsCache(store, lifecycle_day_s=86_400)
-        assert [(await cache.read(path)).cors for path in (f"/{bucket}", "/missing")] == ["[]", ""]
+        assert (await cache.read("/missing")).cors == ""
+        with pytest.raises(S3Error, match="ServiceUnavailable: The gateway cannot read the bucket's settings"):
+            await cache.read(f"/{bucket}")
