@@ -66,6 +66,7 @@ if TYPE_CHECKING:
     from raftfs.models import ObjectLockRequest as ObjectLockRequest
     from raftfs.models import PlacementPlan as PlacementPlan
     from raftfs.models import PlacementReport as PlacementReport
+    from raftfs.models import PrunedEntry as PrunedEntry
     from raftfs.models import Quota as Quota
     from raftfs.models import Removal as Removal
     from raftfs.models import RetentionMode as RetentionMode
@@ -116,7 +117,7 @@ _PUBLIC_NAMES_BY_MODULE = {
         ExportEntry ExportPage Forgotten FormatRange Grant LeaderRef LeaseEntry Member MemberPlacement NodeReport
         PlacementPlan PlacementReport Quota Removal ScrubReport Settings ShareEntry SnapshotEntry TokenEntry
         Author TrafficReport Version VersionList WatchEvent Whoami ObjectLock ObjectLockRequest RetentionMode
-        WitnessReport
+        PrunedEntry WitnessReport
     """,
     "raftfs.paths": "StorePath",
     "raftfs.server.node": "Node",

@@ -40,10 +40,19 @@ class TreeEntry(msgspec.Struct):
     author: TreeAuthor | None = None
 
 
+class PrunedTreeEntry(msgspec.Struct):
+    """The msgspec equivalent of ``raftfs.models.PrunedEntry``."""
+
+    path: str
+    type: Literal["file", "directory"]
+    inode: int | None = None
+
+
 class TreePage(msgspec.Struct):
     entries: list[TreeEntry]
     next: str | None
     revision: int
+    pruned: list[PrunedTreeEntry] = []
 
 
 class _ExportPageCursor(msgspec.Struct):

@@ -156,14 +156,26 @@ class Entry(_Response):
         return _EPOCH + timedelta(milliseconds=self.modified_ms)
 
 
+class PrunedEntry(_Response):
+    """An entry whose state at the requested revision was pruned from the history. Such a file is missing from the
+    page's ``entries``. Such a directory is listed with its contents, but without its revision, times and metadata.
+    ``inode`` is null if it is no longer known which file had this path, or whether there was one."""
+
+    path: str
+    type: EntryType
+    inode: int | None = None
+
+
 class EntryList(_Response):
     """One page of a directory listing. To get the next page, pass ``next`` as the ``cursor`` parameter; ``next`` is
-    null on the last page. All pages show the file tree at the same ``revision``.
+    null on the last page. All pages show the file tree at the same ``revision``. ``pruned`` is empty unless the
+    request has ``skip_pruned``.
     """
 
     entries: list[Entry]
     next: str | None
     revision: int
+    pruned: list[PrunedEntry] = Field(default_factory=list)
 
 
 class ExportEntry(Entry):
@@ -182,13 +194,14 @@ class ExportEntry(Entry):
 
 
 class ExportPage(_Response):
-    """One page of an export, which lists a path and then all entries below it. ``next`` and ``revision`` have the same
+    """One page of an export, which lists a path and then all entries below it. The other fields have the same
     meaning as in ``EntryList``.
     """
 
     entries: list[ExportEntry]
     next: str | None
     revision: int
+    pruned: list[PrunedEntry] = Field(default_factory=list)
 
 
 class UploadEntry(_Response):

@@ -7,6 +7,7 @@ import builtins
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -17,7 +18,7 @@ from raftfs.client.http.download import enforce_call_timeout
 from raftfs.client.http.request import Request
 from raftfs.client.signatures import flatten_batches
 from raftfs.client.time_parsing import Moment, to_past_datetime
-from raftfs.errors import InvalidPath, InvalidRequest, IsADirectory, NotADirectory, NotFound
+from raftfs.errors import InvalidPath, InvalidRequest, IsADirectory, NotADirectory, NotFound, Pruned
 from raftfs.models import Consistency, Entry, EntryList, EntryType, ExportPage
 from raftfs.net.headers import WANTS_AUTHORS
 from raftfs.outgoing.sessions import NodeResponse, response_url
@@ -45,7 +46,11 @@ class ListingMixin(BaseClientMixin):
         """
         time_ms = int(to_past_datetime(moment, datetime.now().astimezone()).timestamp() * 1000)
         query = {"time_ms": str(max(0, time_ms)), "limit": "1"}
-        return (await self._fetch_json(Request("GET", "/v1/dirs/", query=query, timeout_s=timeout), EntryList)).revision
+        request = Request("GET", "/v1/dirs/", query=query, timeout_s=timeout)
+        return (await _send_page_request(self._fetch_listing, request, skip_pruned=True)).revision
+
+    async def _fetch_listing(self, request: Request) -> EntryList:
+        return await self._fetch_json(request, EntryList)
 
     async def _resolve_revision(
         self, revision: int | None, at: Moment | None, timeout: float | None = None
@@ -146,6 +151,7 @@ class ListingMixin(BaseClientMixin):
         revision: int | None = None,
         at: Moment | None = None,
         timeout: float | None = None,
+        skip_pruned: bool = False,
     ) -> EntryList:
         """Return one page of a directory's entries, sorted by name. To get the following page, pass the page's ``next``
         as ``cursor``.
@@ -153,6 +159,8 @@ class ListingMixin(BaseClientMixin):
         - ``limit``: the maximum number of entries per page.
         - ``recursive``: list everything below the directory.
         - ``glob``: list only the entries that match this pattern.
+        - ``skip_pruned``: if some entries of an old revision were pruned from the history, name them in the page's
+          ``pruned`` and list the others, instead of raising Pruned.
 
         ``consistency``, ``max_staleness``, ``revision`` and ``at`` are the same as for ``read``. Raises NotFound,
         NotADirectory, InvalidRequest.
@@ -163,7 +171,7 @@ class ListingMixin(BaseClientMixin):
         query |= {name: value for name, value in (("cursor", cursor), ("glob", glob)) if value is not None}
         request = Request("GET", encoding.directory_url_path(path), query=query, timeout_s=timeout)
         with responses.adding_hints_to_errors(not_a_directory="use stat for a file"):
-            return await self._fetch_json(request, EntryList)
+            return await _send_page_request(self._fetch_listing, request, skip_pruned=skip_pruned)
 
     @flatten_batches
     async def list(
@@ -209,7 +217,7 @@ class ListingMixin(BaseClientMixin):
 
         ``*``, ``?`` and ``[ab]`` match characters within a name, and ``**`` matches any number of directories. If
         nothing matches, the iterator is empty. A wildcard pattern with a trailing slash matches only directories.
-        ``timeout`` applies to each page. Raises InvalidPath, InvalidRequest.
+        ``timeout`` applies to each page. Raises InvalidPath, InvalidRequest, and Pruned if a match was pruned.
         """
         # With an empty NAME, /users/$NAME/* and /users/$NAME/ must not cover all users.
         if pattern.endswith("//") or ("//" in pattern and _WILDCARD.search(pattern)):
@@ -226,8 +234,10 @@ class ListingMixin(BaseClientMixin):
                 return
             async for page in iter_pages(
                 self, directory, recursive=len(below) > 1 or below == ["**"], glob="/".join(below),
-                consistency=consistency, revision=revision, timeout=timeout,
+                consistency=consistency, revision=revision, timeout=timeout, skip_pruned=True,
             ):  # fmt: skip
+                if page.pruned:  # only matches are reported
+                    raise Pruned(f"{page.pruned[0].path} at revision {page.revision} was pruned from the history")
                 yield [entry for entry in page.entries if entry.type == "directory" or not pattern.endswith("/")]
         except (NotFound, NotADirectory):
             return
@@ -289,17 +299,22 @@ class ListingMixin(BaseClientMixin):
         data_since: int | None = None,
         limit: int = limits.EXPORT_PAGE_ENTRIES_DEFAULT,
         consistency: Consistency = "linearizable",
+        skip_pruned: bool = False,
     ) -> AsyncGenerator[TreePage, None]:
         """Iterate over all pages of ``export_page``, prefetching the next page while your program processes the current
-        one. Close the iterator (``contextlib.aclosing``) if you might stop early."""
+        one. Close the iterator (``contextlib.aclosing``) if you might stop early. ``skip_pruned`` is the same as for
+        ``list_page``."""
         from raftfs.client import export_pages  # slow to import, and rarely needed
+
+        async def send(request: Request) -> tuple[bytes, str]:
+            return await self._transport.send(request, _read_body_and_url)
 
         async def fetch_page(cursor: str | None) -> tuple[bytes, str]:
             page_revision = revision if cursor is None else None
             request = _build_export_request(
                 path, None, consistency, page_revision, cursor=cursor, data_since=data_since, limit=limit
             )
-            return await self._transport.send(request, _read_body_and_url)
+            return await _send_page_request(send, request, skip_pruned=skip_pruned)
 
         body, url = await fetch_page(None)
         while (cursor := export_pages.decode_next_cursor(body, url)) is not None:
@@ -321,6 +336,19 @@ async def iter_pages(calls: ListingMixin, path: StorePath, **options: Any) -> As
         cursor = page.next
         if cursor is None:
             return
+
+
+async def _send_page_request(send: Callable[[Request], Awaitable[T]], request: Request, *, skip_pruned: bool) -> T:
+    """Servers before release 0.2.1 reject the parameter ``skip_pruned``, so only a page that needs it has it."""
+    try:
+        return await send(request)
+    except Pruned as error:
+        if not skip_pruned:
+            raise
+        try:
+            return await send(replace(request, query={**request.query, "skip_pruned": "true"}))
+        except InvalidRequest:
+            raise error from None
 
 
 def _build_export_request(

@@ -3,6 +3,8 @@
 The two revisions are compared, and each difference becomes one operation. No directory is replaced or removed as a
 whole, so a restore also works for the root, for any number of entries and under object lock, and directories keep their
 quotas. Each run starts with a new comparison, so an interrupted one can be repeated.
+
+If the old state of a file was pruned from the history, that file is reported and left as it is, wherever it is now.
 """
 
 from __future__ import annotations
@@ -11,13 +13,13 @@ import secrets
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing, contextmanager, suppress
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftfs import errors, limits, paths
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import RestoreSummary
-from raftfs.client.export_pages import TreeEntry
+from raftfs.client.export_pages import PrunedTreeEntry, TreeEntry
 from raftfs.client.synchronization.tree_comparison import RemoteTree, is_same_entry, path_order
 from raftfs.disk.file_attributes import S3_VERSIONING, S3_VERSIONING_TOGGLES
 from raftfs.models import SnapshotEntry
@@ -27,12 +29,19 @@ _Step = RemoveOperation | RevertOperation | MkdirOperation | MetadataOperation
 
 _REVERT_SINCE: Final = 5  # the first data format in which a transaction can restore a file
 _BATCH_BYTES_MAX: Final = min(limits.TRANSACTION_BODY_BYTES_MAX, limits.COMMAND_BYTES_MAX) // 2
-"""The metadata in which a bucket records when it was versioned. The IDs of its existing versions depend on that."""
 _PATH_ERRORS: Final = (
     errors.ObjectLocked, errors.DirectoryNotEmpty, errors.AlreadyExists, errors.NotFound, errors.IsADirectory,
-    errors.NotADirectory,
+    errors.NotADirectory, errors.Pruned,
 )  # fmt: skip
 """Rejections that concern one path, and must not prevent the restore of the others."""
+
+
+class _EntryPair(NamedTuple):
+    """A path with its entry at the old revision (``wanted``) and its ``current`` one. None means that there is none."""
+
+    path: str
+    wanted: TreeEntry | None
+    current: TreeEntry | None
 
 
 @dataclass
@@ -46,6 +55,7 @@ class _Plan:
     missing_directories: list[TreeEntry] = field(default_factory=list)  # only the topmost ones
     added_directories: dict[int | None, str] = field(default_factory=dict)  # inode → current path
     restored: list[str] = field(default_factory=list)
+    left_out: dict[str, str] = field(default_factory=dict)  # path → why it cannot be rolled back
 
     @property
     def freeing(self) -> list[_Step]:
@@ -76,7 +86,7 @@ class _Plan:
 
 async def restore(client: StoreCalls, path: str, revision: int, *, dry_run: bool) -> RestoreSummary:
     with _advice_if_pruned():
-        top = await RemoteTree(client, revision).entry(path)
+        top = await RemoteTree(client, revision, pruned=[]).entry(path)
     if top is None:
         raise errors.NotFound(f"{path} did not exist at revision {revision}", outcome="not_applied")
     if not dry_run and ((await client.cluster_status()).format or 0) < _REVERT_SINCE:
@@ -97,7 +107,7 @@ async def restore(client: StoreCalls, path: str, revision: int, *, dry_run: bool
             undo = None
     restorer = _Restorer(client, path, plan)
     try:
-        failed = {} if dry_run else await restorer.run()
+        failed = plan.left_out if dry_run else await restorer.run()
     except errors.RaftfsError as error:
         if error.outcome != "not_applied" or restorer.has_changed_files:
             error.outcome = "unknown"
@@ -118,8 +128,7 @@ def _advice_if_pruned() -> Iterator[None]:
         yield
     except errors.Pruned as error:
         error.detail += (
-            ". Nothing was changed: restore from a snapshot, restore a subdirectory whose history is complete, or "
-            "undelete single files"
+            ". Nothing was changed: restore from a later time, a snapshot or a backup, or undelete single files"
         )
         raise
 
@@ -141,37 +150,100 @@ async def _snapshot_for_undo(client: StoreCalls) -> SnapshotEntry | None:
 
 
 async def _compare(client: StoreCalls, path: str, revision: int, current_revision: int) -> _Plan:
-    plan = _Plan(revision)
-    trees = RemoteTree(client, revision), RemoteTree(client, current_revision)
+    pruned: list[PrunedTreeEntry] = []
+    trees = RemoteTree(client, revision, pruned=pruned), RemoteTree(client, current_revision)
     async with aclosing(_pair_entries(*trees, path)) as pairs:
-        async for wanted, current in pairs:
-            if current is not None and (wanted is None or wanted.type != current.type):
-                plan.add_removal(current)
-                current = None
-            if wanted is not None and current is not None and wanted.type == "directory":
-                for key in (S3_VERSIONING, S3_VERSIONING_TOGGLES):
-                    wanted.metadata.pop(key, None)
-                    current.metadata.pop(key, None)
-            if wanted is not None and (current is None or not is_same_entry(wanted, current)):
-                plan.add_restore(wanted, current)
+        differences = [pair async for pair in pairs if not _is_unchanged(pair)]
+    plan = _Plan(revision)
+    if pruned:
+        differences = _leave_out_unknown_states(plan, differences, pruned)
+    for _, wanted, current in differences:
+        if current is not None and (wanted is None or wanted.type != current.type):
+            plan.add_removal(current)
+            current = None
+        if wanted is not None:
+            plan.add_restore(wanted, current)
     return plan
 
 
-async def _pair_entries(
-    left: RemoteTree, right: RemoteTree, path: str
-) -> AsyncGenerator[tuple[TreeEntry | None, TreeEntry | None], None]:
+def _is_unchanged(pair: _EntryPair) -> bool:
+    """Also removes the metadata in which a bucket records when it was versioned. That is never rolled back, because the
+    IDs of its existing versions depend on it."""
+    if pair.wanted is None or pair.current is None:
+        return False
+    if pair.wanted.type == pair.current.type == "directory":
+        for key in (S3_VERSIONING, S3_VERSIONING_TOGGLES):
+            pair.wanted.metadata.pop(key, None)
+            pair.current.metadata.pop(key, None)
+    return is_same_entry(pair.wanted, pair.current)
+
+
+def _leave_out_unknown_states(
+    plan: _Plan, differences: list[_EntryPair], pruned: list[PrunedTreeEntry]
+) -> list[_EntryPair]:
+    """Return the differences that can be applied without touching anything whose old state is unknown. Add the other
+    paths to the plan's ``left_out``."""
+    pruned_files = {one.path: one.inode for one in pruned if one.type == "file"}
+    pruned_directories = {one.path for one in pruned if one.type == "directory"}
+    kept = dict.fromkeys(pruned_files, f"its version at revision {plan.revision} was pruned from the history")
+    kept |= _find_renamed_pruned_files(differences, pruned_files, plan.revision)
+    occupied = {one.path for one in differences if one.current is not None and one.path in kept}
+    above_kept = {above for path in occupied for above in paths.ancestors(path)}
+    plan.left_out |= kept
+    plan.left_out |= dict.fromkeys(
+        sorted(pruned_directories), f"its metadata at revision {plan.revision} was pruned from the history"
+    )
+    safe = []
+    for difference in differences:
+        path, wanted, current = difference
+        stays_directory = wanted is not None and current is not None and wanted.type == current.type == "directory"
+        if path in kept or (path in pruned_directories and stays_directory):
+            continue
+        if path in above_kept and not stays_directory:
+            plan.left_out[path] = "it contains a file that is left as it is"
+            if current is not None and current.type == "directory":  # it can still be renamed back
+                plan.added_directories[current.inode] = path
+        elif blocker := next((above for above in paths.ancestors(path) if above in kept), None):
+            if wanted is not None:
+                plan.left_out[path] = f"{blocker} is in the way, and is left as it is"
+        else:
+            safe.append(difference)
+    return safe
+
+
+def _find_renamed_pruned_files(
+    differences: list[_EntryPair], pruned_files: dict[str, int | None], revision: int
+) -> dict[str, str]:
+    """Return the current paths of pruned files that have been renamed, such as a rotated log, each with an explanation.
+    They look like new files, but removing or replacing one would leave no version of it in the tree."""
+    old_paths = {inode: path for path, inode in pruned_files.items() if inode is not None}
+    has_unidentified_files = None in pruned_files.values()
+    restorable = {one.wanted.inode for one in differences if one.wanted is not None}
+    found = {}
+    for path, _, current in differences:
+        if current is None or current.type != "file" or path in pruned_files:
+            continue
+        if current.inode is not None and current.inode in old_paths:
+            found[path] = f"it was {old_paths[current.inode]} at revision {revision}, and that version was pruned"
+        elif has_unidentified_files and current.revision <= revision and current.inode not in restorable:
+            found[path] = f"it existed at revision {revision}, but its path at that time was pruned from the history"
+    return found
+
+
+async def _pair_entries(left: RemoteTree, right: RemoteTree, path: str) -> AsyncGenerator[_EntryPair, None]:
     """Yield the entries of both trees for each path in either of them, parents first."""
     async with aclosing(left.entries(path)) as lefts, aclosing(right.entries(path)) as rights:
         one, other = await anext(lefts, None), await anext(rights, None)
         while one is not None or other is not None:
             if one is not None and other is not None and one.path == other.path:
-                yield one, other
+                yield _EntryPair(one.path, one, other)
                 one, other = await anext(lefts, None), await anext(rights, None)
-            elif other is None or (one is not None and path_order(one) < path_order(other)):
-                yield one, None
+            elif one is not None and (other is None or path_order(one) < path_order(other)):
+                yield _EntryPair(one.path, one, None)
                 one = await anext(lefts, None)
             else:
-                yield None, other
+                assert other is not None
+                yield _EntryPair(other.path, None, other)
                 other = await anext(rights, None)
 
 
@@ -190,7 +262,7 @@ class _Restorer:
             await self._compare_again()
             await self._apply(self._plan.freeing)
         await self._apply(self._plan.growing)
-        return self._failed
+        return self._failed | self._plan.left_out
 
     async def _compare_again(self) -> None:
         self._plan = await _compare(self._client, self._path, self._plan.revision, await self._client.revision())

@@ -8,25 +8,31 @@ from typing import NamedTuple
 
 from raftfs import limits, paths
 from raftfs.client.api.store import StoreCalls
-from raftfs.client.export_pages import TreeEntry
+from raftfs.client.export_pages import PrunedTreeEntry, TreeEntry
 from raftfs.errors import NotFound
 
 
 class RemoteTree(NamedTuple):
-    """A cluster's tree at one revision. Small files changed after revision ``data_since`` are listed with data."""
+    """A cluster's tree at one revision. Small files changed after revision ``data_since`` are listed with data.
+    A pruned entry raises Pruned, unless there is a list ``pruned`` to add it to."""
 
     client: StoreCalls
     revision: int
     data_since: int | None = None
+    pruned: list[PrunedTreeEntry] | None = None
 
     async def entries(self, path: str, *, is_tree: bool = True) -> AsyncGenerator[TreeEntry, None]:
         """Yield the entry at a path and, with ``is_tree``, its descendants, in path order with full chunk lists."""
         limit = limits.EXPORT_PAGE_ENTRIES_DEFAULT if is_tree else 1
-        pages = self.client.export_pages(path, revision=self.revision, data_since=self.data_since, limit=limit)
+        pages = self.client.export_pages(
+            path, revision=self.revision, data_since=self.data_since, limit=limit, skip_pruned=self.pruned is not None
+        )
         pending: TreeEntry | None = None
         try:
             async with aclosing(pages):
                 async for page in pages:
+                    if self.pruned is not None:
+                        self.pruned.extend(page.pruned)
                     for entry in page.entries:
                         if pending is not None:
                             pending.chunks += entry.chunks

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
-
 import pytest
 
-from raftfs import AsyncClient, LifecycleRule, limits
-from raftfs.errors import InvalidRequest, NotFound, Pruned, QuotaExceeded
+from raftfs import AsyncClient, limits
+from raftfs.errors import InvalidRequest, NotFound, QuotaExceeded
+from tests.support.pruning import prune_old_versions
 
 
 async def tree_of(fs: AsyncClient, path: str) -> dict[str, object]:
@@ -54,17 +53,28 @@ async def test_restore_reverts_every_kind_of_change_and_can_be_undone(fs: AsyncC
     assert await tree_of(fs, folder) == bad
 
 
-async def test_restore_of_an_incomplete_revision_changes_nothing(fs: AsyncClient, folder: str) -> None:
-    revision = await write_all(fs, folder, {"kept/a": b"good", "lost": b"good"})
-    await write_all(fs, folder, {"kept/a": b"bad", "lost": b"bad"})
-    await fs.set_lifecycle(folder, [LifecycleRule(id="short", prefix="lost", noncurrent_s=1)])
-    while len((await fs.history(f"{folder}/lost")).versions) > 1:  # noqa: ASYNC110
-        await asyncio.sleep(0.1)
-    bad = await tree_of(fs, folder)
-    with pytest.raises(Pruned, match="Nothing was changed: restore from a snapshot, restore a subdirectory"):
-        await fs.restore(folder, revision=revision)
-    assert await tree_of(fs, folder) == bad
-    assert (await fs.restore(f"{folder}/kept", revision=revision)).restored == [f"{folder}/kept/a"]
+async def test_restore_leaves_out_only_what_was_pruned(fs: AsyncClient, folder: str) -> None:
+    busy = ["busy", "busy-deleted", "busy-replaced", "busy-rotated", "busy-moved", "dir/busy"]
+    revision = await write_all(fs, folder, dict.fromkeys([*busy, "a", "dir/z", "rotated.1"], b"old"))
+    await write_all(fs, folder, dict.fromkeys([*busy, "a", "dir/z", "added"], b"new"))
+    await prune_old_versions(fs, *(f"{folder}/{name}" for name in busy))
+    for name in ("busy-deleted", "busy-replaced"):
+        await fs.remove(f"{folder}/{name}")
+    await fs.write(f"{folder}/busy-replaced/inside", b"new", parents=True)
+    await fs.rename(f"{folder}/busy-rotated", f"{folder}/rotated.1", replace=True)
+    await fs.rename(f"{folder}/busy-moved", f"{folder}/archive/log", parents=True)
+    await fs.rename(f"{folder}/dir", f"{folder}/other")
+
+    planned = await fs.restore(folder, revision=revision, dry_run=True)
+    assert planned.failed.keys() >= {f"{folder}/{name}" for name in busy}
+    done = await fs.restore(folder, revision=revision)
+    assert done.failed.keys() == {f"{folder}/{name}" for name in [*busy, "rotated.1", "archive", "archive/log"]}
+    assert done.failed[f"{folder}/busy"] == f"its version at revision {revision} was pruned from the history"
+    files = [one.path async for one in fs.list(folder, recursive=True) if one.type == "file"]
+    assert {path.removeprefix(f"{folder}/"): await fs.read(path) for path in files} == {
+        **dict.fromkeys(["a", "dir/z"], b"old"),
+        **dict.fromkeys(["busy", "busy-replaced/inside", "rotated.1", "archive/log", "dir/busy"], b"new"),
+    }
 
 
 async def test_restore_works_at_the_quota_and_resumes_after_a_failure(fs: AsyncClient, folder: str) -> None:

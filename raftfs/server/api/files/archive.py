@@ -20,14 +20,17 @@ from raftfs.server.api.files.zip_writer import ZipEntry, ZipWriter
 from raftfs.server.api.protocol.entry_fields import content_disposition
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import parse_read_options
-from raftfs.server.api.protocol.parameters import READ_HEADERS, READ_QUERY
+from raftfs.server.api.protocol.parameters import READ_HEADERS, READ_QUERY, SKIP_PRUNED
 from raftfs.server.service.authorization import Caller, current_caller
 from raftfs.server.service.files.operations import Files
 from raftfs.server.service.options import ReadOptions
 from raftfs.server.state import Page, Reader, Stat
+from raftfs.server.state.storage.namespace import PRUNED_REVISION
 
 _ZIP_MEDIA_TYPE: Final = "application/zip"
 _NAME_SEPARATOR: Final = "//"  # cannot occur in a path
+_PRUNED_SUFFIX: Final = ".PRUNED.txt"
+_PRUNED_NOTE: Final = b"This version of the file was pruned from the history, so the archive does not contain it.\n"
 _SEND_BYTES_MIN: Final = 8 * 1024  # smaller pieces are coalesced; other requests run after each send
 
 
@@ -36,9 +39,11 @@ class ArchiveRoute(RouteGroup):
         "GET /v1/archive/{path}",
         "Download files and directories as one ZIP file.",
         text=f"An archive can contain at most {ARCHIVE_ENTRIES_MAX:,} files. A node serves up to {ARCHIVES_MAX} "
-        "archives at a time and rejects further requests with 503.",
+        "archives at a time and rejects further requests with 503. With `skip_pruned`, a note named "
+        f"`NAME{_PRUNED_SUFFIX}` takes the place of each pruned file in a directory.",
         query=(
             *READ_QUERY,
+            SKIP_PRUNED,
             Parameter(
                 "names", "Include only these paths, which are relative to the request path and separated by `//`."
             ),
@@ -52,10 +57,19 @@ class ArchiveRoute(RouteGroup):
     )
     async def get(self, request: Request) -> Response:
         path, names, read = paths.normalize(request.path), request.query.get("names"), parse_read_options(request)
-        return await archive_response(self.service.files, path, names, read, is_head=request.is_head)
+        return await archive_response(
+            self.service.files,
+            path,
+            names,
+            read,
+            is_head=request.is_head,
+            skip_pruned=bool(request.query.get("skip_pruned")),
+        )
 
 
-async def archive_response(files: Files, path: str, names: str | None, read: ReadOptions, *, is_head: bool) -> Response:
+async def archive_response(
+    files: Files, path: str, names: str | None, read: ReadOptions, *, is_head: bool, skip_pruned: bool = False
+) -> Response:
     """Return a ZIP download of the normalized ``path``, or only of ``names`` below it. Raises NotFound, InvalidPath,
     TooLarge and read errors. The response body may raise Overloaded before its first piece."""
     selected = [path] if names is None else [_join_path(path, name) for name in names.split(_NAME_SEPARATOR)]
@@ -74,7 +88,9 @@ async def archive_response(files: Files, path: str, names: str | None, read: Rea
     add_freshness_headers(response.headers, info)
     if not is_head:
         revision, caller = info.revision if read.revision is None else read.revision, current_caller()
-        pieces = _generate_zip(files, _drop_nested_paths(selected), base, ReadOptions("stale", revision=revision))
+        pinned = ReadOptions("stale", revision=revision)
+        stats = _walk_paths(files, _drop_nested_paths(selected), pinned, placeholders=skip_pruned)
+        pieces = _generate_zip(files, stats, base, pinned)
         response.body = _stream_with_download_slot(files, pieces, revision, caller)
     return response
 
@@ -124,15 +140,18 @@ async def _stream_with_download_slot(
 
 
 async def _generate_zip(
-    files: Files, selected: Sequence[str], base: str, read: ReadOptions
+    files: Files, stats: AsyncIterator[Stat], base: str, read: ReadOptions
 ) -> AsyncGenerator[bytes, None]:
     """Yield the ZIP file in pieces of up to about WRITE_SLICE_BYTES. The caller must have checked permissions."""
     writer, number = ZipWriter(), 0
-    async for stat in _walk_paths(files, selected, read):
+    async for stat in stats:
         number += 1
         if number > 2 * ARCHIVE_ENTRIES_MAX:
             raise errors.TooLarge("there are too many directories for one ZIP download")
         entry = _zip_entry(stat, base)
+        if stat.revision == PRUNED_REVISION and not stat.is_directory:
+            yield writer.add_entry(ZipEntry(entry.name + _PRUNED_SUFFIX, len(_PRUNED_NOTE), 0), _PRUNED_NOTE)
+            continue
         if not entry.size:
             yield writer.add_entry(entry, b"")
             continue
@@ -150,7 +169,9 @@ async def _generate_zip(
         yield piece
 
 
-async def _walk_paths(files: Files, selected: Sequence[str], read: ReadOptions) -> AsyncIterator[Stat]:
+async def _walk_paths(
+    files: Files, selected: Sequence[str], read: ReadOptions, *, placeholders: bool
+) -> AsyncIterator[Stat]:
     for path in selected:
         stat, _ = await files.stat(path, read)
         if path != paths.ROOT:
@@ -158,15 +179,19 @@ async def _walk_paths(files: Files, selected: Sequence[str], read: ReadOptions) 
         cursor, more = None, stat.is_directory
         while more:
             page, _ = await files.query(
-                path, read, partial(_list_recursive_page, path, read.revision, cursor), cursor=cursor
+                path, read, partial(_list_recursive_page, path, read.revision, cursor, placeholders), cursor=cursor
             )
             for entry in page.entries:
                 yield entry
             cursor, more = page.next, page.next is not None
 
 
-def _list_recursive_page(path: str, revision: int | None, cursor: str | None, reader: Reader) -> Page:
-    return reader.list(path, limit=PAGE_ENTRIES_DEFAULT, cursor=cursor, recursive=True, revision=revision)
+def _list_recursive_page(
+    path: str, revision: int | None, cursor: str | None, placeholders: bool, reader: Reader
+) -> Page:
+    return reader.list(
+        path, limit=PAGE_ENTRIES_DEFAULT, cursor=cursor, recursive=True, revision=revision, placeholders=placeholders
+    )
 
 
 def _zip_entry(stat: Stat, base: str) -> ZipEntry:

@@ -39,6 +39,7 @@ from raftfs.server.api.protocol.parameters import (
     READ_HEADERS,
     READ_QUERY,
     RECURSIVE,
+    SKIP_PRUNED,
     STAT_HEADERS,
     enum_schema,
     int_schema,
@@ -57,6 +58,7 @@ from raftfs.server.state import Page, Reader, Stat, UploadState
 from raftfs.server.state.lifecycle.table import lifecycle_version
 from raftfs.server.state.queries.listing import ListingQuery as ListQuery
 from raftfs.server.state.queries.listing import decode_listing_cursor, encode_listing_cursor
+from raftfs.server.state.storage.namespace import PRUNED_INODE, PRUNED_REVISION
 
 _RANGE_HEADERS: Final = (
     Parameter(
@@ -147,6 +149,7 @@ class ReadRoutes(RouteGroup):
             LIMIT,
             CURSOR,
             RECURSIVE,
+            SKIP_PRUNED,
             Parameter("glob", "List only names that match this pattern, such as `*.csv` or `**/*.csv`."),
             _ORDER,
             Parameter(
@@ -171,7 +174,7 @@ class ReadRoutes(RouteGroup):
             None if tops else path, read, _build_listing_reader(path, query, read.revision, tops),
             cursor=None if is_share_visitor() else query.get("cursor"), prefix=query.get("prefix") or "",
         )  # fmt: skip
-        if request.headers.get("Accept") == key_listing.MEDIA_TYPE:
+        if request.headers.get("Accept") == key_listing.MEDIA_TYPE and not query.get("skip_pruned"):
             respond = partial(_compact_listing_response, page, info)
         else:
             authors = VisibleAuthors(is_wanted=wants_authors(request))
@@ -203,7 +206,7 @@ class ReadRoutes(RouteGroup):
     @operation(
         "GET /v1/export", "List a path and everything below it, with the digests of each file's chunks.",
         query=(
-            *READ_QUERY, _EXPORT_LIMIT, CURSOR,
+            *READ_QUERY, _EXPORT_LIMIT, CURSOR, SKIP_PRUNED,
             Parameter("path", "The path to export.", {"type": "string", "default": "/"}),
             Parameter("data_since", "Include the content of small files that changed after this revision.",
                 int_schema()),
@@ -215,7 +218,7 @@ class ReadRoutes(RouteGroup):
         query = request.query
         page, info = await self.service.files.export(
             query.get("path") or ROOT, parse_read_options(request), limit=query.get("limit"),
-            cursor=query.get("cursor"), since=query.get("data_since"),
+            cursor=query.get("cursor"), since=query.get("data_since"), placeholders=bool(query.get("skip_pruned")),
         )  # fmt: skip
         return await self._respond_with_export(page, info)
 
@@ -310,6 +313,7 @@ def _build_listing_reader(
     cursor, glob = query.get("cursor"), query.get("glob")
     prefix, after = query.get("prefix"), query.get("after")
     time_ms = query.get("time_ms")
+    placeholders = bool(query.get("skip_pruned"))
     if time_ms is not None:
         if cursor is not None or revision is not None or query.get("order") == "keys":
             raise errors.InvalidRequest(
@@ -317,7 +321,13 @@ def _build_listing_reader(
             )
         require_history_access()
         return lambda reader: reader.list(
-            path, limit=limit, recursive=recursive, glob=glob, revision=reader.revision_at_time(time_ms), tops=tops
+            path,
+            limit=limit,
+            recursive=recursive,
+            glob=glob,
+            revision=reader.revision_at_time(time_ms),
+            tops=tops,
+            placeholders=placeholders,
         )
     if query.get("order") == "paths":
         if prefix is not None or after is not None:
@@ -325,11 +335,18 @@ def _build_listing_reader(
         if cursor is not None and is_share_visitor():
             return partial(_list_page_at_current_revision, ListQuery(path, recursive, glob), cursor, limit)
         return lambda reader: reader.list(
-            path, limit=limit, cursor=cursor, recursive=recursive, glob=glob, revision=revision, tops=tops
+            path,
+            limit=limit,
+            cursor=cursor,
+            recursive=recursive,
+            glob=glob,
+            revision=revision,
+            tops=tops,
+            placeholders=placeholders,
         )
-    if cursor is not None or glob is not None or "/" in (prefix or ""):
+    if cursor is not None or glob is not None or placeholders or "/" in (prefix or ""):
         raise errors.InvalidRequest(
-            "order=keys cannot be combined with cursor or glob, and its prefix must not contain a slash"
+            "order=keys cannot be combined with cursor, glob or skip_pruned, and its prefix must not contain a slash"
         )
     return lambda reader: reader.list_keys(
         path, limit=limit, recursive=recursive, prefix=prefix or "", after=after, revision=revision, tops=tops
@@ -371,15 +388,27 @@ def _compact_listing_response(page: Page, info: ReadInfo) -> Response:
 
 
 def _listing_response(page: Page, info: ReadInfo, authors: VisibleAuthors) -> Response:
-    entries = list(map(entry_json, page.entries))
-    authors.add_to_entries(entries)
-    return json_read_response({"entries": entries, "next": page.next, "revision": page.revision}, info)
+    return _page_response(list(map(entry_json, page.entries)), page, info, authors)
 
 
 def _export_response(page: state.ExportPage, info: ReadInfo, authors: VisibleAuthors) -> Response:
-    entries = list(map(_exported_entry_json, page.entries))
-    authors.add_to_entries(entries)
-    return json_read_response({"entries": entries, "next": page.next, "revision": page.revision}, info)
+    return _page_response(list(map(_exported_entry_json, page.entries)), page, info, authors)
+
+
+def _page_response(
+    entries: list[dict[str, Any]], page: Page | state.ExportPage, info: ReadInfo, authors: VisibleAuthors
+) -> Response:
+    """Move the placeholders to the field ``pruned``. A directory also stays an entry, as the parent of others."""
+    body: dict[str, Any] = {"entries": entries, "next": page.next, "revision": page.revision}
+    if placeholders := [entry for entry in entries if entry["revision"] == PRUNED_REVISION]:
+        body["entries"] = [one for one in entries if one["revision"] != PRUNED_REVISION or one["type"] == "directory"]
+        body["pruned"] = []
+        for entry in placeholders:
+            inode = None if entry["inode"] == PRUNED_INODE else entry["inode"]
+            body["pruned"].append({"path": entry["path"], "type": entry["type"], "inode": inode})
+            entry.update(revision=0, contents_revision=0)
+    authors.add_to_entries(body["entries"])
+    return json_read_response(body, info)
 
 
 def _exported_entry_json(one: state.ExportedEntry) -> dict[str, Any]:

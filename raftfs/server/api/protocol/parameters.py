@@ -55,6 +55,12 @@ WRITE_QUERY: Final = (ACK, FORWARD)
 
 PARENTS: Final = Parameter("parents", "Create missing parent directories.", FLAG_SCHEMA)
 RECURSIVE: Final = Parameter("recursive", "Include everything below the path.", FLAG_SCHEMA)
+SKIP_PRUNED: Final = Parameter(
+    "skip_pruned",
+    "If some entries of an old revision were pruned from the history, report them and return the others, instead of "
+    "failing with `pruned`.",
+    FLAG_SCHEMA,
+)
 FORCE: Final = Parameter(
     "force",
     "Do not wait until the other members have the member's chunks. Chunks that have no other replica are lost.",

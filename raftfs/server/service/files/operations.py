@@ -141,13 +141,28 @@ class Files:
         return found, info
 
     async def export(
-        self, path: str, read: ReadOptions, *, limit: int, cursor: str | None, since: int | None
+        self,
+        path: str,
+        read: ReadOptions,
+        *,
+        limit: int,
+        cursor: str | None,
+        since: int | None,
+        placeholders: bool = False,
     ) -> tuple[ExportPage, ReadInfo]:
         """Return a page of ``Reader.export`` with all digests. Raises ChunkUnavailable, and the errors of ``query``."""
         path, lost = normalize(path), set[int]()
 
         def get(reader: Reader) -> ExportPage:
-            return reader.export(path, limit=limit, cursor=cursor, revision=read.revision, since=since, lost=lost)
+            return reader.export(
+                path,
+                limit=limit,
+                cursor=cursor,
+                revision=read.revision,
+                since=since,
+                lost=lost,
+                placeholders=placeholders,
+            )
 
         query = partial(self.query, path, read, get, cursor=cursor)
         page, info = await self._repair.read_with_repair(query, f"a file in {path}", lost)

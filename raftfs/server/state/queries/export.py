@@ -16,7 +16,7 @@ import msgspec
 from blake3 import blake3
 
 from raftfs import limits, paths
-from raftfs.errors import InvalidRequest
+from raftfs.errors import InvalidRequest, Pruned
 from raftfs.server.state.commands import ChunkRef, Stat
 from raftfs.server.state.queries.listing import ListingQuery, PathOrderWalk, TreeView, parse_cursor, serialize_cursor
 from raftfs.server.state.storage import namespace
@@ -74,7 +74,7 @@ class SubtreeExport(msgspec.Struct, frozen=True):
     ``at``: the revision to read, or None for the current one. ``shown``: the revision number to report. ``since``:
     include the bytes of small files changed after this revision (None: of no files). ``page_bytes``: the approximate
     size limit of a response. ``lost``: contents without an intact replica; their files are listed with digests that
-    match no data, so that only the transfer of these files fails.
+    match no data, so that only the transfer of these files fails. ``placeholders``: as for ``TreeView``.
     """
 
     path: str
@@ -83,6 +83,7 @@ class SubtreeExport(msgspec.Struct, frozen=True):
     since: int | None
     page_bytes: int = limits.PAGE_BYTES_MAX
     lost: Container[int] = ()
+    placeholders: bool = False
 
     def read(self, db: StateConnection, top: VersionRow, cursor: str | None, limit: int) -> ExportPage:
         """Return up to ``limit`` entries after ``cursor`` (None: the first page). ``top``: the entry at ``path``.
@@ -96,7 +97,9 @@ class SubtreeExport(msgspec.Struct, frozen=True):
                 if len(entries) >= limit or size >= self.page_bytes or hashed >= limits.EXPORT_HASHED_BYTES_MAX:
                     return ExportPage(entries, self._encode_cursor(last, 0), self.shown)
                 data = small.get(version.content)
-                if data is not None and len(data) >= version.size and not offset:
+                if version.is_placeholder:
+                    entry = ExportedEntry(namespace.to_stat(self._full_path(names), version))
+                elif data is not None and len(data) >= version.size and not offset:
                     entry = self._export_small_file(names, version, data[: version.size])
                     hashed += version.size
                 else:
@@ -114,19 +117,29 @@ class SubtreeExport(msgspec.Struct, frozen=True):
                 last = names
         return ExportPage(entries, None, self.shown)
 
+    def find(self, tree: TreeView, path: str) -> VersionRow | None:
+        """Return the entry that this export shows at a path, if any. Raises Pruned."""
+        try:
+            return tree.find(path)
+        except Pruned:
+            if not self.placeholders or (locked := tree.locked_version(path)) is None:
+                raise
+            return locked
+
     def _walk_from(
         self, db: StateConnection, top: VersionRow, cursor: _ExportCursor | None
     ) -> Iterator[tuple[list[str], VersionRow, int]]:
         """Yield (path components below ``top``, version, start offset) for each entry from ``cursor`` on."""
+        tree = TreeView(db, self.at, placeholders=self.placeholders)
         if cursor is None:
             yield [], top, 0
         elif cursor.offset:
-            version = namespace.find(db, self._full_path(cursor.last), self.at)
+            version = self.find(tree, self._full_path(cursor.last))
             if version is None or version.is_directory:
                 raise InvalidRequest("the cursor refers to a file that does not exist")
             yield cursor.last, version, cursor.offset
         if top.is_directory:
-            walk = PathOrderWalk(TreeView(db, self.at), ListingQuery(self.path, True, None))
+            walk = PathOrderWalk(tree, ListingQuery(self.path, True, None))
             for names, version, _ in walk.entries(top.inode, [] if cursor is None else cursor.last):
                 yield names, version, 0
 

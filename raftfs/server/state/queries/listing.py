@@ -22,12 +22,13 @@ import msgspec
 from blake3 import blake3
 
 from raftfs import limits, paths
-from raftfs.errors import InvalidRequest
+from raftfs.errors import InvalidRequest, Pruned
 from raftfs.server.state.commands import Page, Stat
 from raftfs.server.state.queries.glob import GlobMatcher
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
-from raftfs.server.state.storage.namespace import VersionRow
+from raftfs.server.state.storage.locked_versions import find_locked_version_at
+from raftfs.server.state.storage.namespace import PRUNED_INODE, VersionRow
 from raftfs.server.state.storage.schema import ROOT_INODE
 
 CursorT = TypeVar("CursorT", bound=msgspec.Struct)
@@ -106,26 +107,59 @@ class _WalkFrame(msgspec.Struct):
 
 
 class TreeView:
-    """A read-only view of the tree at a revision (None: the current one)."""
+    """A read-only view of the tree at a revision (None: the current one). A pruned entry raises Pruned or, with
+    ``placeholders``, appears as a placeholder; see ``namespace.version_or_placeholder_at``."""
 
-    def __init__(self, db: sqlite3.Connection, revision: int | None) -> None:
+    def __init__(self, db: sqlite3.Connection, revision: int | None, *, placeholders: bool = False) -> None:
         self._db, self._revision = db, revision
+        self._placeholders = placeholders
+
+    def find(self, path: str) -> VersionRow | None:
+        """Return the entry at a path, ignoring any restriction of the view. Only a directory can be a placeholder,
+        because its entries are still readable. Raises Pruned."""
+        try:
+            return namespace.find(self._db, path, self._revision)
+        except Pruned:
+            if not self._placeholders or self._revision is None:
+                raise
+            inode: int | None = ROOT_INODE
+            for name in paths.components(path):
+                assert inode is not None, "otherwise, the path would not have been found"
+                inode = namespace.lookup_inode_at(self._db, inode, name, self._revision)
+            assert inode is not None
+            placeholder = namespace.version_or_placeholder_at(self._db, inode, self._revision)
+            if not placeholder.is_directory:
+                raise
+            return placeholder
+
+    def locked_version(self, path: str) -> VersionRow | None:
+        """Return the version that object lock retains for a path whose entry was pruned, if any."""
+        return None if self._revision is None else find_locked_version_at(self._db, path, self._revision)
 
     def children(self, inode: int, after: str, limit: int) -> list[tuple[str, VersionRow]]:
         """Return up to ``limit`` entries of a directory, sorted by name, starting after the name ``after``."""
         raise_if_read_cancelled()
         if self._revision is None:
             return namespace.children(self._db, inode, after, limit)
-        return namespace.list_children_at(self._db, inode, after, limit, self._revision)
+        return namespace.list_children_at(
+            self._db, inode, after, limit, self._revision, placeholders=self._placeholders
+        )
 
     def lookup(self, parent: int, name: str) -> int | None:
         if self._revision is None:
             return namespace.lookup_inode(self._db, parent, name)
-        return namespace.lookup_inode_at(self._db, parent, name, self._revision)
+        try:
+            return namespace.lookup_inode_at(self._db, parent, name, self._revision)
+        except Pruned:
+            if not self._placeholders:
+                raise
+            return PRUNED_INODE
 
     def version(self, inode: int) -> VersionRow:
         if self._revision is None:
             return namespace.current_version(self._db, inode)
+        if self._placeholders:
+            return namespace.version_or_placeholder_at(self._db, inode, self._revision)
         return namespace.version_at(self._db, inode, self._revision)
 
     def entries_named(self, parent: int, name: str) -> list[VersionRow]:
@@ -138,8 +172,10 @@ class RestrictedTreeView(TreeView):
     """The tree as seen by a client that may read only the disjoint subtrees ``tops``. Their ancestors appear without
     metadata, and contain only the entries that lead to ``tops``."""
 
-    def __init__(self, db: sqlite3.Connection, revision: int | None, tops: Sequence[str]) -> None:
-        super().__init__(db, revision)
+    def __init__(
+        self, db: sqlite3.Connection, revision: int | None, tops: Sequence[str], *, placeholders: bool = False
+    ) -> None:
+        super().__init__(db, revision, placeholders=placeholders)
         self._visible_names: dict[int, dict[str, bool]] = {}
         """Maps each ancestor of ``tops`` to its visible names, and each name to whether it is itself in ``tops``."""
         for top in tops:
@@ -183,6 +219,7 @@ class PathOrderWalk:
 
     def __init__(self, tree: TreeView, query: ListingQuery) -> None:
         self._tree = tree
+        self._path = query.path
         self._recursive = query.recursive
         self._glob = GlobMatcher(query.glob) if query.glob is not None else None
         if self._glob is not None and not query.recursive and self._glob.depth > 1:
@@ -200,6 +237,8 @@ class PathOrderWalk:
                 continue
             name, version = found
             names = [*level.names, name]
+            if version.is_placeholder and not version.is_directory:
+                version = self._tree.locked_version(paths.join(self._path, "/".join(names))) or version
             positions, matches = self._step_glob(level.positions, name)
             yield names, version, matches
             if self._recursive and version.is_directory and (self._glob is None or positions):

@@ -24,6 +24,8 @@ _JOINED_NAMES_MAX = 12  # each path length has its own prepared statement
 PRUNED_INODE = 0
 """The inode of a past name that was pruned while its revisions are still readable: the name existed or may have existed
 then, but its inode is no longer known."""
+PRUNED_REVISION = -1
+"""The revision of a placeholder, which stands for a pruned version in a listing. It is never stored."""
 
 _metadata_encoder = msgspec.msgpack.Encoder(order="deterministic")
 _metadata_decoder = msgspec.msgpack.Decoder(dict[str, str] | tuple[int, dict[str, str]])
@@ -45,6 +47,10 @@ class VersionRow(NamedTuple):
     @property
     def is_directory(self) -> bool:
         return self.content is None
+
+    @property
+    def is_placeholder(self) -> bool:
+        return self.rev_from == PRUNED_REVISION
 
 
 _to_version_row: Callable[[Sequence[object]], VersionRow] = partial(tuple.__new__, VersionRow)
@@ -106,6 +112,21 @@ def version_at(db: sqlite3.Connection, inode: int, revision: int) -> VersionRow:
     if row is None:
         raise Pruned(f"some of the entries at revision {revision} were pruned from the history")
     return _to_version_row(row)
+
+
+def version_or_placeholder_at(db: sqlite3.Connection, inode: int, revision: int) -> VersionRow:
+    """Like ``version_at``, but return a placeholder for a pruned version. Only its inode and type are meaningful."""
+    try:
+        return version_at(db, inode, revision)
+    except Pruned:
+        other_version = db.execute(
+            "SELECT content FROM version WHERE inode = :inode UNION ALL"
+            " SELECT content FROM version_past WHERE inode = :inode LIMIT 1",
+            {"inode": inode},
+        ).fetchone()
+    # A directory keeps at least one version for as long as it has a name at a readable revision.
+    is_directory = other_version is not None and other_version[0] is None
+    return VersionRow(inode, PRUNED_REVISION, 0, 0, 0, None if is_directory else 0, None, None)
 
 
 def find(db: sqlite3.Connection, path: str, revision: int | None = None) -> VersionRow | None:
@@ -179,9 +200,10 @@ def children(db: sqlite3.Connection, parent: int, after: str, limit: int) -> lis
 
 
 def list_children_at(
-    db: sqlite3.Connection, parent: int, after: str, limit: int, revision: int
+    db: sqlite3.Connection, parent: int, after: str, limit: int, revision: int, *, placeholders: bool = False
 ) -> list[tuple[str, VersionRow]]:
-    """Like ``children``, but for the directory as it was at ``revision``. Raises Pruned."""
+    """Like ``children``, but for the directory as it was at ``revision``. Raises Pruned, unless ``placeholders``."""
+    read_old = version_or_placeholder_at if placeholders else version_at
     rows = db.execute(
         "SELECT n.name, n.inode, v.rev_from, v.size, v.created_ms, v.modified_ms, v.content, v.content_type, v.metadata"
         " FROM (SELECT name, inode FROM dirent WHERE parent = :parent AND name > :after AND rev_from <= :at UNION ALL"
@@ -190,4 +212,4 @@ def list_children_at(
         " LEFT JOIN version v ON v.inode = n.inode AND v.rev_from <= :at ORDER BY n.name",
         {"parent": parent, "after": after, "at": revision, "limit": limit},
     ).fetchall()
-    return [(row[0], version_at(db, row[1], revision) if row[2] is None else _to_version_row(row[1:])) for row in rows]
+    return [(row[0], read_old(db, row[1], revision) if row[2] is None else _to_version_row(row[1:])) for row in rows]

@@ -1,0 +1,21 @@
+"""Removes old versions from the history of a running cluster."""
+
+from __future__ import annotations
+
+import asyncio
+
+from raftfs import AsyncClient, LifecycleRule, paths
+
+
+async def prune_old_versions(fs: AsyncClient, *files: str) -> None:
+    """Leave only the current version of each file, and of its siblings whose names begin with its name."""
+    names_by_directory: dict[str, list[str]] = {}
+    for directory, name in map(paths.split, files):
+        names_by_directory.setdefault(directory, []).append(name)
+    for directory, names in names_by_directory.items():
+        await fs.set_lifecycle(directory, [LifecycleRule(id=name, prefix=name, noncurrent_s=1) for name in names])
+    for file in files:
+        while len((await fs.history(file)).versions) > 1:  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+    for directory in names_by_directory:
+        await fs.set_lifecycle(directory, [])
