@@ -109,6 +109,14 @@ def require_upload_access(path: str) -> None:
         caller.require_role("writer", path, _UPLOAD_PATH_LABEL)
 
 
+def require_upload_lease_access(name: str) -> None:
+    """Raise Forbidden unless the current caller can use the lease that fences an upload, which another client may have
+    started. The message does not reveal the lease's name."""
+    caller = _caller.get()
+    if caller is not None:
+        caller.require_role("writer", name, "for the lease under which the upload was started")
+
+
 def is_share_visitor() -> bool:
     """Return True if the current caller has read access only through a share, which exposes no history."""
     caller = _caller.get()

@@ -16,6 +16,7 @@ from urllib.parse import parse_qs
 
 from raftfs import errors, paths
 from raftfs.http import Request, Response, header_names
+from raftfs.http.error_disclosure import LINK_NOT_FOUND_DETAIL, Disclosure, redact_error
 from raftfs.http.request import FLAG_SCHEMA
 from raftfs.http.response import problem_response
 from raftfs.limits import PAGE_ENTRIES_DEFAULT, SHARE_FORM_BYTES_MAX, SHARE_TEXT_BYTES_MAX
@@ -36,7 +37,6 @@ _COOKIE_NAME: Final = "raftfs_link"
 _SAFE_URL_PREFIX: Final = re.compile(r"(?:/[A-Za-z0-9._~-]+)*")
 _MASKED_ERRORS: Final = errors.NotFound, errors.NotADirectory, errors.Forbidden, errors.Unauthorized, errors.InvalidPath
 """Read errors that a visitor sees only as "not found"."""
-_NOT_FOUND_DETAIL: Final = "this link is invalid or has expired, or the file is no longer available"
 
 
 class ShareLinkVisit(NamedTuple):
@@ -100,7 +100,8 @@ class ShareLinkRoutes(RouteGroup):
         """Run ``handler``. Errors become HTML pages for browsers, and problem details for other clients."""
         try:
             response = await handler(await self._resolve_share_link(request))
-        except errors.RaftfsError as error:
+        except errors.RaftfsError as failure:
+            error = redact_error(failure, request.disclosure)
             response = problem_response(error, write=request.write)
             if isinstance(error, errors.Unauthorized):
                 response.headers["WWW-Authenticate"] = 'Basic realm="link"'
@@ -118,7 +119,7 @@ class ShareLinkRoutes(RouteGroup):
         digest = share_digest(secret)
         share = None if digest is None else await self.service.access.find_share_link(digest, request.remaining_s())
         if share is None:
-            raise errors.NotFound(_NOT_FOUND_DETAIL)
+            raise errors.NotFound(LINK_NOT_FOUND_DETAIL)
         request.subject, request.client.name = share.name, f"link {share.name}"
         return ShareLinkVisit(request, share, below)
 
@@ -129,11 +130,12 @@ class ShareLinkRoutes(RouteGroup):
             await self._check_password(share, _basic_auth_password(request))
         caller = Caller(request.client.name, [Grant("reader", share.path)], share=share)
         request.client.touched = caller.touched
+        request.disclosure = Disclosure.NONE  # from here on, errors may name the shared path
         try:
             with self.service.access.acting_as(caller):
                 return await self._serve_path(visit)
         except _MASKED_ERRORS:
-            raise errors.NotFound(_NOT_FOUND_DETAIL) from None
+            raise errors.NotFound(LINK_NOT_FOUND_DETAIL) from None
 
     async def _handle_password_form(self, visit: ShareLinkVisit) -> Response:
         """Check the submitted password, and redirect back to the page with a cookie that grants access."""
@@ -204,8 +206,8 @@ def _wants_html(request: Request) -> bool:
 
 
 def _strip_internal_headers(response: Response, request: Request) -> Response:
-    """Remove the ``Raftfs-*`` headers, which reveal more than the content, and the body of a HEAD response."""
-    for name in [name for name in response.headers if name.startswith("Raftfs-")]:
+    """Remove the ``Raftfs-*`` headers that reveal more than the content, and the body of a HEAD response."""
+    for name in [name for name in response.headers if name.startswith("Raftfs-") and name != header_names.ERROR]:
         response.headers.popall(name, None)
     response.headers["Referrer-Policy"] = "no-referrer"  # a stored HTML file must not leak the link
     if request.is_head and not isinstance(response.body, bytes):

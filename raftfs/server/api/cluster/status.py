@@ -13,7 +13,7 @@ from raftfs.paths import ROOT
 from raftfs.server.api.cluster.metrics import NodeMetrics
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.parameters import FLAG_SCHEMA, FORWARD, REVISION
-from raftfs.server.service.authorization import current_caller
+from raftfs.server.service.authorization import current_caller, has_role
 from raftfs.server.service.service import Service
 
 _VERBOSE: Final = Parameter("verbose", "Show the result of each check on its own line.", FLAG_SCHEMA)
@@ -27,6 +27,12 @@ _HEALTH_RESPONSES: Final = {
     200: ResponseSpec("All checks passed.", "text/plain"),
     503: ResponseSpec("A check failed; the response body gives the reason.", "text/plain"),
 }
+_HIDDEN_DAMAGE: Final = "corrupt data (its location is shown only to readers of the whole tree)"
+
+
+def _without_locations(report: models.ScrubReport) -> models.ScrubReport:
+    damages = [models.Damage(what=_HIDDEN_DAMAGE, repaired_from=one.repaired_from) for one in report.damages]
+    return report.model_copy(update={"damages": damages})
 
 
 class ClusterRoutes(RouteGroup):
@@ -74,6 +80,7 @@ class ClusterRoutes(RouteGroup):
     @operation(
         "GET /v1/cluster/scrub",
         "Get the results of scrubbing (checking stored data for corruption) on each member.",
+        text="Without `reader:/`, the reports do not say what is corrupt, because that may name any file.",
         query=(FORWARD,),
         responses={200: ResponseSpec("The scrub report of each member.", models.ScrubReports)},
     )
@@ -89,6 +96,8 @@ class ClusterRoutes(RouteGroup):
     )
     async def scrub(self, request: Request) -> Response:
         found = await self.service.scrub.collect_member_reports(start=request.write)
+        if not has_role("reader", ROOT):
+            found = list(map(_without_locations, found))
         return json_response({"members": found})
 
     @operation(

@@ -20,7 +20,12 @@ from raftfs import errors, limits, paths
 from raftfs.net.semaphore import WeightedSemaphore
 from raftfs.net.stall_timeout import stall_timeout
 from raftfs.net.tokens import part_name
-from raftfs.server.service.authorization import require_role, require_upload_access
+from raftfs.server.service.authorization import (
+    has_role,
+    require_role,
+    require_upload_access,
+    require_upload_lease_access,
+)
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.append_compaction import AppendCompactor
 from raftfs.server.service.files.body import UploadBody
@@ -432,6 +437,8 @@ class UploadService:
         write = msgspec.structs.replace(_with_upload_ack_mode(upload, write), key=_commit_idempotency_key(name))
         if not upload.offset:  # an empty file has no chunks; its content is inline
             command = msgspec.structs.replace(command, data=b"")
+        if plan.lease is not None:
+            require_upload_lease_access(plan.lease.name)
         with under_lease(plan.lease):  # the plan's lease applies, not this request's
             try:
                 result = await self.commit_upload(upload.id, command, write)
@@ -475,7 +482,7 @@ class UploadService:
         await self._proposer.read_barrier_as_leader(write)
         outcome = self._reader.find_idempotent_result(_commit_idempotency_key(name))
         if outcome is not None:
-            return _progress_of_committed_upload(name, raise_if_rejected(outcome[1]))
+            return _progress_of_committed_upload(name, raise_if_rejected(_without_foreign_detail(outcome[1])))
         await self.verifier.verify([name], write)
         return await self._commit_if_complete(self._get_upload(name), write)
 
@@ -581,6 +588,15 @@ def _with_upload_ack_mode(upload: UploadState, write: WriteOptions) -> WriteOpti
 def _progress_of_pending_upload(upload: UploadState) -> UploadProgress:
     size, note = (None, "") if upload.plan is None else (upload.plan.size, upload.plan.note)
     return UploadProgress(upload.name or "", upload.offset, size, note, upload.expires_at_ms)
+
+
+def _without_foreign_detail(commit: Result) -> Result:
+    """Return the stored result of an upload's commit as the current caller may see it. A rejection does not record the
+    upload's path, so nothing shows that the paths in its detail are the caller's own."""
+    if has_role("reader", paths.ROOT):
+        return commit
+    detail = "the upload has ended, because the creation of its file was rejected: start a new upload"
+    return msgspec.structs.replace(commit, detail=detail)
 
 
 def _progress_of_committed_upload(name: str, result: Result) -> UploadProgress:
