@@ -1,0 +1,5 @@
+"""One model checker across all interfaces; see "The cross-interface checker" in docs/design/fault-injection.md.
+
+``generation`` draws steps from ``operations``, and ``episode`` runs them through the ``adapters`` of a ``deployment``.
+After each step, ``comparison`` compares the store with the ``model``. ``shrinking`` shortens a sequence that failed.
+"""

@@ -1,0 +1,59 @@
+"""Runs random operations through all interfaces of a new local cluster, and compares the results with a model.
+
+At the first difference, it shrinks the sequence, prints it, saves it for --replay, and exits with 1.
+"""
+
+from __future__ import annotations
+
+import argparse
+import random
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from tests.system.interfaces.faults import FAULT_KINDS
+from tests.system.interfaces.generation import Mix
+from tests.system.interfaces.search import SHRINK_S, replay, search
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="python -m tests.system.interfaces", description=__doc__)
+    names = sorted({choice for name, via in Mix().variants() for choice in (name, f"{name}:{via}")})
+    parser.add_argument("--minutes", type=float, default=1.0)
+    parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="default: random")
+    parser.add_argument("--replay", type=Path, metavar="FILE", help="run a saved sequence instead")
+    parser.add_argument("--save", type=Path, metavar="FILE", help="where to save a failing sequence")
+    parser.add_argument(
+        "--only", nargs="+", default=(), choices=names, metavar="OPERATION", help="such as Write or Rename:webdav"
+    )
+    parser.add_argument("--sizes", nargs="+", type=int, default=(), metavar="BYTES")
+    parser.add_argument("--faults", nargs="*", default=FAULT_KINDS, choices=FAULT_KINDS)
+    parser.add_argument("--fault-rate", type=float, default=Mix.fault_rate, help="the share of steps with a fault")
+    parser.add_argument("--shrink-seconds", type=float, default=SHRINK_S)
+    return parser.parse_args()
+
+
+def main() -> int:
+    arguments = parse_arguments()
+    if arguments.replay:
+        failure = replay(arguments.replay)
+        print(failure or "no difference")
+        return 0 if failure is None else 1
+    print(f"seed {arguments.seed}", flush=True)
+    mix = Mix(arguments.only, arguments.sizes, arguments.faults, arguments.fault_rate)
+    deadline = time.monotonic() + 60 * arguments.minutes
+    report = search(arguments.seed, mix, lambda _: time.monotonic() >= deadline, arguments.shrink_seconds)
+    print(", ".join(f"{name} {count}" for name, count in sorted(report.counts.items())))
+    print(f"{report.episodes} episodes, {report.steps} steps")
+    if report.failure is None:
+        print("no difference")
+        return 0
+    file = arguments.save or Path(tempfile.gettempdir()) / f"interfaces-{arguments.seed}.json"
+    report.failure.save(file)
+    print(f"{report.failure}\nto repeat it: python -m tests.system.interfaces --replay {file}")
+    return 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

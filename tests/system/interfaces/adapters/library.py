@@ -1,0 +1,69 @@
+"""The Python library."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import IO
+
+from raftfs import Client, Slice
+from raftfs.errors import NotFound
+
+
+class Library:
+    def __init__(self, fs: Client, bucket: str, scratch: Path) -> None:
+        self.fs = fs
+        self.root = f"/{bucket}"
+        self._scratch = scratch
+
+    def absolute(self, path: str) -> str:
+        return f"{self.root}/{path}"
+
+    def read(self, path: str, revision: int | None = None) -> bytes | None:
+        try:
+            return self.fs.read(self.absolute(path), revision=revision)
+        except NotFound:
+            return None
+
+    def read_range(self, path: str, start: int, stop: int) -> bytes:
+        return self.fs.read(self.absolute(path), start=start, stop=stop)
+
+    def open(self, path: str) -> IO[bytes]:
+        return self.fs.open(self.absolute(path), "rb")
+
+    def sizes(self) -> dict[str, int]:
+        entries = self.fs.list(self.root, recursive=True)
+        return {entry.path.removeprefix(f"{self.root}/"): entry.size for entry in entries if entry.type == "file"}
+
+    def write(self, path: str, content: bytes) -> None:
+        self.fs.write(self.absolute(path), content)
+
+    def put(self, path: str, content: bytes) -> None:
+        local = self._scratch / "upload"
+        local.write_bytes(content)
+        self.fs.put(local, self.absolute(path))
+
+    def append(self, path: str, data: bytes) -> None:
+        self.fs.append(self.absolute(path), data)
+
+    def patch(self, path: str, offset: int, data: bytes) -> None:
+        file = self.absolute(path)
+        parts = [Slice(file, 0, offset), data]
+        if offset + len(data) < self.fs.stat(file).size:
+            parts.append(Slice(file, offset + len(data)))
+        self.fs.compose(file, parts)
+
+    def copy(self, source: str, target: str) -> None:
+        self.fs.copy(self.absolute(source), self.absolute(target), replace=True)
+
+    def rename(self, source: str, target: str) -> None:
+        self.fs.rename(self.absolute(source), self.absolute(target), replace=True)
+
+    def remove(self, path: str) -> None:
+        self.fs.remove(self.absolute(path), recursive=True)
+
+    def undelete(self, path: str, revision: int | None = None) -> None:
+        self.fs.undelete(self.absolute(path), revision=revision, replace=revision is not None)
+
+    def restore(self, revision: int) -> bool:
+        """Return whether all paths were restored."""
+        return not self.fs.restore(self.root, revision=revision).failed

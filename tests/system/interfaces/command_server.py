@@ -1,0 +1,44 @@
+"""Runs ``raftfs`` commands in forks of one process, which saves the start-up time of each command.
+
+Each line of standard input is a JSON object with ``arguments``, ``environment`` and ``output``, the file for everything
+that the command prints. The response is a line with the exit code.
+"""
+
+from __future__ import annotations
+
+import importlib
+import json
+import os
+import pkgutil
+import sys
+from typing import Any
+
+import raftfs_cli.commands.files
+from raftfs_cli.main import main
+
+
+def serve() -> None:
+    for name in ("raftfs_cli.dispatch", "raftfs.client.blocking"):
+        importlib.import_module(name)
+    for module in pkgutil.walk_packages(raftfs_cli.commands.files.__path__, "raftfs_cli.commands.files."):
+        importlib.import_module(module.name)
+    for line in sys.stdin:
+        child = os.fork()
+        if child == 0:
+            _run_and_exit(json.loads(line))
+        _, status = os.waitpid(child, 0)
+        print(os.waitstatus_to_exitcode(status), flush=True)
+
+
+def _run_and_exit(request: dict[str, Any]) -> None:
+    os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+    output = os.open(request["output"], os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
+    os.dup2(output, 1)
+    os.dup2(output, 2)
+    os.environ.update(request["environment"])
+    sys.argv = ["raftfs", *request["arguments"]]
+    main()
+
+
+if __name__ == "__main__":
+    serve()

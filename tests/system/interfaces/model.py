@@ -1,0 +1,150 @@
+"""What a bucket must contain: its files, the versions of each path, and its state after each earlier step.
+
+Paths are relative to the bucket. A directory counts only while it contains a file, because the interfaces differ in
+whether they remove empty directories.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+
+DIRECTORIES = ("d", "e")
+PATHS = ("a", "b", "d/a", "d/b", "e/a", "e/b")
+NULL_ID = "null"
+
+
+@dataclass(eq=False)
+class Version:
+    """A content at a path. The store chooses the other fields, so they are filled in after the step."""
+
+    content: bytes
+    origin: int | None = None
+    """The revision at which the content was written. A rename preserves it."""
+    version_id: str = NULL_ID
+    etags: dict[str, str] = field(default_factory=dict)
+    """By interface."""
+
+
+@dataclass(frozen=True)
+class Deletion:
+    has_marker: bool
+    """Whether S3 lists it, which it does if the bucket had versioning."""
+
+
+@dataclass(frozen=True)
+class Drafts:
+    """Any number of versions that the model does not predict, such as the empty file that ``O_TRUNC`` leaves."""
+
+
+HistoryEntry = Version | Deletion | Drafts
+
+
+@dataclass(frozen=True)
+class Checkpoint:
+    """The files after the step with this number."""
+
+    step: int
+    revision: int
+    files: dict[str, Version]
+
+
+@dataclass
+class Model:
+    histories: dict[str, tuple[HistoryEntry, ...]] = field(default_factory=lambda: dict.fromkeys(PATHS, ()))
+    """Newest first."""
+    checkpoints: tuple[Checkpoint, ...] = ()
+    """Newest first."""
+    forgotten: frozenset[int | None] = frozenset()
+    """The origins of permanently deleted versions."""
+    has_versioning: bool = False
+
+    def copy(self) -> Model:
+        return replace(self, histories=dict(self.histories))
+
+    @property
+    def files(self) -> dict[str, Version]:
+        newest = {path: history[0] for path, history in self.histories.items() if history}
+        return {path: entry for path, entry in newest.items() if isinstance(entry, Version)}
+
+    def content(self, path: str) -> bytes | None:
+        return content_of(self.files.get(path))
+
+    def checkpoint(self, step: int) -> Checkpoint:
+        """Return the state after a step, or after the one before it if shrinking has removed that step."""
+        return next(checkpoint for checkpoint in self.checkpoints if checkpoint.step <= step)
+
+    def may_be_lost(self, version: Version | None) -> bool:
+        return version is not None and version.origin in self.forgotten
+
+    def write(self, path: str, content: bytes) -> None:
+        self._add(path, Version(content))
+
+    def remove(self, path: str) -> None:
+        self._add(path, Deletion(self.has_versioning))
+
+    def allow_drafts(self, path: str) -> None:
+        """Allow unpredicted versions before the next change of ``path``, which must follow in the same step."""
+        self._add(path, Drafts())
+
+    def replace_directory(self, directory: str, contents: dict[str, bytes]) -> None:
+        """Make ``contents``, by name, the only files of a directory."""
+        for name in files_in(self.files, directory).keys() - contents.keys():
+            self.remove(f"{directory}/{name}")
+        for name, content in contents.items():
+            self.write(f"{directory}/{name}", content)
+
+    def forget(self, path: str, version_id: str) -> None:
+        """Permanently delete a version. If it was current, the entry before it takes its place."""
+        history = self.histories[path]
+        deleted = [entry for entry in history if isinstance(entry, Version) and entry.version_id == version_id]
+        self.histories[path] = tuple(entry for entry in history if entry not in deleted)
+        origins = {version.origin for version in deleted}
+        self.forgotten |= origins
+        for other in PATHS:
+            if other != path:
+                self._doubt_versions(other, origins)
+
+    def _doubt_versions(self, path: str, origins: set[int | None]) -> None:
+        """A renamed version is also deleted from the history of its other paths. The model does not track renames, so
+        it stops predicting all old versions that were written at the same revision."""
+        entries = list(self.histories[path])
+        has_doubtful_null = False
+        for index, entry in enumerate(entries):
+            if index == 0 or not isinstance(entry, Version):
+                continue
+            is_null = entry.version_id == NULL_ID
+            if entry.origin in origins or (is_null and has_doubtful_null):  # only the newest null version is listed
+                entries[index] = Drafts()
+                has_doubtful_null |= is_null
+        self.histories[path] = tuple(entries)
+
+    def listed(self, path: str) -> list[HistoryEntry]:
+        """Return the entries of a path that S3 lists, newest first."""
+        entries: list[HistoryEntry] = []
+        seen_ids = set()
+        for entry in self.histories[path]:
+            if isinstance(entry, Version):
+                if entry.version_id not in seen_ids:
+                    entries.append(entry)
+                seen_ids.add(entry.version_id)
+            elif entry == Deletion(has_marker=False):
+                seen_ids.add(NULL_ID)
+            else:
+                entries.append(entry)
+        return entries
+
+    def listed_versions(self, path: str) -> list[Version]:
+        return [entry for entry in self.listed(path) if isinstance(entry, Version)]
+
+    def _add(self, path: str, entry: HistoryEntry) -> None:
+        self.histories[path] = (entry, *self.histories[path])
+
+
+def content_of(version: Version | None) -> bytes | None:
+    return None if version is None else version.content
+
+
+def files_in(files: dict[str, Version], directory: str) -> dict[str, bytes]:
+    """Return the contents of a directory's files by name."""
+    prefix = f"{directory}/"
+    return {path.removeprefix(prefix): file.content for path, file in files.items() if path.startswith(prefix)}

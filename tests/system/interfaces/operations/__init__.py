@@ -1,0 +1,15 @@
+"""The operations that the checker mixes. To add one, subclass ``Operation`` in one of these modules."""
+
+from __future__ import annotations
+
+from tests.system.interfaces.operations import conditions, history, names, open_files, reads, versions, writes
+from tests.system.interfaces.operations.base import Operation
+
+_MODULES = (writes, names, reads, conditions, history, versions, open_files)
+
+OPERATIONS: dict[str, type[Operation]] = {
+    name: found
+    for module in _MODULES
+    for name, found in vars(module).items()
+    if isinstance(found, type) and issubclass(found, Operation) and found.interfaces
+}

@@ -1,0 +1,95 @@
+"""Runs episodes until one fails, and shrinks that one."""
+
+from __future__ import annotations
+
+import json
+import time
+import traceback
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from tests.system.interfaces.deployment import Deployment, deploy
+from tests.system.interfaces.episode import Episode
+from tests.system.interfaces.generation import Generator, Mix
+from tests.system.interfaces.outcomes import Difference
+from tests.system.interfaces.shrinking import shrink
+from tests.system.interfaces.steps import Step
+
+SHRINK_S = 300.0
+_EPISODES_PER_DEPLOYMENT = 30  # the history keeps every version, so a new cluster bounds the disk space
+
+
+@dataclass(frozen=True)
+class Failure:
+    difference: Difference
+    steps: list[Step]
+
+    def __str__(self) -> str:
+        lines = [*map(str, self.steps), str(self.difference)]
+        if self.difference.__cause__ is not None:
+            lines.append("".join(traceback.format_exception(self.difference.__cause__)))
+        return "\n".join(lines)
+
+    def save(self, file: Path) -> None:
+        steps = [step.to_json() for step in self.steps]
+        file.write_text(json.dumps({"kind": self.difference.kind, "steps": steps}, indent=1))
+
+
+@dataclass
+class Report:
+    episodes: int = 0
+    steps: int = 0
+    counts: Counter[str] = field(default_factory=Counter)
+    failure: Failure | None = None
+
+
+def search(seed: int, mix: Mix, is_done: Callable[[Report], bool], shrink_s: float = SHRINK_S) -> Report:
+    generator = Generator(seed, mix)
+    report = Report()
+    while True:
+        with deploy() as deployment:
+            for _ in range(_EPISODES_PER_DEPLOYMENT):
+                episode = Episode(deployment)
+                difference = episode.run(generator.steps(episode))
+                report.episodes += 1
+                report.steps += len(episode.steps)
+                report.counts += episode.counts
+                if difference is not None:
+                    print(f"episode {report.episodes}, step {len(episode.steps)}: {difference}", flush=True)
+                    report.failure = _shrink(deployment, Failure(difference, episode.steps), shrink_s)
+                    return report
+                if is_done(report):
+                    return report
+        print(f"{report.episodes} episodes, {report.steps} steps", flush=True)
+
+
+def replay(file: Path) -> Failure | None:
+    steps = [Step.from_json(step) for step in json.loads(file.read_text())["steps"]]
+    with deploy() as deployment:
+        return _run(deployment, steps)
+
+
+def _run(deployment: Deployment, steps: list[Step]) -> Failure | None:
+    episode = Episode(deployment)
+    difference = episode.run(steps)
+    return None if difference is None else Failure(difference, episode.steps)
+
+
+def _shrink(deployment: Deployment, failure: Failure, shrink_s: float) -> Failure:
+    deadline = time.monotonic() + shrink_s
+    shortest = failure
+
+    def attempt(steps: list[Step]) -> list[Step] | None:
+        nonlocal shortest
+        if time.monotonic() >= deadline:
+            return None
+        found = _run(deployment, steps)
+        if found is None or found.difference.kind != failure.difference.kind:
+            return None
+        shortest = found
+        return found.steps
+
+    shrink(failure.steps, attempt)
+    return shortest
