@@ -78,6 +78,11 @@ def parse_error(status: int, headers: Mapping[str, str], body: bytes, url: str) 
             suffix = f": {path}" if path and status < 500 else f" ({url} returned HTTP {status})"
             what = error_class.title + suffix
             return error_class(unquote(headers.get("Raftfs-Detail", "")) or what, retry_after_s=retry_after_s)
+        if status == 404:  # as from a proxy without a backend; NotFound would claim that the file does not exist
+            return BadAnswer(
+                f"{url} returned HTTP 404{_body_excerpt(headers, body)}; the response is not from raftfs, so check the "
+                "URL and any proxy"
+            )
         known = _ERRORS_BY_STATUS.get(status, RaftfsError)
         return known(f"{url} returned HTTP {status}{_body_excerpt(headers, body)}", retry_after_s=retry_after_s)
     known = errors.BY_CODE.get(problem.code) or _ERRORS_BY_STATUS.get(problem.status, RaftfsError)

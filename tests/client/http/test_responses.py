@@ -34,7 +34,6 @@ def test_each_error_code_maps_to_its_exception_class(code: str) -> None:
     [
         (400, errors.InvalidRequest),
         (401, PermissionError),
-        (404, FileNotFoundError),
         (409, errors.Conflict),
         (412, errors.PreconditionFailed),
         (413, errors.TooLarge),
@@ -55,6 +54,13 @@ def test_unknown_codes_and_foreign_responses_map_by_status(status: int, known: t
     assert isinstance(foreign, known)
     assert "some proxy is down" in foreign.detail
     assert URL in foreign.detail
+
+
+def test_only_raftfs_can_report_that_a_file_does_not_exist() -> None:
+    assert isinstance(responses.parse_error(404, {}, problem_body("from_the_future", 404), URL), FileNotFoundError)
+    assert isinstance(responses.parse_error(404, {"Raftfs-Error": "not_found"}, b"", URL), FileNotFoundError)
+    for body in (b"", b"default backend - 404"):
+        assert type(responses.parse_error(404, {}, body, URL)) is errors.BadAnswer
 
 
 def test_error_code_is_read_from_a_header_if_there_is_no_body() -> None:
