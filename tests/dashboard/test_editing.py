@@ -55,7 +55,9 @@ def test_saving_changes_nothing_but_the_edited_text(browser: Browser, cluster: L
 
 
 def test_save_can_be_undone(browser: Browser, cluster: LocalCluster, client: Client) -> None:
-    client.write("/undone/a.md", b"# one\n", parents=True)
+    client.write("/undone/a.md", b"# replaced\n", parents=True)
+    client.write("/undone/a.tmp", b"# one\n")
+    client.rename("/undone/a.tmp", "/undone/a.md", replace=True)  # the file keeps its revision
     log_in(browser, cluster, "/undone")
     open_editor(browser, "a.md")
     assert not browser.find("#viewer .main").is_enabled()

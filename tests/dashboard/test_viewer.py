@@ -34,6 +34,17 @@ def wait_for_url(browser: Browser, end: str) -> None:
     browser.wait(f"the address {end}", lambda: browser.chrome.current_url.endswith(end))
 
 
+def test_viewer_shows_an_image_that_was_renamed_over_another(
+    browser: Browser, cluster: LocalCluster, client: Client
+) -> None:
+    client.write("/moved/a.png", solid_image(width=100), parents=True)
+    client.write("/moved/a.tmp", solid_image(width=200))
+    client.rename("/moved/a.tmp", "/moved/a.png", replace=True)
+    log_in(browser, cluster, "/moved")
+    open_file(browser, "a.png")
+    assert browser.find("#viewer img.picture").get_property("naturalWidth") == 200
+
+
 def test_viewer_navigates_between_files_and_back_to_the_list(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:

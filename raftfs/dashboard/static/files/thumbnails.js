@@ -5,6 +5,7 @@
 
 import {encodePath, request} from "../api/client.js";
 import {byId, make} from "../common/dom.js";
+import {locateFile} from "../viewer/contents.js";
 import {setDownloadCookie} from "./download.js";
 import {fileIcon, fileKind} from "./file_kinds.js";
 
@@ -46,9 +47,10 @@ export async function thumbnailCanvas(entry, mayFetch) {
   return blob && toCanvas(blob);
 }
 
-async function loadSvg(address) {
-  await setDownloadCookie(address);
-  const image = make("img", {src: address, alt: "", draggable: "false"});
+async function loadSvg(path) {
+  const {url} = await locateFile({path});
+  await setDownloadCookie(url);
+  const image = make("img", {src: url, alt: "", draggable: "false"});
   await image.decode();
   return image;
 }
@@ -57,7 +59,7 @@ async function loadThumbnail(element, {address, stop}) {
   running += 1;
   try {
     const isSvg = address.startsWith("v1/files"), blob = isSvg || await readThumbnail(address, stop.signal);
-    if (blob) element.replaceChildren(isSvg ? await loadSvg(address) : await toCanvas(blob));
+    if (blob) element.replaceChildren(isSvg ? await loadSvg(element.dataset.source) : await toCanvas(blob));
     observer.unobserve(element);
   } catch { /* aborted or failed: keep the icon */ } finally {
     running -= 1;
@@ -90,13 +92,13 @@ const observer = new IntersectionObserver(changes => {
 function tileImageUrl(entry, kind) {
   if (kind !== "picture" || !entry.size || /\.heic$/i.test(entry.name)) return null;
   if (!/\.svg$/i.test(entry.name)) return thumbnailUrl(entry);
-  return entry.size > SVG_BYTES_MAX ? null : `v1/files${encodePath(entry.path)}?revision=${entry.revision}`;
+  return entry.size > SVG_BYTES_MAX ? null : `v1/files${encodePath(entry.path)}`;
 }
 
 /** Create a tile's image, which shows the entry's icon until the thumbnail has loaded. */
 export function thumbnailElement(entry) {
   const address = tileImageUrl(entry, fileKind(entry));
-  const element = make("span", {class: "thumbnail", "data-address": address}, fileIcon(entry));
+  const element = make("span", {class: "thumbnail", "data-address": address, "data-source": entry.path}, fileIcon(entry));
   if (address) observer.observe(element);
   return element;
 }

@@ -48,21 +48,31 @@ const mediaRenderers = {
   pdf: (src, name) => make("iframe", {src, title: name}),
 };
 
-/** Return the URL from which the browser loads a file, or its version `at` a revision. The revision also bypasses
- *  cached earlier versions. */
-export const fileUrl = ({path, revision, at}) => `v1/files${encodePath(path)}?revision=${at ?? revision}`;
+/** Return the URL of a file as of the store's revision `at`. A file's own `revision` cannot be used for that: if the
+ *  file was renamed, its path held another file then. */
+export const fileUrl = ({path, at}) => `v1/files${encodePath(path)}?revision=${at}`;
+
+/** Return the `url` of the file's current version, or of its version `at` a revision, with its `type` and `etag`. The
+ *  URL bypasses cached earlier versions, and all ranges of a video come from the same version. */
+export async function locateFile({path, at}) {
+  const {headers} = await request("HEAD", at === undefined ? `v1/files${encodePath(path)}` : fileUrl({path, at}));
+  return {url: fileUrl({path, at: at ?? headers.get("Raftfs-Revision")}), type: headers.get("Content-Type"), etag: headers.get("ETag")};
+}
+
+const preloaded = new Map(); // path and ETag → the URL from which that version of an image was preloaded
 
 /** Return {kind, element, decoded} for a file or a version, or null if it cannot be displayed. `kind` is "image", "audio",
  *  "video", "pdf" or "text". At most `textBytes` of a text file are read, and `decoded` in `encoding` if one is given. */
 export async function renderContents(entry, textBytes, encoding) {
   const target = entry.at === undefined ? `v1/files${encodePath(entry.path)}` : fileUrl(entry);
-  const type = (await request("HEAD", target)).headers.get("Content-Type"), kind = mediaKind(entry.name, type);
+  const {url, type, etag} = await locateFile(entry), kind = mediaKind(entry.name, type);
   if (!kind) {
     const found = await renderText(entry, target, type, textBytes, encoding);
     return found && {kind: "text", ...found};
   }
   await setDownloadCookie(target);
-  const element = mediaRenderers[kind](fileUrl(entry), entry.name);
+  const element = mediaRenderers[kind](preloaded.get(entry.path + etag) ?? url, entry.name);
+  preloaded.clear();
   element.addEventListener("error", () => element.replaceWith(make("p", {class: "soft"}, "This browser cannot display this file.")));
   const timer = setInterval(() => { if (element.isConnected) setDownloadCookie(target); else clearInterval(timer); }, COOKIE_RENEWAL_MS);
   return {kind, element};
@@ -70,5 +80,8 @@ export async function renderContents(entry, textBytes, encoding) {
 
 export async function preloadImage(entry) {
   await setDownloadCookie(`v1/files${encodePath(entry.path)}`);
-  new Image().src = fileUrl(entry);
+  const found = await locateFile(entry).catch(() => null); // any error is reported when the image is shown
+  if (!found) return;
+  preloaded.set(entry.path + found.etag, found.url);
+  new Image().src = found.url;
 }

@@ -56,7 +56,7 @@ export class Editor {
   }
 
   async #save(text) {
-    const {path, revision: before} = this.#file;
+    const {path} = this.#file;
     let entry;
     try {
       entry = await this.#write(text);
@@ -66,7 +66,7 @@ export class Editor {
     }
     if (!entry) return null;
     this.#saved = text;
-    const undo = () => restore({path, type: "file", at: before}, {known: [entry.revision], isUndo: true});
+    const undo = () => restore({path, type: "file", at: entry.revision - 1}, {known: [entry.revision], isUndo: true});
     notify(entry.path === path ? `Saved ${baseName(path)}` : `Saved as ${baseName(entry.path)}`, entry.path === path ? {undo} : {});
     return entry;
   }
