@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import replace
 from functools import cached_property
-from typing import Final, TypeVar
+from typing import ClassVar, Final, TypeVar
 from urllib.parse import quote
 
 from raftfs import limits, paths
@@ -73,6 +73,9 @@ class _S3KeyTransport(MultiplexedTransport):
 
 class GatewayClient(AsyncClient):
     """An ``AsyncClient`` that also relays downloads, lists in S3 key order and manages unfinished uploads."""
+
+    # The parts of a multipart upload may have been recorded by an older gateway, so the server must check them.
+    _slice_headers: ClassVar[Mapping[str, str]] = {}
 
     @cached_property
     def _transport(self) -> MultiplexedTransport:

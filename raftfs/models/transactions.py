@@ -6,6 +6,7 @@ from typing import Annotated, Literal, Self
 
 from pydantic import ConfigDict, Field, model_validator
 
+from raftfs.errors import Conflict
 from raftfs.limits import COMPOSE_PARTS_MAX, FILE_BYTES_MAX, TRANSACTION_OPERATIONS_MAX
 from raftfs.models import (
     Author,
@@ -74,7 +75,8 @@ class FilePart(_Request):
     """One part of a composed file. Exactly one of these fields supplies its content:
 
     - ``path``: ``length`` bytes of that file, starting at ``offset``, as of ``revision``. Without ``length``, the part
-      extends to the end of the file.
+      extends to the end of the file. ``revision`` is a revision of the store, such as the ``Raftfs-Revision`` of a
+      read. ``version`` is the ``revision`` that the file must have then; otherwise the request fails with ``conflict``.
     - ``upload``: all data of the upload with this name.
     - ``data``: bytes, encoded in base64.
     - ``text``: a string.
@@ -86,6 +88,7 @@ class FilePart(_Request):
     offset: int = Field(default=0, ge=0, le=FILE_BYTES_MAX)
     length: int | None = Field(default=None, ge=0, le=FILE_BYTES_MAX)
     revision: _Revision | None = None
+    version: _Revision | None = None
     upload: str | None = None
     data: bytes | None = None
     text: str | None = None
@@ -94,12 +97,17 @@ class FilePart(_Request):
     def _check_single_source(self) -> Self:
         if [self.path, self.upload, self.data, self.text].count(None) != 3:
             raise ValueError("specify exactly one of path, upload, data and text")
-        if self.path is None and (self.offset, self.length, self.revision) != (0, None, None):
+        if self.path is None and (self.offset, self.length, self.revision, self.version) != (0, None, None, None):
             raise ValueError(
-                "in a part of a composed file, the fields offset, length and revision can be used only with path, "
-                "because they select data from the existing file that path names"
+                "in a part of a composed file, the fields offset, length, revision and version can be used only with "
+                "path, because they select data from the existing file that path names"
             )
         return self
+
+
+def wrong_version_error(path: str, found: int, expected: int) -> Conflict:
+    detail = f"the slice of {path} expects version {expected}, but selects version {found}: look the file up again"
+    return Conflict(detail, outcome="not_applied")
 
 
 class ComposeRequest(_Request):

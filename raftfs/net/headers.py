@@ -18,4 +18,7 @@ OBJECT_LOCK_HEADERS: Final = {
 WANTS_AUTHORS: Final = "Raftfs-Authors"  # not a query parameter, which a node of an older release would reject
 AUTHOR: Final = "Raftfs-Author"
 
+STORE_REVISIONS: Final = "Raftfs-Store-Revisions"
+"""Declares that the ``revision`` of each slice in a request is a point in time, and not the revision of a file."""
+
 TRANSFERRING: Final = "Raftfs-Transferring"  # set by /readyz while requests wait for chunk transfers

@@ -83,14 +83,16 @@ def _create_edit_directory() -> Path:
 
 async def _download_for_edit(client: AsyncClient, path: str, copy: Path) -> Entry | None:
     """Download the current file to ``copy`` and return its entry, or None if the file does not exist."""
+    from raftfs.client.api.versions import locate
+
     try:
-        entry = await client.stat(path)
+        entry, at = await locate(client, path)
     except NotFound:
         copy.touch()
         return None
     if entry.type == "directory":
         raise IsADirectory(f"{path} is a directory")
-    await client.get(path, copy, revision=entry.revision)
+    await client.get(path, copy, revision=at)
     return entry
 
 

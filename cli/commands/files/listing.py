@@ -117,17 +117,17 @@ async def _list_pages_of_paths(client: AsyncClient, given: list[str], **options:
 async def _list_pages(client: AsyncClient, path: str, **options: Any) -> AsyncIterator[EntryList]:
     """Yield all pages of a listing at one revision. The listing of a file contains only that file."""
     from raftfs.client.api.listing import iter_pages
+    from raftfs.client.api.versions import locate
     from raftfs.models import EntryList
 
     try:
         async for page in iter_pages(client, path, **options):
             yield page
     except NotADirectory:
-        if options.pop("glob", None) is not None:
+        if options.get("glob") is not None:
             raise
-        options.pop("recursive", None)
-        entry = await client.stat(path, **options)
-        yield EntryList(entries=[entry], next=None, revision=entry.revision)
+        entry, at = await locate(client, path, **connection.read_option_kwargs())
+        yield EntryList(entries=[entry], next=None, revision=at)
 
 
 async def _print_pages_as_json(pages: AsyncIterator[EntryList]) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import cached_property, partial
-from typing import Self
+from typing import ClassVar, Self
 
 from raftfs.client.http.multiplexed_transport import LibraryTransport
 from raftfs.client.http.request import Request
@@ -14,9 +14,12 @@ from raftfs.client.http.transport import Transport
 from raftfs.client.options import Configured
 from raftfs.errors import UpgradeUnfinished
 from raftfs.models import ClusterStatus
+from raftfs.net.headers import STORE_REVISIONS
 
 
 class BaseClientMixin(Configured):
+    _slice_headers: ClassVar[Mapping[str, str]] = {STORE_REVISIONS: "true"}  # of requests that may contain slices
+
     @cached_property
     def _transport(self) -> Transport:
         return LibraryTransport(self.options, self._keeper)

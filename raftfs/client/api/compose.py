@@ -11,6 +11,7 @@ from raftfs.client.api import transfer
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.staging import ContentStager
+from raftfs.client.api.versions import send_compositions
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Bytes, BytesBody, SeekableBody
 from raftfs.client.http.encoding import Ack
@@ -32,7 +33,10 @@ class Slice:
     length: int | None = None
     """The number of bytes. None means up to the end of the file."""
     revision: int | None = None
-    """The revision at which the file is read. None means the version that is current when ``compose`` commits."""
+    """The revision of the store at which the file is read. None means the version that is current when ``compose``
+    commits. Do not pass ``entry.revision``: if the file was renamed, its path held another file at that revision."""
+    version: int | None = None
+    """The ``entry.revision`` that the file must have. If the slice selects another version, Conflict is raised."""
 
 
 @dataclass(frozen=True)
@@ -82,7 +86,7 @@ class ComposeMixin(BaseClientMixin):
         version.
 
         The other arguments and errors are the same as for ``write``. Also raises InvalidRequest if a ``Slice`` extends
-        beyond the end of its file.
+        beyond the end of its file, and Conflict if it selects a version other than its ``version``.
         """
         if isinstance(parts, (str, bytes)):
             raise TypeError(f"parts must be a list, such as [{parts!r}]")
@@ -114,11 +118,14 @@ class ComposeMixin(BaseClientMixin):
                 object_lock=object_lock,
             )  # fmt: skip
             query = encoding.ack_query_params(ack)
-            headers = encoding.condition_headers(None, lease=lease)
+            headers = {**encoding.condition_headers(None, lease=lease), **self._slice_headers}
+
+            async def send() -> Entry:
+                sent = json_request("POST", "/v1/compose", request, timeout, query=query, headers=headers)
+                return await self._fetch_json(sent, Entry)
+
             with (
                 translate_if_absent_failure(if_absent),
                 adding_hints_to_errors(no_directory="pass parents=True to create it"),
             ):
-                return await self._fetch_json(
-                    json_request("POST", "/v1/compose", request, timeout, query=query, headers=headers), Entry
-                )
+                return await send_compositions(self, [request], send)

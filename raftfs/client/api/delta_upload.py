@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import aclosing
+from dataclasses import replace
 from functools import partial
 from itertools import groupby
 from operator import itemgetter
@@ -96,7 +97,7 @@ async def _plan_delta_parts(client: StoreCalls, path: str, file: PathBody) -> li
     Return None if no chunk in an evenly spread sample is unchanged. The other chunks have then probably changed too,
     and comparing them would take as long as uploading them.
     """
-    chunks, revision = await _fetch_chunk_list_and_revision(client, path)
+    chunks, stored = await _fetch_chunk_list(client, path)
     known = {chunk.start: chunk for chunk in chunks_with_offsets(chunks) if chunk.start + chunk.length <= file.size}
     same: dict[int, bool] = {}
 
@@ -116,14 +117,15 @@ async def _plan_delta_parts(client: StoreCalls, path: str, file: PathBody) -> li
             if starts[0] > at:
                 parts.append(_LocalFileRangeBody(file, at, starts[0] - at))
             at = starts[-1] + known[starts[-1]].length
-            parts.append(Slice(path, starts[0], at - starts[0], revision))
+            parts.append(replace(stored, offset=starts[0], length=at - starts[0]))
     if at < file.size:
         parts.append(_LocalFileRangeBody(file, at, file.size - at))
     return parts
 
 
-async def _fetch_chunk_list_and_revision(client: StoreCalls, path: str) -> tuple[list[tuple[str, int]], int]:
-    """Return the digest and length of each chunk of a file, and the file's revision. A directory has no chunks."""
+async def _fetch_chunk_list(client: StoreCalls, path: str) -> tuple[list[tuple[str, int]], Slice]:
+    """Return the digest and length of each chunk of a file, and a slice of all of that version. A directory has no
+    chunks."""
     chunks, cursor = list[tuple[str, int]](), None
     while True:
         page = await client.export_page(path, cursor=cursor, limit=1)
@@ -131,4 +133,4 @@ async def _fetch_chunk_list_and_revision(client: StoreCalls, path: str) -> tuple
         chunks += entry.chunks
         cursor = page.next
         if not entry.more:
-            return chunks, entry.revision
+            return chunks, Slice(path, revision=page.revision, version=entry.revision)

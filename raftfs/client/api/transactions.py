@@ -18,6 +18,7 @@ from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.compose import Held, Slice, to_file_part
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.staging import ContentStager
+from raftfs.client.api.versions import send_compositions
 from raftfs.client.export_pages import TreeAuthor
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Bytes, SeekableBody, make_body, open_local_body, spool_to_seekable
@@ -259,11 +260,16 @@ class TransactionMixin(BaseClientMixin):
             TransactionRequest, conditions=asked.conditions, operations=asked.operations, marker=asked.marker,
             authors=[*map(asked.authors.get, range(len(asked.operations)))] if asked.authors else None,
         )  # fmt: skip
-        claim = encoding.condition_headers(None, lease=lease)
+        headers = {**encoding.condition_headers(None, lease=lease), **self._slice_headers}
         async with ContentStager(self._transport) as stager:
             request = request.model_copy(update={"operations": await _inline_or_stage_contents(asked, request, stager)})
-            sent = json_request("POST", "/v1/transactions", request, timeout, headers=claim)
-            asked.result = await self._fetch_json(sent, TransactionResult)
+
+            async def send() -> TransactionResult:
+                sent = json_request("POST", "/v1/transactions", request, timeout, headers=headers)
+                return await self._fetch_json(sent, TransactionResult)
+
+            compositions = [one for one in request.operations if isinstance(one, ComposeOperation)]
+            asked.result = await send_compositions(self, compositions, send)
         return asked.result
 
 
@@ -280,7 +286,8 @@ async def _inline_or_stage_contents(
     tx: Transaction, request: TransactionRequest, stager: ContentStager
 ) -> list[Operation]:
     """Return the operations with their contents: inline if they are small and fit, otherwise staged as uploads."""
-    operations = list(tx.operations)
+    # ``send_compositions`` may replace the parts, which must not affect a later commit of the same transaction.
+    operations = [one.model_copy() if isinstance(one, ComposeOperation) else one for one in tx.operations]
     json_bytes = len(request.model_dump_json(by_alias=True, exclude_none=True))
     # The space left in the request for inline contents, after reserving an upload reference for each content.
     free_bytes = limits.TRANSACTION_BODY_BYTES_MAX - json_bytes - len(tx.bodies) * _UPLOAD_REF_BYTES

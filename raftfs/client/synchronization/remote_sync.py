@@ -119,15 +119,16 @@ class _RemoteSyncRun:
         self._target_client, self._target = other, target
         self._options, self._since = options, since
         self._source_entries: RemoteEntries = {}  # as of _revision
-        self._target_entries: RemoteEntries = {}
+        self._target_entries: RemoteEntries = {}  # as of _target_revision
         self._revision = 0
+        self._target_revision = 0
 
     async def run(self) -> SyncSummary:
         is_compared, options = self._since is not None, self._options
         self._source_entries, self._revision = await list_remote_tree(
             self._client, self._source, missing_ok=is_compared, revision=options.revision, excluded=options.excluded
         )
-        self._target_entries, _ = await list_remote_tree(
+        self._target_entries, self._target_revision = await list_remote_tree(
             self._target_client, self._target, missing_ok=True, revision=self._since
         )
         target = is_directory_by_path(self._target_entries)
@@ -249,7 +250,7 @@ class _RemoteSyncRun:
             run = list(group)
             start, length = run[0].start, sum(chunk.length for chunk in run)
             parts.append(
-                Slice(existing.path, start, length, existing.revision) if is_held
+                Slice(existing.path, start, length, self._target_revision, existing.revision) if is_held
                 else _RemoteFileRangeBody(self._client, entry.path, self._revision, start, length)
             )  # fmt: skip
         return parts

@@ -10,6 +10,7 @@ from contextlib import aclosing
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
+from raftfs.client.api.versions import LocatedEntry, locate
 from raftfs.client.checksums import without_checksums
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
@@ -50,18 +51,27 @@ class CopySourceObject:
             )
         self.path, self.version = object_path(self.bucket, self.key), version or None
 
-    async def stat(self, call: S3Call) -> Entry:
-        """Return the source's entry, or raise S3Error if it fails the request's copy-source conditions."""
+    async def locate(self, call: S3Call) -> LocatedEntry:
+        """Return the source's version, or raise S3Error if it fails the request's copy-source conditions."""
         entry = await stat_object(call, self.bucket, self.key, self.version)
-        if condition := evaluate_read_conditions(call.request.headers, entry, prefix="x-amz-copy-source-"):
+        if isinstance(entry, Version):
+            found = LocatedEntry(entry, entry.at)
+        else:
+            try:
+                found = await locate(call.store, self.path)
+            except RaftfsError as error:
+                raise to_s3_error(error) from None
+            if found.entry.type != entry.type:  # the object was deleted between the two requests
+                raise await call.not_found_error(bucket=self.bucket)
+        if condition := evaluate_read_conditions(call.request.headers, found.entry, prefix="x-amz-copy-source-"):
             raise S3Error("PreconditionFailed", Condition=condition)
-        return entry
+        return found
 
-    def byte_range_reference(self, entry: Entry, start: int = 0, stop: int | None = None) -> FilePart:
-        """Return a reference to bytes [start, stop) of the version ``entry``. ``stop`` defaults to the end."""
-        revision = entry.at if isinstance(entry, Version) else entry.revision
+    def byte_range_reference(self, found: LocatedEntry, start: int = 0, stop: int | None = None) -> FilePart:
+        """Return a reference to bytes [start, stop) of the version ``found``. ``stop`` defaults to the end."""
+        entry, at = found
         stop = entry.size if stop is None else stop
-        return FilePart(path=self.path, revision=revision, offset=start, length=stop - start)
+        return FilePart(path=self.path, revision=at, version=entry.revision, offset=start, length=stop - start)
 
     async def version_header(self, call: S3Call, entry: Entry) -> dict[str, str]:
         """Return the header with the source's version id, or no header if its bucket is unversioned."""
@@ -72,7 +82,9 @@ class CopySourceObject:
 async def copy_object(call: S3Call) -> Response:
     """Copy an object. Copying an object onto itself also creates a new version. Locks are not copied."""
     source, lock = CopySourceObject(call), call.requested_lock
-    entry, condition = await source.stat(call), await write_condition(call)
+    found = await source.locate(call)
+    entry = found.entry
+    condition = await write_condition(call)
     new_metadata = _is_replace_directive(call, "x-amz-metadata-directive")
     new_tags = _is_replace_directive(call, "x-amz-tagging-directive")
     differs = new_metadata or new_tags or any(name in call.request.headers for name in _MODIFYING_HEADERS)
@@ -88,7 +100,7 @@ async def copy_object(call: S3Call) -> Response:
     if text := call.request.header("x-amz-checksum-algorithm"):
         algorithm = checksums.parse_algorithm(text)
         if attributes.stored_checksums(entry).algorithm != algorithm:
-            sums = await download_and_checksum(call, source.byte_range_reference(entry), algorithm)
+            sums = await download_and_checksum(call, source.byte_range_reference(found), algorithm)
             metadata = without_checksums(metadata) | attributes.checksums_to_metadata(sums, entry.size)
     is_public = await public_access.prepare_acl_before_write(call)
     if call.is_directory_key:
@@ -99,7 +111,7 @@ async def copy_object(call: S3Call) -> Response:
         )
     else:
         operation = ComposeOperation(
-            path=call.path, parts=[source.byte_range_reference(entry)] if entry.size else [], content_type=content_type,
+            path=call.path, parts=[source.byte_range_reference(found)] if entry.size else [], content_type=content_type,
             metadata=metadata, parents=True, object_lock=lock,
         )  # fmt: skip
         revision = await writing.compose(call, operation, condition)

@@ -149,6 +149,8 @@ async def _load_parts(call: S3Call, upload: str) -> dict[int, UploadedPart]:
 def _decode_uploaded_part(entry: UploadEntry) -> UploadedPart:
     fields = entry.metadata
     part, sums = FilePart.model_validate_json(fields["part"]), Checksums(*fields["sums"].split(" "))
+    if "version" in fields:
+        part.version = int(fields["version"])
     return UploadedPart(int(fields["number"]), int(fields["size"]), sums, part, int(fields["made"]), entry.expires_ms)
 
 
@@ -229,8 +231,10 @@ async def _record_part(call: S3Call, upload: str, number: int, size: int, sums: 
     name = f"s3p-{upload}-{number:05}-{secrets.token_hex(8)}"
     metadata = {
         "number": str(number), "size": str(size), "sums": " ".join(filter(None, sums)),
-        "part": part.model_dump_json(exclude_defaults=True), "made": _now_ms_text(),
+        "part": part.model_dump_json(exclude_defaults=True, exclude={"version"}), "made": _now_ms_text(),
     }  # fmt: skip
+    if part.version is not None:  # separately, because an older gateway rejects unknown fields in "part"
+        metadata["version"] = str(part.version)
     with translate_write_errors(call.key):
         await call.store.create_upload(name, call.path, metadata)
 
@@ -240,7 +244,8 @@ async def upload_part_copy(call: S3Call) -> Response:
     if call.is_directory_key:
         raise directory_with_content_error(call)
     number, upload, source = call.part_number, await _get_requested_upload(call), CopySourceObject(call)
-    entry = await source.stat(call)
+    found = await source.locate(call)
+    entry = found.entry
     start, stop = 0, entry.size
     if text := call.request.header("x-amz-copy-source-range"):
         match = _RANGE_PATTERN.fullmatch(text)
@@ -249,7 +254,7 @@ async def upload_part_copy(call: S3Call) -> Response:
         start, stop = int(match[1]), int(match[2]) + 1
     if stop - start > PART_BYTES_MAX:
         raise S3Error("InvalidRequest", "The specified copy source is larger than the maximum allowable size")
-    part = source.byte_range_reference(entry, start, stop)
+    part = source.byte_range_reference(found, start, stop)
     sums = await _copied_part_checksums(call, part, upload.algorithm)
     await _record_part(call, upload.id, number, stop - start, sums, part)
     modified = time_from_ms(entry.modified_ms)

@@ -6,10 +6,11 @@ import os
 import random
 from pathlib import Path, PurePosixPath
 
+import aiohttp
 import pytest
 
 import raftfs
-from raftfs import AsyncClient, errors, limits
+from raftfs import AsyncClient, Slice, errors, limits
 from raftfs.client import Progress
 
 LARGE = os.urandom(5_000_000)
@@ -82,3 +83,69 @@ async def test_put_sends_only_what_changed(fs: AsyncClient, folder: str, large: 
     assert await fs.read(f"{folder}/large") == data
     assert reports[-1].done_bytes == len(data)
     assert len(data) - reports[-1].resumed_bytes <= sent_max
+
+
+@pytest.mark.parametrize("renamed", ["/large", ""], ids=["file", "directory"])
+async def test_put_reuses_the_chunks_of_a_renamed_file(fs: AsyncClient, folder: str, large: Path, renamed: str) -> None:
+    data = large.read_bytes()
+    await fs.write(f"{folder}/live/large", bytes(len(data)), parents=True)
+    await fs.put(large, f"{folder}/next/large", parents=True)
+    await fs.rename(f"{folder}/next{renamed}", f"{folder}/live{renamed}", replace=True)
+    large.write_bytes(data + b"more")
+    reports: list[Progress] = []
+    await fs.put(large, f"{folder}/live/large", progress=reports.append)
+    assert await fs.read(f"{folder}/live/large", stop=100) == data[:100]
+    assert await fs.read(f"{folder}/live/large") == data + b"more"
+    assert reports[-1].resumed_bytes == len(data)
+
+
+async def test_slice_must_select_the_version_that_it_names(fs: AsyncClient, folder: str) -> None:
+    conf, copy = f"{folder}/conf", f"{folder}/copy"
+    old = await fs.write(conf, b"old", parents=True)
+    new = await fs.write(f"{conf}.tmp", b"new")
+    await fs.rename(f"{conf}.tmp", conf, replace=True)
+    for wrong in (Slice(conf, revision=new.revision, version=new.revision), Slice(conf, version=old.revision)):
+        with pytest.raises(errors.Conflict, match="expects version"):
+            await fs.compose(copy, [wrong])
+    assert not await fs.exists(copy)
+    parts = [
+        Slice(conf, version=new.revision),
+        Slice(conf, 0, 3, revision=new.revision, version=old.revision),
+        Slice(conf, 0, 3, revision=new.revision),
+    ]
+    await fs.compose(copy, parts)
+    assert await fs.read(copy) == b"newoldold"
+
+
+@pytest.mark.parametrize("change", ["rename", "rename of the parent", "exchange", "rename and overwrite"])
+async def test_ambiguous_slice_of_an_old_client_is_rejected(
+    fs: AsyncClient, server_url: str, folder: str, change: str
+) -> None:
+    live, following, copy = f"{folder}/live/f", f"{folder}/next/f", f"{folder}/copy"
+    old = await fs.write(live, b"old!", parents=True)
+    new = await fs.write(following, b"new", parents=True)
+    async with fs.transaction() as tx:
+        if change == "rename of the parent":
+            tx.rename(f"{folder}/next", f"{folder}/live", replace=True)
+        elif change == "exchange":
+            tx.rename(live, f"{folder}/aside")
+            tx.rename(following, live)
+            tx.rename(f"{folder}/aside", following)
+        else:
+            tx.rename(following, live, replace=True)
+    if change == "rename and overwrite":
+        await fs.write(live, b"newer")
+
+    async def compose(**part: int) -> int:
+        body = {"path": copy, "parts": [{"path": live, **part}]}
+        async with aiohttp.request("POST", f"{server_url}/v1/compose", json=body) as response:
+            return response.status
+
+    assert await compose(revision=new.revision, length=3) == 409
+    assert not await fs.exists(copy)
+    # These can only be reads of the history.
+    assert await compose(revision=old.revision, length=3) == 201
+    assert await compose(revision=new.revision, length=3, version=old.revision) == 200
+    assert await compose(revision=new.revision, length=4) == 200
+    assert await compose(revision=new.revision) == 200
+    assert await fs.read(copy) == b"old!"

@@ -288,7 +288,9 @@ async def test_sync_copy_updates_a_partly_changed_large_file_in_another_store(
 ) -> None:
     data = os.urandom(LARGE_FILE_BYTES)
     await fs.write(f"{folder}/a", data, parents=True)
-    await fs.sync_copy(folder, folder, to=other)
+    await other.write(f"{folder}/a", bytes(len(data)), parents=True)
+    await fs.sync_copy(folder, f"{folder}-next", to=other)
+    await other.rename(f"{folder}-next/a", f"{folder}/a", replace=True)  # the file keeps its revision
     await fs.compose(f"{folder}/a", [Slice(f"{folder}/a", 0, 100), b"new", Slice(f"{folder}/a", 103)])
     assert (await fs.sync_copy(folder, folder, to=other)).changed == ["a"]
     assert await other.read(f"{folder}/a") == data[:100] + b"new" + data[103:]

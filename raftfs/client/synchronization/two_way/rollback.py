@@ -92,7 +92,7 @@ class SyncRecordValidator:
         revision = now.revision
         try:
             if entry is None or entry.revision != known.revision:
-                revision = known.revision
+                revision = await self._revision_at_path(name, known)
                 entry = await self._entry_at_revision(name, revision)
             if entry is None or entry.type != "file" or entry.revision != known.revision:
                 return False
@@ -101,6 +101,19 @@ class SyncRecordValidator:
             return await self._content_matches(name, known, entry, revision)
         except Pruned:
             return None
+
+    async def _revision_at_path(self, name: str, known: SyncedFile) -> int:
+        """Return a revision of the store at which the path held the version ``known``, if it ever did."""
+        before = None
+        while True:
+            page = await self._client.history(paths.join(self._top, name), before=before)
+            for version in page.versions:
+                if version.revision == known.revision:
+                    return version.at
+            if page.next is None or page.next <= known.revision:
+                # A read at the time of the write shows whether the version is missing because it was pruned.
+                return known.revision
+            before = page.next
 
     async def _entry_at_revision(self, name: str, revision: int) -> TreeEntry | None:
         """Return the entry of a path at a revision, or None. A very long chunk list is cut off after its first page."""

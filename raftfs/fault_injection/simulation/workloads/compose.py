@@ -10,7 +10,8 @@ import asyncio
 from raftfs.errors import RaftfsError
 from raftfs.fault_injection.simulation.checks.guarantees import COMPOSED_METADATA_KEY, ObservedWrite
 from raftfs.fault_injection.simulation.workloads.client import SimClient
-from raftfs.server.service.files.compose import ComposePart, Slice
+from raftfs.server.service.files.compose import ComposePart
+from raftfs.server.service.files.slices import Slice
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.service import Service
 from raftfs.server.state import CommitFile, Result, Transaction

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
+import msgspec
+
 from raftfs import errors
 from raftfs.http import Request, Response, header_names, json_response
 from raftfs.limits import TRANSACTION_BODY_BYTES_MAX
 from raftfs.models import CopyRequest, MoveRequest, UndeleteRequest
 from raftfs.models import transactions as shapes
+from raftfs.net.headers import STORE_REVISIONS
 from raftfs.paths import normalize
 from raftfs.server import state
 from raftfs.server.api.cluster.standby import parse_marker_change
@@ -24,16 +27,24 @@ from raftfs.server.api.files.writing import (
 from raftfs.server.api.protocol.entry_fields import check_content_type, check_metadata
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.object_lock import to_object_lock
-from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup
-from raftfs.server.api.protocol.parameters import ACK, REPLAYED, REVISION
+from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup
+from raftfs.server.api.protocol.parameters import ACK, IDEMPOTENCY_KEY, REPLAYED, REVISION
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.files.compose import ComposePart, Slice, StagedUpload
+from raftfs.server.service.files.compose import ComposePart, StagedUpload
+from raftfs.server.service.files.slices import Slice
 
 _WRITE_ERRORS: Final = (
     errors.NotFound, errors.AlreadyExists, errors.NotADirectory, errors.IsADirectory, errors.DirectoryNotEmpty,
     errors.Conflict, errors.PreconditionFailed, errors.QuotaExceeded, errors.ObjectLocked,
 )  # fmt: skip
 _TRANSACTION_ERRORS: Final = (*_WRITE_ERRORS, errors.UploadNotFound, errors.ObjectLockNotEnabled)
+_STORE_REVISIONS: Final = Parameter(
+    STORE_REVISIONS,
+    "Declares that the `revision` of each part is a revision of the store. Without this header, a part that has "
+    "`revision` and `length` but no `version` is rejected if a file with that revision later replaced the selected "
+    "one.",
+    {"type": "string", "const": "true"},
+)
 
 
 class TransactionRoutes(RouteGroup):
@@ -79,6 +90,7 @@ class TransactionRoutes(RouteGroup):
         "applied and the first error is returned. Its `detail` starts with the zero-based index of the item that "
         "failed, such as `if[0]: ...` or `do[3]: ...`.",
         query=(ACK,),
+        headers=(IDEMPOTENCY_KEY, _STORE_REVISIONS),
         body=shapes.TransactionRequest,
         bytes_max=TRANSACTION_BODY_BYTES_MAX,
         raises=(*_TRANSACTION_ERRORS, errors.Pruned),
@@ -86,6 +98,8 @@ class TransactionRoutes(RouteGroup):
     )
     async def run_transaction(self, request: Request, write: WriteOptions, body: shapes.TransactionRequest) -> Response:
         command, uploads, composed = _parse_transaction(body)
+        if body.marker is None:  # the replicators of all releases send revisions of the store
+            write = _with_revision_check(request, write)
         result = await self.service.transactions.run(command, uploads, write, composed)
         results = [
             {"type": "directory" if one.is_directory else "file", "size": one.size, "revision": one.revision}
@@ -100,15 +114,21 @@ class TransactionRoutes(RouteGroup):
         "Source files are read as of the moment when the new file is created, unless a part specifies a "
         "revision.",
         query=(ACK,),
+        headers=(IDEMPOTENCY_KEY, _STORE_REVISIONS),
         body=shapes.ComposeRequest,
         bytes_max=TRANSACTION_BODY_BYTES_MAX,
         raises=_TRANSACTION_ERRORS,
         responses={201: ENTRY_CREATED, 200: ENTRY_REPLACED},
     )
     async def compose(self, request: Request, write: WriteOptions, body: shapes.ComposeRequest) -> Response:
+        write = _with_revision_check(request, write)
         return entry_response(
             await self.service.composer.compose(_commit_file_command(body), _parse_compose_parts(body), write)
         )
+
+
+def _with_revision_check(request: Request, write: WriteOptions) -> WriteOptions:
+    return msgspec.structs.replace(write, may_confuse_revisions=request.headers.get(STORE_REVISIONS) != "true")
 
 
 def _parse_transaction(
@@ -202,7 +222,8 @@ def _parse_compose_parts(body: shapes.ComposeRequest) -> list[ComposePart]:
 
 def _parse_compose_part(body: shapes.FilePart) -> ComposePart:
     if body.path is not None:
-        return Slice(normalize(body.path), body.offset, body.length, body.revision)
+        version = msgspec.UNSET if body.version is None else body.version
+        return Slice(normalize(body.path), body.offset, body.length, body.revision, version)
     if body.upload is not None:
         return StagedUpload(_check_upload_name(body.upload))
     return body.data if body.text is None else body.text.encode()  # type: ignore[return-value]  # one is set

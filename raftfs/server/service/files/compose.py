@@ -13,11 +13,12 @@ from typing import TypeAlias
 import msgspec
 
 from raftfs import limits
-from raftfs.errors import Conflict, InvalidRequest, NotFound, Pruned, TooLarge, UploadNotFound
+from raftfs.errors import Conflict, InvalidRequest, Pruned, TooLarge, UploadNotFound
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.authorization import require_role
 from raftfs.server.service.files.copy_ranges import RangeCopier, SourceRange
 from raftfs.server.service.files.patch_compaction import PatchCompactor, patch_series_fill_ratio
+from raftfs.server.service.files.slices import Slice, open_slice, require_unambiguous
 from raftfs.server.service.files.uploads import UploadService
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.state import (
@@ -31,16 +32,6 @@ from raftfs.server.state import (
     UploadAbort,
 )
 from raftfs.server.state.storage.patches import PATCHES_SINCE
-
-
-class Slice(msgspec.Struct, frozen=True):
-    """A byte range of the file at a normalized path. ``length``: None for the rest of the file. ``revision``: None for
-    the version that is current when the new file is committed."""
-
-    path: str
-    offset: int = 0
-    length: int | None = None
-    revision: int | None = None
 
 
 class StagedUpload(msgspec.Struct, frozen=True):
@@ -68,7 +59,7 @@ class FileComposer:
     async def compose(self, command: CommitFile, parts: Sequence[ComposePart], write: WriteOptions) -> Result:
         """Commit the file that ``command`` describes, with these parts as its content. Raises the errors of
         ``UploadService.put``; NotFound or UploadNotFound for a missing part; InvalidRequest for a range outside its
-        file; and Conflict if the source files keep changing."""
+        file; and Conflict if the source files keep changing, or if a slice may select the wrong version."""
         request_hash = hash_chunk(msgspec.msgpack.encode((command, parts), order="deterministic")) if write.key else b""
         result = await self.propose([(command, parts)], lambda ready: ready[0], request_hash, write)
         await self._proposer.await_ack_all_if_requested(write, result)
@@ -137,7 +128,7 @@ class FileComposer:
         """Return the command with its content: inline if it is small, as patches of up to ``patch_budget`` bytes, or
         else as an upload. Add new uploads to ``started``, and the uploads that the file consumes to ``staged``."""
         with self._reader.transaction():
-            ranges = [self._resolve_part(part, staged) for part in parts]
+            ranges = [self._resolve_part(part, staged, write) for part in parts]
         sources = {
             SourceFile(part.path, one.version.stat.revision): one.version
             for part, one in zip(parts, ranges, strict=True)
@@ -194,7 +185,7 @@ class FileComposer:
                 if self._reader.patched_content(content) == patched:
                     break
 
-    def _resolve_part(self, part: ComposePart, staged: list[int]) -> SourceRange:
+    def _resolve_part(self, part: ComposePart, staged: list[int], write: WriteOptions) -> SourceRange:
         """Return the byte range of a part, after checking that the caller may read it."""
         if isinstance(part, bytes):
             return SourceRange.whole(0, len(part), part)
@@ -206,9 +197,9 @@ class FileComposer:
             staged.append(upload.id)
             return SourceRange.whole(upload.id, upload.offset)
         require_role("reader", part.path)
-        version = self._reader.open(part.path, part.revision)
-        if version is None:
-            raise NotFound(f"{part.path} does not exist", outcome="not_applied")
+        version = open_slice(self._reader, part)
+        if write.may_confuse_revisions:
+            require_unambiguous(self._reader, part, version)
         size = version.stat.size
         stop = size if part.length is None else part.offset + part.length
         if not part.offset <= stop <= size:

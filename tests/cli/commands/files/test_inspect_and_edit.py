@@ -127,6 +127,21 @@ def test_diff_compares_versions_stored_files_and_local_files(raftfs: Raftfs, hom
     assert raftfs("diff", f"{top}/a.txt", f"{top}/a b").code == 1
 
 
+@pytest.mark.parametrize("name", ["a.txt", "free"])
+def test_edit_opens_a_renamed_file(
+    raftfs: Raftfs, home: Path, top: str, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    monkeypatch.setenv("VISUAL", "sed -i s/draft/final/")
+    monkeypatch.setenv("XDG_STATE_HOME", str(home / "state"))
+    (home / "draft").write_text("draft\n")
+    raftfs("put", str(home / "draft"), f"{top}/draft")
+    assert raftfs("mv", f"{top}/draft", f"{top}/{name}").code == 0
+    at = json.loads(raftfs("--json", "ls", f"{top}/{name}").out)["revision"]
+    assert raftfs("cat", f"{top}/{name}", "--revision", str(at)).out == "draft\n"
+    assert raftfs("edit", f"{top}/{name}").code == 0
+    assert raftfs("cat", f"{top}/{name}").out == "final\n"
+
+
 def test_edit_saves_changes_and_keeps_a_local_copy_on_conflict(
     raftfs: Raftfs, home: Path, top: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

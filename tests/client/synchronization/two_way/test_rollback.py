@@ -96,6 +96,17 @@ def test_legacy_record_still_propagates_changes(store: RestorableStore, pair: Sy
     assert (done.removed_here, done.removed_there) == (["0", "large"], ["2"])
 
 
+def test_renamed_file_is_not_mistaken_for_a_rollback(store: RestorableStore, pair: SyncPair) -> None:
+    pair.write_and_sync({"other": "same"})
+    pair.write_and_sync({"draft": "text"})
+    (pair.here / "draft").rename(pair.here / "final")
+    pair.sync()
+    downgrade_record(pair)
+    pair.write_remote("final", "changed there")
+    done = pair.sync()
+    assert (done.diverged, done.renamed, done.fetched) == (False, {}, ["final"])
+
+
 def test_leader_election_is_not_mistaken_for_a_rollback(store: RestorableStore, pair: SyncPair) -> None:
     pair.write_and_sync(numbered_files(3))
     store.back_up()

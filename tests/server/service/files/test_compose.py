@@ -10,7 +10,8 @@ import pytest
 from raftfs import errors, limits
 from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.files.body import UploadBody
-from raftfs.server.service.files.compose import ComposePart, Slice, StagedUpload
+from raftfs.server.service.files.compose import ComposePart, StagedUpload
+from raftfs.server.service.files.slices import Slice
 from raftfs.server.state import Append, CommitFile, MakeDirectory, Transaction
 from tests.support.stages import quick_first
 from tests.support.three_services import FakeCluster, pieces

@@ -11,7 +11,7 @@ from blake3 import blake3
 
 from raftfs import errors, limits
 from raftfs.server.service import ReadOptions, WriteOptions
-from raftfs.server.service.files.compose import Slice
+from raftfs.server.service.files.slices import Slice
 from raftfs.server.state import CommitFile, Copy, Patch, PatchFile, SourceFile, Transaction
 from tests.support.three_services import LINEAR, FakeCluster, until
 
