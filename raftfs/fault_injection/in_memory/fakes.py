@@ -186,7 +186,8 @@ class FakeLog:
 
     Members in ``slow`` are connected but receive no entries. The next ``responses_to_drop`` proposals are applied but
     reported as having an unknown outcome. While ``uncommitted`` is a list, proposals go there and time out.
-    ``barriers`` counts the read barriers. Members behind ``compacted_index`` are reported as needing a state snapshot.
+    ``barriers`` counts the read barriers. While ``barrier_release`` is an event, a barrier that has caught up waits for
+    it before it returns. Members behind ``compacted_index`` are reported as needing a state snapshot.
     """
 
     def __init__(
@@ -199,6 +200,7 @@ class FakeLog:
         self.entries: list[tuple[int, bytes]] = []
         self.responses_to_drop = self.barriers = self.compacted_index = 0
         self.uncommitted: list[bytes] | None = None
+        self.barrier_release: asyncio.Event | None = None
         self.slow: set[str] = set()
         self.configuration = configuration or Configuration.from_ids(network.members)
         self.last_change_timeout_s = 0.0
@@ -269,6 +271,8 @@ class FakeConsensus:
         if leader is None or not network.can_reach(self._me, leader) or not network.has_majority(leader):
             raise Unavailable("no leader with a quorum can be reached", retry_after_s=1.0)
         self._log.catch_up(self._me)
+        if self._log.barrier_release is not None:
+            await self._log.barrier_release.wait()
         return self.applied_index
 
     @property

@@ -30,10 +30,11 @@ from raftfs.net.multiplexing_protocol import (
 from raftfs.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.chunks.store import chunk_path
-from tests.server.api.test_fast_path import exchange, requires_fast_path, server_pair
+from tests.server.api.test_fast_path import CountingFastPath, exchange, requires_fast_path, server_pair
 from tests.server.frontend.test_fast_path import counting_frontend, warm_up_fast_path
 from tests.support.raw_http import request
 from tests.support.three_services import until
+from tests.system.security.token_requests import AUTH, ROOT, new_token, send
 
 pytestmark = requires_fast_path
 
@@ -237,6 +238,40 @@ async def test_get_waits_for_one_barrier(cluster: InProcessCluster, http: aiohtt
             before = cluster.log.barriers
             assert await gateway.read("/file") == LARGE[:size]
             assert cluster.log.barriers == before + 1
+
+
+async def test_read_does_not_share_a_barrier_that_started_before_it(cluster: InProcessCluster) -> None:
+    """That barrier does not cover a write that was acknowledged in the meantime."""
+    await store_file(cluster, "/file", b"old")
+    log, app = cluster.log, cluster.nodes["n2"].app
+    log.slow.add("n2")
+    log.barrier_release = asyncio.Event()
+    counter = CountingFastPath(app.fast_path)
+    async with HttpServer(app, "127.0.0.1:0", grace_s=0.1, fast_path=counter) as follower:
+        barriers = log.barriers
+        earlier = asyncio.create_task(send(follower.url, "GET", "/v1/files/file"))
+        await until(lambda: log.barriers > barriers)
+        await store_file(cluster, "/file", b"new")
+        later = asyncio.create_task(send(follower.url, "GET", "/v1/files/file"))
+        await until(lambda: counter.accepted == 2)
+        log.barrier_release.set()
+        assert (await earlier).status == 200
+        assert (await later).body == b"new"
+
+
+async def test_every_token_of_a_batch_is_checked_after_the_barrier(tmp_path: Path) -> None:
+    async with InProcessCluster(tmp_path, auth=AUTH) as cluster:
+        leader, follower, _ = cluster.urls
+        await send(leader, "PUT", "/v1/files/file", ROOT, b"secret")
+        tokens = [await new_token(leader, name, "reader:/") for name in ("valid", "revoked")]
+        cluster.log.slow.add("n2")  # it admits both tokens to the fast path
+        assert (await send(leader, "DELETE", "/v1/tokens/revoked", ROOT)).status == 204
+        barriers = cluster.log.barriers
+        async with frame_sender(follower) as sender:
+            for token in tokens:
+                sender.send("file", MIB, Authorization=f"Bearer {token}")
+            assert [(await sender.receive()).status for _ in tokens] == [200, 401]
+        assert cluster.log.barriers == barriers + 1, "the reads were not in one batch"
 
 
 async def test_frontend_that_gets_only_reads_finds_the_leader(

@@ -153,6 +153,13 @@ async def test_invalid_responses_make_the_provider_unavailable(issuer: Issuer) -
     assert "/moved" not in issuer.requests
 
 
+async def test_userinfo_adds_claims_but_never_overrides_signed_ones(issuer: Issuer) -> None:
+    node = Node(issuer)
+    issuer.userinfo = {"groups": ["admins"], "department": "sales"}
+    claims = await node.provider.add_userinfo(*await node.redeem())
+    assert (claims["groups"], claims["department"]) == (["staff"], "sales")
+
+
 async def test_code_works_only_for_its_own_flow(issuer: Issuer) -> None:
     node = Node(issuer)
     with pytest.raises(errors.InvalidJwt, match="nonce"):
