@@ -10,7 +10,7 @@ import asyncio
 import sys
 from asyncio.subprocess import PIPE, Process
 from collections import OrderedDict
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 from pathlib import Path
 from typing import Final
 
@@ -102,8 +102,10 @@ async def _send_image_to_worker(opened: OpenFile, process: Process) -> None:
     """Write the image to the worker's stdin. The worker may exit before it has read everything."""
     assert process.stdin is not None
     async with aclosing(opened.read(0, opened.stat.size)) as pieces:
-        with suppress(ConnectionError):
-            async for piece in pieces:
+        async for piece in pieces:
+            try:  # not around the read, whose Unavailable is a ConnectionError too
                 process.stdin.write(piece)
                 await process.stdin.drain()
+            except ConnectionError:
+                break
     process.stdin.close()

@@ -15,6 +15,8 @@ import pytest
 from PIL import Image, features
 
 from raftfs.limits import THUMBNAIL_PICTURE_BYTES_MAX, THUMBNAIL_SIDE_PIXELS, THUMBNAILS_WAITING_MAX
+from raftfs.server.chunks import hash_chunk
+from raftfs.server.chunks.store import chunk_path
 from raftfs.server.service.files import thumbnail_worker
 from tests.server.api.calls import ApiDriver
 from tests.support.raw_http import RawResponse
@@ -201,3 +203,13 @@ def test_thumbnail_worker_cannot_open_files_or_sockets_or_exceed_its_memory() ->
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout.split() == ["24", "24", "24", "memory"]
+
+
+async def test_failed_read_is_not_remembered_as_a_corrupt_image(api: ApiDriver, tmp_path: Path) -> None:
+    image = two_colour_image("BMP")
+    assert (await api("PUT", "files/p", image))[0] == 201
+    chunk = chunk_path(tmp_path / "n1" / "chunks", hash_chunk(image))
+    aside = chunk.rename(tmp_path / "aside")
+    assert (await get_thumbnail(api, "p")).problem["code"] == "chunk_unavailable"
+    aside.rename(chunk)
+    assert (await get_thumbnail(api, "p")).status == 200
