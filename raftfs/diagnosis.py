@@ -11,7 +11,7 @@ import asyncio
 import math
 import time
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, replace
 from datetime import timedelta
 from statistics import median
@@ -19,7 +19,7 @@ from typing import Any, Final, Literal, NamedTuple, Protocol
 from urllib.parse import urlsplit
 
 from raftfs import limits
-from raftfs.errors import ProviderUnavailable, RaftfsError
+from raftfs.errors import Forbidden, NoSuchRoute, ProviderUnavailable, RaftfsError, UpgradeUnfinished
 from raftfs.models import CertificateReport, ClusterStatus, Member, NodeReport, WitnessReport
 from raftfs.models.lifecycle import Lifecycle
 from raftfs.models.sign_in import Binding, ProviderDetails, ProviderList
@@ -34,8 +34,10 @@ _REDUNDANT_CHECKS: Final = ("leader", "lag", "format", "disk", "whole", "members
 """Readiness checks that are not reported, because ``find_problems`` covers them using all members' responses."""
 
 _TRANSIENT_KINDS: Final = frozenset(
-    {"member", "endpoint", "peer", "leader", "quorum", "lag", "chunks", "slots", "ready", "states"}
+    {"member", "endpoint", "peer", "leader", "quorum", "lag", "chunks", "slots", "ready", "states", "unchecked"}
 )
+_OUTAGE_KINDS: Final = frozenset({"member", "endpoint", "peer", "leader", "quorum", "rejoining"})
+"""Problems that explain why a check has failed, so that the failure is not reported as well."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,6 +98,9 @@ _LIFECYCLE_OVERDUE: Final = ProblemTemplate(
     "warning",
     "lifecycle",
     "resolve any findings about clocks and full disks, which pause lifecycle rules, and check the leader's log",
+)
+_CHECK_FAILED: Final = ProblemTemplate(
+    "warning", "unchecked", "run the diagnosis again; if the check keeps failing, read the logs of the nodes"
 )
 _SINGLE_MEMBER: Final = ProblemTemplate("warning", "redundancy", "add two members with `raftfs cluster add`")
 _EVEN_VOTERS: Final = ProblemTemplate("warning", "redundancy", "add or remove a member to get an odd number of voters")
@@ -311,20 +316,35 @@ async def _diagnose_once(
     first = await queries.status()
     probes = await _probe_members(queries, first.members)
     endpoints = await _find_unresponsive_endpoints(queries)
-    replication = await _find_stopped_replication(queries) if first.quorum else []
-    lifecycle = await _find_overdue_lifecycle_rules(queries) if first.quorum else []
-    findings = [*extra, *endpoints, *replication, *lifecycle, *find_problems(first, probes, goal)]
-    findings += await _find_sign_in_problems(queries, probes, has_quorum=first.quorum)
+    findings = [*extra, *endpoints]
+    failed_checks = list[HealthProblem]()
+    if first.quorum:
+        with _record_failure(failed_checks, "cluster", "replication to standby clusters"):
+            findings += await _find_stopped_replication(queries)
+        with _record_failure(failed_checks, "cluster", "the lifecycle rules"):
+            findings += await _find_overdue_lifecycle_rules(queries)
+    findings += find_problems(first, probes, goal)
+    findings += await _find_sign_in_problems(queries, probes, failed_checks, has_quorum=first.quorum)
+    if not any(finding.about in _OUTAGE_KINDS for finding in findings):
+        findings += failed_checks
     findings.sort(key=lambda finding: finding.severity)  # "critical" comes before "warning"
     applied = max((member.applied_index or 0 for member in first.members), default=0)
     return Diagnosis(first.cluster_id, tuple(findings), tuple(probes)), applied
 
 
-async def _find_stopped_replication(queries: ClusterQueries) -> list[HealthProblem]:
+@contextmanager
+def _record_failure(failed_checks: list[HealthProblem], where: str, subject: str) -> Iterator[None]:
+    """Add a problem if the check of ``subject`` in the ``with`` block fails: it must not pass for a healthy result."""
     try:
-        stopped = await queries.diverged_standbys()
-    except RaftfsError:  # an older release, or a problem that another finding reports
-        return []
+        yield
+    except (Forbidden, NoSuchRoute, UpgradeUnfinished):
+        pass  # the check does not apply to this token, or to an older release
+    except RaftfsError as error:
+        failed_checks.append(_CHECK_FAILED.make_problem(where, f"cannot check {subject}: {error.detail}"))
+
+
+async def _find_stopped_replication(queries: ClusterQueries) -> list[HealthProblem]:
+    stopped = await queries.diverged_standbys()
     return [
         _STANDBY_DIVERGED.make_problem(
             "cluster", f"replication to {target} has stopped, because {source} has lost changes"
@@ -334,10 +354,7 @@ async def _find_stopped_replication(queries: ClusterQueries) -> list[HealthProbl
 
 
 async def _find_overdue_lifecycle_rules(queries: ClusterQueries) -> list[HealthProblem]:
-    try:
-        late = [one for one in await queries.lifecycles() if one.overdue_s]
-    except RaftfsError:  # a token without permissions, or a problem that another finding reports
-        return []
+    late = [one for one in await queries.lifecycles() if one.overdue_s]
     if not late:
         return []
     worst = max(late, key=lambda one: one.overdue_s)
@@ -347,19 +364,19 @@ async def _find_overdue_lifecycle_rules(queries: ClusterQueries) -> list[HealthP
 
 
 async def _find_sign_in_problems(
-    queries: ClusterQueries, probes: list[MemberProbe], *, has_quorum: bool
+    queries: ClusterQueries, probes: list[MemberProbe], failed_checks: list[HealthProblem], *, has_quorum: bool
 ) -> list[HealthProblem]:
     findings, configured = list[HealthProblem](), dict[str, ProviderList]()
 
     async def check_provider(probe: MemberProbe, name: str) -> None:
-        with suppress(RaftfsError):  # a problem that another finding reports
+        with _record_failure(failed_checks, probe.id, f"the identity provider {name}"):
             try:
                 await queries.get_at(probe.url, f"/v1/providers/{name}", ProviderDetails)
             except ProviderUnavailable as error:
                 findings.append(_PROVIDER_DOWN.make_problem(probe.id, error.detail))
 
     async def check_member(probe: MemberProbe) -> None:
-        with suppress(RaftfsError):  # an older release
+        with _record_failure(failed_checks, probe.id, "the identity providers"):
             found = configured[probe.id] = await queries.get_at(probe.url, "/v1/providers", ProviderList)
             await asyncio.gather(*(check_provider(probe, one.name) for one in found.providers))
 
@@ -370,7 +387,7 @@ async def _find_sign_in_problems(
         what = f"the identity providers of {', '.join(different)} differ from those of {min(configured)}"
         findings.append(_PROVIDER_MISMATCH.make_problem("cluster", what))
     known = {one.name for found in configured.values() for one in found.providers}
-    with suppress(RaftfsError):  # a token without permissions
+    with _record_failure(failed_checks, "cluster", "the bindings"):
         for one in await queries.bindings() if has_quorum else ():
             if one.provider not in known:
                 what = f"the binding {one.name} has no effect, because no node has the provider {one.provider}"

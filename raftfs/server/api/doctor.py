@@ -13,7 +13,7 @@ from pydantic import ValidationError
 
 from raftfs import limits
 from raftfs.diagnosis import diagnose_cluster
-from raftfs.errors import ProviderUnavailable, RaftfsError, Unavailable
+from raftfs.errors import BY_CODE, RaftfsError, Unavailable
 from raftfs.http import Request, Response, header_names, json_response
 from raftfs.models import ClusterStatus, Problem
 from raftfs.models.lifecycle import Lifecycle
@@ -87,8 +87,8 @@ class _NodeQueries:
         except ATTEMPT_ERRORS as error:
             raise Unavailable(explain(error) or _describe_failure(error)) from None
         try:
-            if response.headers.get(header_names.ERROR) == ProviderUnavailable.code:
-                raise ProviderUnavailable(Problem.model_validate_json(body).detail)
+            if (code := response.headers.get(header_names.ERROR)) is not None:
+                raise BY_CODE.get(code, RaftfsError)(Problem.model_validate_json(body).detail)
             return model.model_validate_json(body)
         except ValidationError:
             raise RaftfsError(f"the response (HTTP {response.status}) is not a valid {model.__name__}") from None
