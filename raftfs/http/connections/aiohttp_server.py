@@ -34,6 +34,8 @@ from raftfs.limits import BODY_IDLE_S_MAX, HEADER_LINE_BYTES_MAX, HEADERS_MAX, L
 log = logging.getLogger(__name__)
 
 _HTTP_VERSIONS = (HttpVersion10, HttpVersion11)
+_ACCEPTED_TRANSFER_CODINGS = ("", "identity", "chunked", "aws-chunked")
+"""aiohttp decodes only ``chunked``, and the S3 gateway ``aws-chunked``. Any other body would be stored undecoded."""
 
 _QUEUE_ATTRIBUTE = "_messages"
 """The only private attribute of aiohttp's request handler that is used here. It holds a connection's queued requests,
@@ -125,6 +127,9 @@ class AiohttpExchange:
             return InvalidRequest(
                 "invalid HTTP/1.1 request: the request line has a missing or unsupported HTTP version"
             )
+        codings = ",".join(self.headers.getall("Transfer-Encoding", ()))
+        if any(coding.strip().lower() not in _ACCEPTED_TRANSFER_CODINGS for coding in codings.split(",")):
+            return InvalidRequest(f"Transfer-Encoding: {codings[:80]!r} is not supported; use only chunked")
         return None
 
     async def send_continue(self) -> None:

@@ -20,6 +20,8 @@ async def ask(url: str, method: str, target: str, body: bytes | None = None, **h
 
 
 LONG_NAME = "x" * 300
+UPLOAD = "u" * 22
+TUS_PATCH = {"Upload_Offset": "0", "Content_Type": "application/offset+octet-stream"}
 
 INVALID_REQUESTS = [
     ("GET", "/nothing", None, {}, 404, "no_such_route"),
@@ -76,6 +78,13 @@ INVALID_REQUESTS = [
     ("PUT", "/v1/files/a", b"x", {"Content_Encoding": "gzip"}, 400, "invalid_request"),
     ("PUT", "/v1/files/a", b"x", {"Content_Range": "bytes 0-0/2"}, 400, "invalid_request"),
     ("PUT", "/v1/files/a", b"x", {"Upload_Complete": "?0"}, 400, "invalid_request"),
+    ("PUT", "/v1/files/a", b"x", {"Upload_Complete": "?0;a=b"}, 400, "invalid_request"),
+    ("PUT", "/v1/files/a", b"x", {"Upload_Incomplete": "?1"}, 400, "invalid_request"),
+    ("PUT", "/v1/files/file", b"x", {"Raftfs_Append": "true"}, 400, "invalid_request"),
+    ("PUT", "/v1/files/file", b"x", {"Raftfs_Offset": "1"}, 400, "invalid_request"),
+    ("PUT", f"/v1/uploads?path=/a&upload={UPLOAD}", b"x", {"Content_Encoding": "gzip"}, 400, "invalid_request"),
+    ("PUT", f"/v1/uploads?path=/a&upload={UPLOAD}", b"x", {"Content_Range": "bytes 1-1/2"}, 400, "invalid_request"),
+    ("PATCH", f"/v1/uploads/{UPLOAD}", b"x", {"Content_Encoding": "gzip", **TUS_PATCH}, 400, "invalid_request"),
     ("PUT", "/v1/files/a", b"x", {"Repr_Digest": "sha-256=abc"}, 400, "invalid_request"),
     ("PUT", "/v1/files/a", b"x", {"Repr_Digest": "sha-256=:YWJj:"}, 400, "invalid_request"),
     ("PUT", "/v1/files/a", b"x", {"Repr_Digest": "sha-512=:YWJj:"}, 400, "invalid_request"),
@@ -204,6 +213,14 @@ async def test_malformed_http_gets_a_problem_response_and_closes_the_connection(
         assert response is not None, data
         assert (response.status, response.problem["code"]) == (400, "invalid_request"), data
         assert response.headers["connection"] == "close"
+
+
+async def test_body_with_another_transfer_coding_is_not_stored_undecoded(url: str) -> None:
+    head = b"PUT /v1/files/a HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: %s\r\n\r\n"
+    for codings, status in ((b"gzip, chunked", 400), (b"Chunked", 201)):
+        response = await send_raw(url, head % codings + b"1\r\nx\r\n0\r\n\r\n")
+        assert response is not None
+        assert response.status == status, codings
 
 
 async def test_endless_header_is_rejected_before_it_exhausts_memory(url: str) -> None:

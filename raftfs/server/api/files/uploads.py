@@ -18,6 +18,7 @@ from raftfs.http import Request, Response, header_names, problem_response
 from raftfs.http.request import is_digits
 from raftfs.http.response import http_date
 from raftfs.net.tokens import make_upload_name, part_name
+from raftfs.server.api.protocol.body_headers import reject_content_range, reject_encoded_body
 from raftfs.server.api.protocol.conditions import parse_if_none_match_star, parse_write_if_match
 from raftfs.server.api.protocol.entry_fields import (
     check_content_type,
@@ -187,6 +188,8 @@ class UploadRoutes(RouteGroup):
                 "PUT /v1/uploads requires the query parameters upload=NAME and path (the destination of the data)"
             )
         sizes = None if text is None else _parse_batch_sizes(name, offset, text)
+        reject_encoded_body(request.headers)
+        reject_content_range(request.headers)
 
         async def run() -> Response:
             uploads, write = self.service.uploads, parse_write_options(request)
@@ -253,6 +256,7 @@ class UploadRoutes(RouteGroup):
         content_type = request.headers.get("Content-Type", "")
         offset = _parse_byte_count(request, "Upload-Offset")
         algorithm, digest = _parse_checksum(request)
+        reject_encoded_body(request.headers)
 
         async def run() -> Response:
             if content_type != _PATCH_MEDIA_TYPE:

@@ -17,6 +17,7 @@ from raftfs.http import Request, Response, header_names, json_response, problem_
 from raftfs.http.proxies import Headers
 from raftfs.http.request import is_digits
 from raftfs.paths import normalize, split
+from raftfs.server.api.protocol.body_headers import reject_append_headers, require_whole_plain_body
 from raftfs.server.api.protocol.conditions import parse_if_none_match_star, parse_write_if_match, reject_date_conditions
 from raftfs.server.api.protocol.entry_fields import (
     check_content_type,
@@ -102,7 +103,8 @@ class WriteRoutes(RouteGroup):
         more, size = _parse_upload_size(request, upload, offset)
         template = put_file_command(request.headers, request.query.get("parents"))
         sha256, lock = parse_repr_digest(request.headers), parse_object_lock_query(request.query)
-        _reject_unsupported_body_headers(request)
+        require_whole_plain_body(request.headers)
+        reject_append_headers(request.headers)
 
         async def run() -> Response:
             command = replace(template, path=normalize(request.path), lock=lock)
@@ -208,7 +210,7 @@ class WriteRoutes(RouteGroup):
         )
         if parse_metadata(request.headers):
             raise InvalidRequest("a PATCH that appends cannot also change metadata; send a separate PATCH")
-        _reject_unsupported_body_headers(request)
+        require_whole_plain_body(request.headers)
 
         async def run() -> Response:
             command = Append(
@@ -297,20 +299,6 @@ def _parse_if_match_only(request: Request) -> tuple[bool, int | None]:
     if "If-None-Match" in request.headers:
         raise InvalidRequest(f"If-None-Match is not supported on {request.method}")
     return parse_write_if_match(request.headers)
-
-
-def _reject_unsupported_body_headers(request: Request) -> None:
-    """Raise InvalidRequest for headers that imply an encoded or partial body, which would be stored incorrectly."""
-    if request.headers.get("Content-Encoding", "identity").lower() != "identity":
-        raise InvalidRequest("Content-Encoding is not supported: data is stored and returned unchanged")
-    if "Content-Range" in request.headers:
-        raise InvalidRequest(
-            "Content-Range is not supported: use PUT to replace the whole file, or PATCH to append to it"
-        )
-    if request.headers.get("Upload-Complete", "").endswith("0"):  # "?0" is false in a structured header
-        raise InvalidRequest(
-            "partial uploads with Upload-Complete are not supported: send the whole body, or use /v1/uploads"
-        )
 
 
 def _parse_upload_size(request: Request, upload: str | None, offset: int) -> tuple[bool, int | None]:
