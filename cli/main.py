@@ -55,7 +55,7 @@ def _try_fast_path(arguments: list[str]) -> int | None:
         case ["node" | "frontend" as server, "run", "-c" | "--config", config, *more]:
             return _run_server(server, config, bool(more)) if more in ([], ["--exit-with-stdin"]) else None
     words, endpoints = _extract_endpoint_option(arguments)
-    if any(word.startswith("-") for word in words):
+    if "" in arguments or any(word.startswith("-") for word in words):
         return None
     try:
         match words:

@@ -1,6 +1,7 @@
 """The configuration of a node and of a frontend, as frozen pydantic models: the keys, and the constraints between them.
 
-Times are in seconds unless a key's name has another unit. The docstrings of the keys are the configuration reference.
+Times are in seconds unless a key's name has another unit; times and sizes can also be strings with a unit. The
+docstrings of the keys are the configuration reference.
 """
 
 from __future__ import annotations
@@ -13,9 +14,18 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final, Self, TypeAlias
 from urllib.parse import urlsplit
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError, model_validator
+from pydantic import (
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    ValidationError,
+    ValidationInfo,
+    field_validator,
+    model_validator,
+)
 
-from raftfs import limits
+from raftfs import amounts, limits
 from raftfs.disk import text_files
 from raftfs.errors import ConfigError as ConfigError
 from raftfs.models.validation import wrong_fields
@@ -261,6 +271,21 @@ class PublicConfig(ConfigModel):
     trusted_proxies: list[str] = []
     """IP addresses and networks of reverse proxies that are trusted to report the client's address."""
 
+    @field_validator("*", mode="before")
+    @classmethod
+    def _parse_amount(cls, value: object, field: ValidationInfo) -> object:
+        """Convert a string such as "10min" or "2GiB" to the unit in the key's name, for all keys of subclasses."""
+        name = field.field_name or ""
+        if not isinstance(value, str) or not value.rstrip()[-1:].isalpha():
+            return value
+        if name.endswith("_bytes"):
+            return amounts.parse_size(value)
+        if name.endswith("_days"):
+            return amounts.parse_duration(value) / amounts.DAY_S
+        if name.endswith("_s") and not name.endswith("_per_s"):
+            return amounts.parse_duration(value)
+        return value
+
     def _check(self) -> None:
         if self.public_url is not None:
             _check_public_url(self.public_url)
@@ -412,8 +437,16 @@ class NodeConfig(PublicConfig):
 
     @property
     def is_marked_as_formed(self) -> bool:
-        """Whether the file ``formed_marker`` exists."""
-        return self.formed_marker is not None and self.formed_marker.exists()
+        """Whether the file ``formed_marker`` exists. Raises ConfigError if that cannot be determined."""
+        if self.formed_marker is None:
+            return False
+        try:
+            self.formed_marker.lstat()  # a link to a volume that is not mounted counts, too
+        except FileNotFoundError:
+            return False
+        except OSError as error:
+            raise ConfigError(f"cannot check formed_marker {self.formed_marker}: {error.strerror}") from error
+        return True
 
     @property
     def client_address(self) -> str:

@@ -1,33 +1,71 @@
-"""Parsers for size and duration arguments, such as ``10M`` and ``12h``."""
+"""Options that take a size or a duration. ``raftfs.amounts`` has the grammar."""
 
 from __future__ import annotations
 
-import re
-from typing import Final
+import math
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
-_BYTES_BY_UNIT: Final = {"": 1, "K": 1024, "M": 1024**2, "G": 1024**3, "T": 1024**4}
-_SECONDS_BY_UNIT: Final = {"s": 1, "m": 60, "min": 60, "h": 3600, "d": 86_400, "w": 7 * 86_400}
+import typer
 
-
-def parse_size(text: str) -> int | None:
-    """Parse a size such as ``1M`` into bytes (1048576). Return None if it is invalid."""
-    found = re.fullmatch(r"([0-9]{1,15})([KMGT]?)", text)
-    return None if found is None else int(found[1]) * _BYTES_BY_UNIT[found[2]]
+from raftfs import amounts
+from raftfs.errors import InvalidRequest
 
 
-def parse_duration(text: str, unit: str = "") -> int | None:
-    """Parse a duration such as ``12h`` into seconds, or return None. A bare number requires a default ``unit``."""
-    found = re.fullmatch(r"([0-9]{1,9})(min|[smhdw]?)", text)
-    return None if found is None or not (found[2] or unit) else int(found[1]) * _SECONDS_BY_UNIT[found[2] or unit]
+@contextmanager
+def parsing_option(name: str | None = None) -> Iterator[None]:
+    """Report an invalid amount as a usage error that names the option. Inside a ``parser``, typer knows the name."""
+    try:
+        yield
+    except InvalidRequest as error:
+        raise typer.BadParameter(error.detail, param_hint=name) from None
 
 
-def parse_rule_age(text: str) -> int | None:
-    """Like ``parse_duration``, but minutes must be written ``min``. Someone who means months by ``6m`` would otherwise
-    delete nearly all files."""
-    return None if text.endswith("m") else parse_duration(text)
+def parse_number_or_duration(text: str, unit: str, on_bare_m: amounts.OnBareM | None) -> float:
+    """Return an amount of ``unit``, given as a duration or as any number that ``float`` accepts, such as ``1e3``.
+    Raises InvalidRequest."""
+    try:
+        number = float(text)
+    except ValueError:
+        number = math.nan
+    if number >= 0:
+        return number
+    return amounts.parse_duration(text, on_bare_m=on_bare_m) / amounts.parse_duration(f"1{unit}")
 
 
-def format_rule_age(seconds: int) -> str:
-    """Return the exact age as ``parse_rule_age`` accepts it, in days at most."""
-    unit = next(unit for unit in ("d", "h", "min", "s") if seconds % _SECONDS_BY_UNIT[unit] == 0)
-    return f"{seconds // _SECONDS_BY_UNIT[unit]}{unit}"
+def timeout_parser(minimum_s: float = 0, maximum_s: float = math.inf) -> Callable[[str], float]:
+    """Return the ``parser`` of an option in seconds that only limits a wait. For it, ``5m`` means five minutes."""
+
+    def parse(given: object) -> float:  # typer also passes the default value
+        with parsing_option():
+            seconds = parse_number_or_duration(str(given), "s", amounts.accept_minutes)
+        _require_range(given, seconds, minimum_s, maximum_s, "seconds")
+        return seconds
+
+    return parse
+
+
+def parse_days(given: object) -> float:
+    """The ``parser`` of an option in days."""
+    with parsing_option():
+        days = parse_number_or_duration(str(given), "d", on_bare_m=None)
+    if math.isinf(days):
+        raise typer.BadParameter(f"{given!r} is too large")
+    return days
+
+
+def size_parser(minimum: int = 0, maximum: float = math.inf) -> Callable[[str], int]:
+    """Return the ``parser`` of an option in bytes."""
+
+    def parse(given: object) -> int:
+        with parsing_option():
+            size = amounts.parse_size(str(given))
+        _require_range(given, size, minimum, maximum, "bytes")
+        return size
+
+    return parse
+
+
+def _require_range(given: object, value: float, minimum: float, maximum: float, unit: str) -> None:
+    if not minimum <= value <= maximum:
+        raise typer.BadParameter(f"{given} is not in the range from {minimum:.15g} to {maximum:.15g} {unit}")

@@ -17,6 +17,7 @@ import typer
 
 from raftfs.client import environment
 from raftfs_cli.arguments import revisions
+from raftfs_cli.arguments.amounts import timeout_parser
 from raftfs_cli.process.startup import speed_up_client_imports
 from raftfs_cli.terminal.output import DEV_UP_HINT, Json, is_json_mode, say
 
@@ -47,12 +48,14 @@ def _record_option(context: typer.Context, option: typer.CallbackParam, value: A
     """Record an option given on the command line. The last occurrence wins, before or after the command name."""
     source = context.get_parameter_source(str(option.name))
     if source is not None and source.name == "COMMANDLINE":
+        if option.name == "endpoint" and not "".join(value).replace(",", "").strip():  # it would select another cluster
+            raise typer.BadParameter("must not be empty; check for an unset shell variable")
         _values[str(option.name)] = value
     return value
 
 
-def _recorded_option(*names: str, help: str, metavar: str | None = None, group: str | None = None) -> Any:
-    return typer.Option(*names, metavar=metavar, callback=_record_option, help=help, rich_help_panel=group)
+def _recorded_option(*names: str, help: str, metavar: str | None = None, group: str | None = None, **more: Any) -> Any:
+    return typer.Option(*names, metavar=metavar, callback=_record_option, help=help, rich_help_panel=group, **more)
 
 
 def _declare_connection_options(
@@ -95,7 +98,10 @@ def _declare_connection_options(
     ] = None,
     timeout: Annotated[
         float | None,
-        _recorded_option("--timeout", metavar="SECONDS", group=HEADING, help="Timeout, with retries (default 30).")
+        _recorded_option(
+            "--timeout", metavar="SECONDS", group=HEADING, parser=timeout_parser(),
+            help="Timeout, with retries (default 30).",
+        ),
     ] = None,
     direct: Annotated[
         bool,
@@ -122,7 +128,9 @@ def _declare_read_options(
     ] = "linearizable",
     max_staleness: Annotated[
         float | None,
-        _recorded_option("--max-staleness", metavar="SECONDS", help="Maximum age for --consistency bounded.")
+        _recorded_option(
+            "--max-staleness", metavar="SECONDS", parser=timeout_parser(), help="Maximum age for --consistency bounded."
+        ),
     ] = None,
     revision: Annotated[
         str | None,

@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import re
+from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
 from raftfs.client.time_parsing import TIME_EXAMPLES, parses_as_time
-from raftfs.errors import InvalidRequest, Pruned
+from raftfs.errors import Forbidden, InvalidRequest, Pruned
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
 
 AT_HELP: Final = 'a time (2h, "2 hours ago", "yesterday 14:00", 2026-12-01) or a snapshot name'
+
+_NEWER_DURATION: Final = re.compile(r"\d(mo|y|ms|\.\d)", re.IGNORECASE)
+"""Durations such as ``1y`` or ``1.5h``, which could only be snapshot names before release 0.2.1."""
 
 AtOption = Annotated[str | None, typer.Option("--at", metavar="TIME", help=f"Like --revision, but takes {AT_HELP}.")]
 """The --at option for commands that declare their own --revision."""
@@ -20,12 +25,18 @@ AtOption = Annotated[str | None, typer.Option("--at", metavar="TIME", help=f"Lik
 
 async def resolve_revision(client: AsyncClient, revision: int | str | None, at: str | None) -> int | None:
     """Return the revision that ``--revision`` or ``--at`` selects, or None if neither is given. A number or a time
-    takes precedence over a snapshot with the same name. Raises InvalidRequest."""
+    takes precedence over a snapshot with the same name, except for a ``_NEWER_DURATION``. Raises InvalidRequest."""
     if revision is not None and at is not None:
         raise InvalidRequest("--revision and --at cannot be used together", outcome="not_applied")
     if not is_snapshot_name(revision, at):
         return await client.revision_at(at) if at is not None else None if revision is None else int(revision)
     name = revision if at is None else at
+    if at is not None and parses_as_time(at):
+        with suppress(Forbidden):  # a client that may not list snapshots cannot use their names
+            for snapshot in await client.snapshot_list():
+                if snapshot.name == at:
+                    return snapshot.revision
+        return await client.revision_at(at)
     for snapshot in await client.snapshot_list():
         if snapshot.name == name:
             return snapshot.revision
@@ -47,9 +58,9 @@ async def resolve_version(client: AsyncClient, path: str, revision: int) -> int:
 
 
 def is_snapshot_name(revision: int | str | None, at: str | None) -> bool:
-    """Return True if ``--revision`` is given and is not a number, or ``--at`` is given and is not a time."""
+    """Return True if ``--revision`` is given and is not a number, or ``--at`` is given and may be a name."""
     try:
         int(0 if revision is None else revision)
     except ValueError:
         return True
-    return at is not None and not parses_as_time(at)
+    return at is not None and (not parses_as_time(at) or _NEWER_DURATION.search(at) is not None)

@@ -5,7 +5,8 @@ from __future__ import annotations
 import os
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
+from contextvars import ContextVar
 from itertools import permutations
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal
@@ -13,48 +14,64 @@ from typing import Annotated, Any, Final, Literal
 from pydantic import AfterValidator, BeforeValidator, Field, PrivateAttr
 
 from raftfs import limits, paths
+from raftfs.amounts import accept_minutes, parse_count, parse_size, parse_whole_seconds
 from raftfs.client.api.cluster import parse_grants
 from raftfs.config import ConfigModel
-from raftfs.errors import ConfigError
+from raftfs.errors import ConfigError, InvalidRequest
 from raftfs.models import CorsRequest, SettingsPatch
 from raftfs.models.lifecycle import LifecycleRule
 from raftfs.models.object_lock import ObjectLockConfigRequest
 from raftfs.net.tokens import CHOSEN_S3_SECRET, CHOSEN_S3_SECRET_RULE, read_secret_file
 from raftfs.s3.cors import CorsRule
 from raftfs.s3.protocol.request import is_bucket_name
-from raftfs_cli.arguments.amounts import parse_duration, parse_rule_age, parse_size
+from raftfs_cli.arguments.history_shortening import guard_for_setting
+from raftfs_cli.terminal.confirmation import Confirmation
 
 KEY_ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")
 KEY_ID_RULE: Final = "must be 1 to 63 letters, digits, '.', '_', '@' or '-', starting with a letter or digit"
 
 
-def _amount(parse: Callable[[str], int | None], expected: str) -> Callable[[object], int]:
-    def convert(given: object) -> int:
-        found = parse(str(given))
-        if found is None:
-            raise ValueError(f"must be {expected}, but is {given!r}")
-        return found
-
-    return convert
+_confirmation: Final = ContextVar[Confirmation]("confirmation")
+"""Receives the warnings about the file that is being loaded. pydantic's context does not pass through ``__init__``."""
 
 
-_parse_age = _amount(parse_duration, 'a duration with a unit, such as "12h" or "7d"')
-_parse_rule_age = _amount(parse_rule_age, 'a duration with a unit, such as "90min", "12h" or "180d"')
-_parse_size = _amount(parse_size, 'a number or a size such as "500M" or "10G"')
+def _parse_rule_age(given: object) -> int:
+    return parse_whole_seconds(str(given))
 
 
-def _parse_limit(given: object) -> int | None:
-    return None if given == "unlimited" else _parse_size(given)
+def _parse_size(given: object) -> int:
+    return parse_size(str(given))
+
+
+def _parse_bytes_limit(given: object) -> int | None:
+    return None if given == "unlimited" else parse_size(str(given))
+
+
+def _parse_files_limit(given: object) -> int | None:
+    return None if given == "unlimited" else parse_count(str(given))
+
+
+def _parse_max_age(given: object) -> object:
+    return parse_whole_seconds(given, unit="s", on_bare_m=accept_minutes) if isinstance(given, str) else given
 
 
 def _parse_settings(given: Any) -> Any:
     """Accept durations such as "7d" for the settings that are in seconds."""
     if not isinstance(given, dict):
         return given
-    return {
-        name: _parse_age(value) if name.endswith("_s") and isinstance(value, str) else value
-        for name, value in given.items()
-    }
+    return {name: _parse_setting(name, value) for name, value in given.items()}
+
+
+def _parse_setting(name: str, value: object) -> object:
+    if isinstance(value, bool) and name.startswith("history_"):  # pydantic would read true as one second or version
+        raise ValueError(f"{name} must be an amount, not true or false")
+    if not (name.endswith("_s") and isinstance(value, str)):
+        return value
+    guard = guard_for_setting(name, _confirmation.get(Confirmation(yes=True)).warn_about(name))
+    try:
+        return parse_whole_seconds(value, on_bare_m=guard)
+    except InvalidRequest as error:
+        raise ValueError(f"{name}: {error.detail}") from None
 
 
 def _normalize_path(path: str) -> str:
@@ -77,7 +94,8 @@ def _require_unique(what: str, names: Iterable[str]) -> None:
 _Age = Annotated[int, Field(ge=1, le=limits.LIFECYCLE_AGE_S_MAX), BeforeValidator(_parse_rule_age)]
 _Bounded = Annotated[int, Field(le=limits.QUOTA_BYTES_MAX)]
 _Size = Annotated[_Bounded, BeforeValidator(_parse_size)]
-_Limit = Annotated[_Bounded | None, BeforeValidator(_parse_limit)]
+_BytesLimit = Annotated[_Bounded | None, BeforeValidator(_parse_bytes_limit)]
+_FilesLimit = Annotated[_Bounded | None, BeforeValidator(_parse_files_limit)]
 
 
 class RuleSpec(ConfigModel):
@@ -109,7 +127,7 @@ class CorsSpec(ConfigModel):
     methods: list[Literal["GET", "PUT", "POST", "DELETE", "HEAD"]] = Field(min_length=1)
     headers: list[str] = Field(default_factory=list)
     expose_headers: list[str] = Field(default_factory=list)
-    max_age_s: int | None = Field(default=None, ge=0)
+    max_age_s: Annotated[int | None, BeforeValidator(_parse_max_age)] = Field(default=None, ge=0)
 
     def _check(self) -> None:
         for text in (*self.origins, *self.headers):
@@ -126,8 +144,8 @@ class CorsSpec(ConfigModel):
 class DirectorySpec(ConfigModel):
     path: Annotated[str, AfterValidator(_normalize_path)]
     versioning: bool | None = None
-    quota_bytes: _Limit = None  # None is "unlimited" only if the key is in ``model_fields_set``
-    quota_files: _Limit = None
+    quota_bytes: _BytesLimit = None  # None is "unlimited" only if the key is in ``model_fields_set``
+    quota_files: _FilesLimit = None
     public: Literal["no", "read", "list"] | None = None
     object_lock: bool | None = None
     default_retention: ObjectLockConfigRequest | None = None
@@ -210,9 +228,14 @@ class ApplyFile(ConfigModel):
                 raise ValueError(f"object_lock of {outer} also applies to {inner}: remove it there")
 
 
-def load_apply_file(path: Path) -> ApplyFile:
-    """Read and validate a file and the secrets that it names. Raises ConfigError."""
-    found = ApplyFile.load(path)
+def load_apply_file(path: Path, confirmation: Confirmation | None = None) -> ApplyFile:
+    """Read and validate a file and the secrets that it names. Without ``confirmation``, warnings are only printed.
+    Raises ConfigError."""
+    token = _confirmation.set(confirmation or Confirmation(yes=True))
+    try:
+        found = ApplyFile.load(path)
+    finally:
+        _confirmation.reset(token)
     for key in found.keys:
         key.load_secret(path.parent)
     return found

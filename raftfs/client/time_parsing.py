@@ -6,6 +6,7 @@ import re
 from datetime import datetime, timedelta
 from typing import Final, TypeAlias
 
+from raftfs.amounts import accept_minutes, parse_duration
 from raftfs.errors import InvalidRequest
 
 Moment: TypeAlias = datetime | str
@@ -14,13 +15,6 @@ Moment: TypeAlias = datetime | str
 
 TIME_EXAMPLES: Final = '1h30m, "2 hours ago", "yesterday 14:00", 14:30 or "2026-12-01 14:30"'
 
-_UNIT_NAMES: Final = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days", "w": "weeks"}
-_DURATION_PART: Final = re.compile(
-    r"(\d{1,9}|\ban?(?=\s))\s*(seconds?|secs?|minutes?|mins?|hours?|hrs?|days?|weeks?|[smhdw])(?![a-z])"
-)
-_RELATIVE_TIME: Final = re.compile(
-    rf"{_DURATION_PART.pattern}(?:,?\s*(?:and\s+)?{_DURATION_PART.pattern}){{0,4}}(?:\s+ago)?"
-)
 _TIME_OF_DAY: Final = re.compile(r"(?:(today|yesterday)\s+(?:at\s+)?)?(\d{1,2}:\d\d(?::\d\d)?)")
 
 
@@ -47,8 +41,8 @@ def _parse_time(text: str, now: datetime) -> datetime | None:
         midnight = now.replace(hour=0, minute=0, second=0, microsecond=0)
         return {"now": now, "today": midnight, "yesterday": now - timedelta(days=1)}[text]
     try:
-        if _RELATIVE_TIME.fullmatch(text):
-            return now - sum((_parse_duration(*amount) for amount in _DURATION_PART.findall(text)), timedelta())
+        if (seconds := _parse_time_ago_s(text)) is not None:
+            return now - timedelta(seconds=seconds)
         if clock := _TIME_OF_DAY.fullmatch(text):
             day, shown = clock[1], datetime.strptime(clock[2], "%H:%M:%S" if clock[2].count(":") == 2 else "%H:%M")
             today = datetime.combine(now.date(), shown.time()).astimezone()
@@ -60,5 +54,9 @@ def _parse_time(text: str, now: datetime) -> datetime | None:
         return None
 
 
-def _parse_duration(number: str, unit: str) -> timedelta:
-    return timedelta(**{_UNIT_NAMES[unit[0]]: 1 if number in ("a", "an") else int(number)})
+def _parse_time_ago_s(text: str) -> float | None:
+    duration = re.sub(r"\ban?(?=\s)", "1", re.sub(r"\s+ago$", "", text))
+    try:
+        return parse_duration(duration, on_bare_m=accept_minutes)
+    except InvalidRequest:  # it may be another kind of time
+        return None

@@ -65,7 +65,7 @@ def test_relative_and_absolute_times_are_parsed(text: str | datetime, found: str
         "999999999w",
         "2026-12-23",
         "-2h",
-        "2 months ago",
+        "2 fortnights ago",
         "1h30",
         "ah",
         "ago",

@@ -3,13 +3,20 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection
+from raftfs_cli.arguments.amounts import timeout_parser
+from raftfs_cli.arguments.history_shortening import find_drastic_rules, find_drastic_settings
 from raftfs_cli.terminal import output
+from raftfs_cli.terminal.confirmation import Confirmation, Yes
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs_cli.provisioning.apply_file import ApplyFile
 
 
 @connection.with_client_options
@@ -20,22 +27,33 @@ def apply(
         bool, typer.Option("--check", help="Only validate the file and its secrets, without contacting a cluster.")
     ] = False,
     wait: Annotated[
-        float, typer.Option(metavar="SECONDS", min=0, help="Keep retrying this long while the cluster is unavailable.")
+        float,
+        typer.Option(
+            metavar="SECONDS", parser=timeout_parser(), help="Keep retrying this long while the cluster is unavailable."
+        ),
     ] = 0,
+    yes: Yes = False,
 ) -> None:
     """Set up buckets, keys and settings from a file.
 
     The file describes directories with their versioning, quotas, lifecycle rules, object lock, CORS and public access;
     S3 keys; bindings; and cluster settings. The command changes only what differs, and removes nothing that the file
-    does not mention, so it is safe to repeat.
+    does not mention, so it is safe to repeat. On a terminal, reducing the history to less than half needs a
+    confirmation.
     """
     from raftfs_cli.provisioning.apply_file import load_apply_file
     from raftfs_cli.provisioning.reconciler import Change, Reconciler
 
-    wanted, changes = load_apply_file(file), list[Change]()
+    confirmation = Confirmation(yes=yes or dry_run)
+    wanted = load_apply_file(file, confirmation)
+    changes: list[Change] = []
     if check:
         output.result({"changed": False, "dry_run": True, "changes": []}, f"{file} is valid")
         return
+    if confirmation.is_interactive:
+        for warning in connection.run_with_client(lambda client: _find_drastic_changes(client, wanted, wait)):
+            confirmation.warn(warning)
+    confirmation.ask_if_warned()
 
     def report(change: Change) -> None:
         changes.append(change)
@@ -47,3 +65,14 @@ def apply(
     output.result(
         {"changed": bool(changes), "dry_run": dry_run, "changes": changes}, summary if changes else "nothing to change"
     )
+
+
+async def _find_drastic_changes(client: AsyncClient, wanted: ApplyFile, wait_s: float) -> list[str]:
+    from raftfs_cli.provisioning.apply_file import ApplyFile
+    from raftfs_cli.provisioning.reconciler import Reconciler
+
+    await Reconciler(client, lambda _: None).apply(ApplyFile(), wait_s=wait_s)  # only waits for the cluster
+    warnings = await find_drastic_settings(client, wanted.settings.model_dump(exclude_unset=True))
+    for directory in wanted.directories:
+        warnings += await find_drastic_rules(client, directory.path, [rule.to_rule() for rule in directory.rules])
+    return warnings

@@ -20,6 +20,7 @@ import typer
 from raftfs import limits, paths
 from raftfs.errors import CorruptData, RaftfsError
 from raftfs_cli.arguments import connection
+from raftfs_cli.arguments.amounts import size_parser, timeout_parser
 from raftfs_cli.arguments.connection import ConsistencyLevel
 from raftfs_cli.terminal import output
 
@@ -61,13 +62,21 @@ class BenchWorkerResult:
 @connection.with_client_options
 def bench(
     size: Annotated[
-        int, typer.Option(metavar="BYTES", min=1, max=limits.BENCH_FILE_BYTES_MAX, help="File size.")
+        int,
+        typer.Option(
+            metavar="SIZE", parser=size_parser(1, limits.BENCH_FILE_BYTES_MAX), help="File size, such as 4096 or 1M."
+        ),
     ] = 4096,
     clients: Annotated[
         int, typer.Option("--clients", "-c", min=1, max=limits.BENCH_CLIENTS_MAX, help="Number of concurrent clients.")
     ] = 16,
     seconds: Annotated[
-        float, typer.Option(min=0.1, max=limits.BENCH_S_MAX, help="Duration of each phase (write and read).")
+        float,
+        typer.Option(
+            metavar="DURATION",
+            parser=timeout_parser(0.1, limits.BENCH_S_MAX),
+            help="Duration of each phase (write and read).",
+        ),
     ] = 5.0,
     processes: Annotated[
         int, typer.Option(min=1, max=limits.BENCH_PROCESSES_MAX, help="Number of client processes.")

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from raftfs import limits
+from raftfs_cli.arguments.amounts import parse_days
 from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
@@ -16,6 +17,10 @@ if TYPE_CHECKING:
 
 app = typer.Typer(help="Create and inspect TLS certificates.")
 
+Days = Annotated[
+    float,
+    typer.Option("--days", metavar="N", parser=parse_days, help="Validity period: days, or a duration such as 2y."),
+]
 CaDir = Annotated[Path, typer.Argument(metavar="DIR", help="Directory of the CA, which holds ca.crt and ca.key.")]
 
 
@@ -23,7 +28,7 @@ CaDir = Annotated[Path, typer.Argument(metavar="DIR", help="Directory of the CA,
 def ca(
     folder: CaDir,
     name: Annotated[str, typer.Option(help="Name of the CA.")] = "raftfs CA",
-    days: Annotated[float, typer.Option(help="Validity period in days.")] = limits.CA_DAYS_DEFAULT,
+    days: Days = limits.CA_DAYS_DEFAULT,
     json: output.Json = False,
 ) -> None:
     """Create a certificate authority (CA) in DIR/ca.crt and DIR/ca.key.
@@ -44,7 +49,7 @@ def issue(
         list[str] | None,
         typer.Option("--host", metavar="HOST", help="Host name or IP address of the server; repeatable."),
     ] = None,
-    days: Annotated[float, typer.Option(help="Validity period in days.")] = limits.CERTIFICATE_DAYS_DEFAULT,
+    days: Days = limits.CERTIFICATE_DAYS_DEFAULT,
     replace: Annotated[
         bool, typer.Option("--replace", help="Overwrite an existing certificate and key of this name.")
     ] = False,

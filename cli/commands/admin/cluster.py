@@ -10,13 +10,15 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from raftfs import limits
+from raftfs.amounts import parse_whole_seconds
 from raftfs.errors import DeadlineExceeded, InvalidRequest, NotFound, Unavailable
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection
-from raftfs_cli.arguments.amounts import parse_duration
 from raftfs_cli.arguments.deadline import WaitDeadline
+from raftfs_cli.arguments.history_shortening import find_drastic_settings, guard_for_setting
 from raftfs_cli.commands.erasure_wait import wait_until_erased
 from raftfs_cli.terminal import output
+from raftfs_cli.terminal.confirmation import Confirmation, Yes
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
@@ -243,15 +245,22 @@ def settings(
     changes: Annotated[
         list[str] | None, typer.Argument(metavar="NAME=NUMBER...", help="Settings to change. NAME= restores a default.")
     ] = None,
+    yes: Yes = False,
 ) -> None:
     """Show or change the settings for retention, scheduled snapshots and single sign-on.
 
     Overwritten and deleted versions are kept for history_age_s, up to history_versions versions per file. A snapshot is
     created every snapshot_every_s (0: never) and kept for snapshot_keep_s; with snapshot_locked=1, nobody can delete it
     before then. retention_days_max limits new locks. A session lasts session_s, and a personal key personal_key_s after
-    its owner's last sign-in. Settings that end in _s take seconds, or a duration such as 6h.
+    its owner's last sign-in. Settings that end in _s take seconds, or a duration such as 6h or 6mo. On a terminal,
+    reducing the history to less than half needs a confirmation.
     """
-    updates = dict(map(_parse_setting, changes or []))
+    confirmation = Confirmation(yes=yes)
+    updates = dict(_parse_setting(text, confirmation) for text in changes or [])
+    if confirmation.is_interactive and updates:
+        for warning in connection.run_with_client(lambda client: find_drastic_settings(client, updates)):
+            confirmation.warn(warning)
+    confirmation.ask_if_warned()
     found = connection.run_with_client(
         lambda client: client.cluster_configure(updates) if updates else client.cluster_settings()
     ).model_dump(exclude_none=True)
@@ -280,10 +289,14 @@ def cors(
     output.result({"origins": found}, *(found or ["off"]))
 
 
-def _parse_setting(text: str) -> tuple[str, int | None]:
+def _parse_setting(text: str, confirmation: Confirmation) -> tuple[str, int | None]:
     name, equals, value = text.partition("=")
-    if name.endswith("_s") and (seconds := parse_duration(value)) is not None:
-        return name, seconds
+    if name.endswith("_s") and value:
+        guard = guard_for_setting(name, confirmation.warn_about(name))
+        try:
+            return name, parse_whole_seconds(value, unit="s", on_bare_m=guard)
+        except InvalidRequest as error:
+            raise InvalidRequest(f"{name}: {error.detail}") from None
     if not equals or (value and not (value.isascii() and value.isdigit())):
         raise InvalidRequest(f"{text!r} is not of the form NAME=NUMBER, such as history_age_s=86400 (or 1d)")
     return name, int(value) if value else None

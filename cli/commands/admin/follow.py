@@ -14,8 +14,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from raftfs import limits
+from raftfs.amounts import parse_size
 from raftfs.errors import InvalidRequest, NotFound
-from raftfs_cli.arguments import amounts, connection
+from raftfs_cli.arguments import connection
 from raftfs_cli.terminal import exit_codes, output
 
 if TYPE_CHECKING:
@@ -289,10 +290,17 @@ def _parse_bandwidth_limit(text: str) -> ScheduledRateLimit:
     from raftfs.follow import ScheduledRateLimit
 
     found = re.fullmatch(r"(?:([01]?[0-9]|2[0-3]):([0-5][0-9])-([01]?[0-9]|2[0-4]):([0-5][0-9])=)?(.*)", text)
-    if found is None or not (size := amounts.parse_size(found[5].upper())):
-        raise InvalidRequest(
-            f"--rate {text} is not a valid rate: specify bytes per second, such as 50M or 08:00-18:00=5M"
-        )
+    invalid = InvalidRequest(
+        f"--rate {text} is not a valid rate: specify bytes per second, such as 50M or 08:00-18:00=5M"
+    )
+    if found is None:
+        raise invalid
+    try:
+        size = parse_size(found[5].removesuffix("/s"))
+    except InvalidRequest:
+        raise invalid from None
+    if not size:
+        raise invalid
     first, minute, last, last_minute = (int(number or 0) for number in found.groups()[:4])
     return ScheduledRateLimit(size, datetime.time(first, minute), datetime.time(last % 24, last_minute))
 

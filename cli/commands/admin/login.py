@@ -70,8 +70,10 @@ def login(
         stored_sessions.save(StoredSession(cluster, [*options.endpoints], options.cert, session.secret))
         for one in earlier:  # otherwise it would outlive `raftfs logout`
             if one.applies_to(options.endpoints, None):
-                with suppress(RaftfsError):
+                try:
                     await _revoke(client, one)
+                except RaftfsError as error:
+                    output.say(f"raftfs: the previous session may stay valid until it expires: {error.detail}")
         return session
 
     found = connection.run_with_client(work)

@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from raftfs.amounts import accept_minutes, parse_duration
 from raftfs.disk import text_files
 from raftfs.errors import ConfigError
 from raftfs_cli.arguments import connection
-from raftfs_cli.arguments.amounts import parse_duration
+from raftfs_cli.arguments.amounts import parsing_option
 from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
@@ -298,10 +299,8 @@ def _read_s3_secret(file: Path | None, variable: str | None) -> str | None:
 def parse_expiry(text: str | None) -> float | None:
     if text is None:
         return None
-    found = parse_duration(text)
-    if found is None:
-        raise typer.BadParameter(f"{text!r} is not a duration such as 12h or 30d", param_hint="--expires")
-    return found
+    with parsing_option("--expires"):
+        return parse_duration(text, on_bare_m=accept_minutes)  # an early expiry ends access, and loses nothing
 
 
 def person_text(principal: TokenEntry | Whoami) -> str:

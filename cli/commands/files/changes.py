@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from raftfs.amounts import parse_count, parse_size
 from raftfs.disk import text_files
 from raftfs.errors import InvalidRequest
 from raftfs_cli.arguments import connection, store_paths
-from raftfs_cli.arguments.amounts import parse_size
 from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
@@ -96,9 +97,11 @@ def quota(
             raise InvalidRequest("--all lists all quotas and cannot be combined with a path, --files or --bytes")
         _print_quotas(connection.run_with_client(lambda client: client.quota_list()))
         return
-    updates = {
-        name: _parse_quota_limit(text) for name, text in (("files_max", files), ("bytes_max", size)) if text is not None
-    }
+    updates = {}
+    if files is not None:
+        updates["files_max"] = _parse_quota_limit(files, parse_count)
+    if size is not None:
+        updates["bytes_max"] = _parse_quota_limit(size, parse_size)
 
     async def change(client: AsyncClient) -> Quota:
         found = await client.quota(path)
@@ -122,10 +125,10 @@ def _print_quotas(quotas: list[Quota]) -> None:
     output.result({"quotas": quotas}, *table)
 
 
-def _parse_quota_limit(text: str) -> int | None:
+def _parse_quota_limit(text: str, parse: Callable[[str], int]) -> int | None:
     if text == "none":
         return None
-    found = parse_size(text)
-    if found is None:
-        raise InvalidRequest(f"invalid limit {text!r}: use a number such as 500000 or 10G, or `none`")
-    return found
+    try:
+        return parse(text)
+    except InvalidRequest as error:
+        raise InvalidRequest(f"invalid limit: {error.detail}; to remove a limit, use `none`") from None

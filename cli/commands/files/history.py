@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+import math
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -10,9 +10,10 @@ import typer
 from raftfs.errors import NotFound
 from raftfs.limits import PAGE_ENTRIES_MAX
 from raftfs_cli.arguments import connection, revisions, store_paths
-from raftfs_cli.arguments.amounts import parse_duration
+from raftfs_cli.arguments.amounts import parse_number_or_duration, parsing_option
 from raftfs_cli.commands.erasure_wait import wait_until_erased
 from raftfs_cli.terminal import output
+from raftfs_cli.terminal.confirmation import Confirmation, Yes
 from raftfs_cli.terminal.object_lock import describe_lock
 
 if TYPE_CHECKING:
@@ -170,11 +171,14 @@ def create(
     locked: Annotated[
         bool, typer.Option("--locked", help="Let nobody delete the snapshot before it expires. This cannot be undone.")
     ] = False,
+    yes: Yes = False,
 ) -> None:
     """Create a snapshot of the whole file tree. To read from it, pass its name to --at or --revision."""
     if locked and expires is None:
         raise typer.BadParameter("this option requires --expires, such as --expires 14d", param_hint="--locked")
-    expires_s = None if expires is None else _parse_lifetime(expires)
+    confirmation = Confirmation(yes=yes)
+    expires_s = None if expires is None else _parse_lifetime(expires, confirmation)
+    confirmation.ask_if_warned()
 
     async def take(client: AsyncClient) -> SnapshotEntry:
         chosen = await revisions.resolve_revision(client, revision, at)
@@ -183,11 +187,12 @@ def create(
     _show_snapshots([connection.run_with_client(take)])
 
 
-def _parse_lifetime(text: str) -> float:
-    with suppress(ValueError):
-        if (seconds := parse_duration(text) or float(text)) >= 1:
-            return seconds
-    raise typer.BadParameter(f"{text!r} is not a duration such as 3600, 12h or 14d", param_hint="--expires")
+def _parse_lifetime(text: str, confirmation: Confirmation) -> float:
+    with parsing_option("--expires"):
+        seconds = parse_number_or_duration(text, "s", confirmation.warn_about("--expires"))
+    if not 1 <= seconds < math.inf:
+        raise typer.BadParameter(f"{text!r} is not a duration such as 3600, 12h or 14d", param_hint="--expires")
+    return seconds
 
 
 @snapshot_app.command("list")

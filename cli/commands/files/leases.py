@@ -17,6 +17,7 @@ from raftfs.client.procfs import Stat
 from raftfs.errors import ConfigError, LeaseLost
 from raftfs.limits import LEASE_MS_MAX, LEASE_MS_MIN, LEASE_S_DEFAULT
 from raftfs_cli.arguments import connection
+from raftfs_cli.arguments.amounts import timeout_parser
 from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
@@ -41,12 +42,13 @@ def run(
     ttl: Annotated[
         float,
         typer.Option(
-            metavar="SECONDS", min=LEASE_MS_MIN / 1000, max=LEASE_MS_MAX / 1000,
+            metavar="SECONDS", parser=timeout_parser(LEASE_MS_MIN / 1000, LEASE_MS_MAX / 1000),
             help="Time to live: if this host fails, other clients can acquire the lease after this time.",
         ),
     ] = LEASE_S_DEFAULT,
     wait: Annotated[
-        float | None, typer.Option(metavar="SECONDS", min=0, help="Stop waiting for the lease after this time.")
+        float | None,
+        typer.Option(metavar="SECONDS", parser=timeout_parser(), help="Stop waiting for the lease after this time."),
     ] = None,
 ) -> None:  # fmt: skip
     """Acquire the lease NAME, run a command while holding it, and exit with the command's exit code.

@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import time
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from fnmatch import fnmatchcase
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple
 
 import typer
 
 from raftfs import paths
+from raftfs.amounts import accept_minutes, parse_size, parse_whole_seconds
 from raftfs.disk.file_attributes import modification_ms
 from raftfs.errors import InvalidRequest, NotADirectory
 from raftfs_cli.arguments import connection, store_paths
-from raftfs_cli.arguments.amounts import parse_duration, parse_size
+from raftfs_cli.arguments.amounts import parsing_option
 from raftfs_cli.commands.files.deleted import print_deleted_entries
 from raftfs_cli.terminal import output
+from raftfs_cli.terminal.confirmation import Confirmation
 from raftfs_cli.terminal.file_names import display_name
 from raftfs_cli.terminal.object_lock import describe_lock
 
@@ -316,7 +319,7 @@ def find(
         str | None,
         typer.Option(
             "--age", "-mtime", metavar="[+-]TIME",
-            help="Match entries modified more (+) or less (-) than TIME ago: 90s, 15m, 12h, 7d or 2w. A plain number "
+            help="Match entries modified more (+) or less (-) than TIME ago: 15min, 12h, 7d or 6mo. A plain number "
             "is in days.",
         ),
     ] = None,
@@ -325,10 +328,10 @@ def find(
     """Find files and directories by name, type, size and age."""
     if name is not None and "/" in name:
         raise InvalidRequest(f"the --name pattern {name} cannot contain a slash: pass the directory to search as PATH")
-    sizes, ages = (
-        _parse_size_or_age_range(size, parse_size, "--size"),
-        _parse_size_or_age_range(age, lambda text: parse_duration(text, "d"), "--age"),
-    )
+    # The files that are older than some age are often deleted by the next command of a pipe.
+    on_bare_m = Confirmation(yes=True).warn_about("--age") if (age or "").startswith("+") else accept_minutes
+    sizes = _parse_size_or_age_range(size, parse_size, "--size")
+    ages = _parse_size_or_age_range(age, partial(parse_whole_seconds, unit="d", on_bare_m=on_bare_m), "--age")
     now_ms = time.time() * 1000
 
     def matches(entry: Entry) -> bool:
@@ -370,16 +373,12 @@ async def _search_by_name(client: AsyncClient, top: str, name: str | None) -> As
                 yield page
 
 
-def _parse_size_or_age_range(text: str | None, parse: Any, option: str) -> range | None:
+def _parse_size_or_age_range(text: str | None, parse: Callable[[str], int], option: str) -> range | None:
     """Return the range that ``+10M`` (more than), ``-10M`` (less than) or ``10M`` (exactly) selects."""
     if text is None:
         return None
-    number = parse(text.lstrip("+-"))
-    if number is None or len(text) - len(text.lstrip("+-")) > 1:
-        raise typer.BadParameter(
-            f"{text!r} is not valid: use a size such as +10M for --size, or an age such as -7d for --age",
-            param_hint=option,
-        )
+    with parsing_option(option):
+        number = parse(text[1:] if text.startswith(("+", "-")) else text)
     if text[0] == "+":
         return range(number + 1, 2**63)
     return range(number) if text[0] == "-" else range(number, number + 1)

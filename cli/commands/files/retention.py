@@ -6,15 +6,18 @@ import re
 import sys
 import time
 from datetime import datetime
-from typing import TYPE_CHECKING, Annotated, Final, Literal
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
 from raftfs import limits, paths
+from raftfs.amounts import DAY_S, YEAR_S, parse_duration
 from raftfs.errors import InvalidRequest, IsADirectory, ObjectLocked, ObjectLockNotEnabled
 from raftfs.wording import plural
-from raftfs_cli.arguments import amounts, connection, revisions, store_paths
+from raftfs_cli.arguments import connection, revisions, store_paths
+from raftfs_cli.arguments.amounts import parsing_option
 from raftfs_cli.terminal import output
+from raftfs_cli.terminal.confirmation import Confirmation
 from raftfs_cli.terminal.object_lock import describe_lock, format_retain_until
 
 if TYPE_CHECKING:
@@ -22,8 +25,6 @@ if TYPE_CHECKING:
     from raftfs.models.object_lock import LockedVersion, ObjectLockConfig
 
 app = typer.Typer(help="Protect versions of files against permanent deletion with object lock.")
-
-_YEAR_S: Final = 365 * 86_400
 
 Directory = Annotated[str, store_paths.path_argument(metavar="DIR", help="A directory in the store.")]
 File = Annotated[str, store_paths.path_argument(help="A file in the store.")]
@@ -37,7 +38,7 @@ Revision = Annotated[
         "--revision", metavar="REVISION", min=0, help="A revision from `raftfs history`. Default: the current version."
     ),
 ]
-Yes = Annotated[bool, typer.Option("--yes", help="Do not ask for confirmation of compliance mode.")]
+Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation, such as that of compliance mode.")]
 
 
 @app.command()
@@ -60,7 +61,7 @@ def enable(directory: Directory) -> None:
 def default(
     directory: Directory,
     mode: Mode,
-    period: Annotated[str | None, typer.Argument(metavar="PERIOD", help="Days or years, such as 30d or 7y.")] = None,
+    period: Annotated[str | None, typer.Argument(metavar="PERIOD", help="Whole days, such as 30d, 6mo or 7y.")] = None,
     yes: Yes = False,
 ) -> None:
     """Set the retention that each new version in a directory gets, from any interface.
@@ -70,9 +71,7 @@ def default(
     _require_period_with_mode(mode, period, "PERIOD")
     days = years = None
     if period is not None:
-        if (found := re.fullmatch(r"([1-9][0-9]{0,8})([dy])", period)) is None:
-            raise typer.BadParameter(f"{period!r} is not a number of days or years, such as 30d", param_hint="PERIOD")
-        days, years = (int(found[1]), None) if found[2] == "d" else (None, int(found[1]))
+        days, years = _parse_days_or_years(period)
     path = paths.normalize(directory)
     if (enabled := _fetch_config(path).path) != path:
         raise InvalidRequest(f"object lock is enabled for {enabled}, so only that directory has a default retention")
@@ -114,9 +113,13 @@ def set_(
     _require_period_with_mode(mode, until, "UNTIL")
     if recursive and revision is not None:
         raise typer.BadParameter("a revision belongs to a single file, so it cannot be combined with -r")
-    until_ms, path = None if until is None else _parse_until(until), paths.normalize(path)
+    confirmation = Confirmation(yes=yes)
+    until_ms = None if until is None else _parse_until(until, confirmation)
+    path = paths.normalize(path)
     if mode == "compliance" and until_ms is not None and not yes:
         _confirm_compliance(f"{'the files in ' if recursive else ''}{path} before {format_retain_until(until_ms)}")
+    else:
+        confirmation.ask_if_warned()
     changed, skipped = list[str](), list[str]()
 
     async def apply(client: AsyncClient) -> None:
@@ -218,16 +221,26 @@ def _require_period_with_mode(mode: str, period: str | None, name: str) -> None:
         raise typer.BadParameter(f"the mode {mode} {'takes no' if period else 'requires'} {name}")
 
 
-def _parse_until(text: str) -> int:
+def _parse_days_or_years(text: str) -> tuple[int | None, int | None]:
+    """Return (days, None) or (None, years). S3 clients are shown the unit that was chosen."""
+    with parsing_option("PERIOD"):
+        seconds = parse_duration(text)
+    if not seconds or seconds % DAY_S:
+        raise typer.BadParameter(f"{text!r} is not a number of days or years, such as 30d", param_hint="PERIOD")
+    if re.fullmatch(r"\d+\s*y[a-z]*", text.strip().lower()):
+        return None, int(seconds // YEAR_S)
+    return int(seconds // DAY_S), None
+
+
+def _parse_until(text: str, confirmation: Confirmation) -> int:
     """Return the time in milliseconds for a period from now or a date, which is in local time unless it has a zone."""
-    years = re.fullmatch(r"([0-9]{1,9})y", text)
-    seconds = int(years[1]) * _YEAR_S if years else amounts.parse_duration(text)
     try:
-        until_s = datetime.fromisoformat(text).timestamp() if seconds is None else time.time() + seconds
-    except (ValueError, OverflowError):
-        raise typer.BadParameter(
-            f"{text!r} is neither a period, such as 30d or 7y, nor a date, such as 2030-01-31", param_hint="UNTIL"
-        ) from None
+        until_s = time.time() + parse_duration(text, on_bare_m=confirmation.warn_about("UNTIL"))
+    except InvalidRequest as error:
+        try:
+            until_s = datetime.fromisoformat(text).timestamp()
+        except (ValueError, OverflowError):
+            raise typer.BadParameter(f"{error.detail}; a date looks like 2030-01-31", param_hint="UNTIL") from None
     if not time.time() < until_s <= limits.RETAIN_UNTIL_MS_MAX / 1000:
         raise typer.BadParameter(f"{text} must end in the future, and before the year 10000", param_hint="UNTIL")
     return round(until_s * 1000)

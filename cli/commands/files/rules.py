@@ -9,11 +9,14 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from raftfs import limits
+from raftfs.amounts import format_duration, parse_size, parse_whole_seconds
 from raftfs.errors import AlreadyExists, NotFound, PreconditionFailed, RaftfsError
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection, store_paths
-from raftfs_cli.arguments.amounts import format_rule_age, parse_rule_age, parse_size
+from raftfs_cli.arguments.amounts import parsing_option
+from raftfs_cli.arguments.history_shortening import find_drastic_rules
 from raftfs_cli.terminal import output
+from raftfs_cli.terminal.confirmation import Confirmation, Yes
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
@@ -51,6 +54,7 @@ def set_rule(
         str | None, typer.Option("--id", metavar="ID", help="The rule's name. Default: the prefix, or `all`.")
     ] = None,
     dry_run: _DryRun = False,
+    yes: Yes = False,
 ) -> None:
     """Add a lifecycle rule to a directory, or replace the rule with the same id and filter. It also applies to existing
     files.
@@ -77,6 +81,11 @@ def set_rule(
         found = connection.run_with_client(lambda client: client.lifecycle_preview(path, [rule]))
         output.result(found, f"This rule would now delete {_amounts(found)}", *(f"  {one}" for one in found.examples))
         return
+    confirmation = Confirmation(yes=yes)
+    if confirmation.is_interactive:
+        for warning in connection.run_with_client(lambda client: find_drastic_rules(client, path, [rule])):
+            confirmation.warn(warning)
+    confirmation.ask_if_warned()
 
     async def work(client: AsyncClient) -> Lifecycle:
         while True:
@@ -177,7 +186,9 @@ def _require_same_filter(old: LifecycleRule, new: LifecycleRule) -> None:
 def _parse_age(text: str | None, option: str) -> int | None:
     if text is None:
         return None
-    if not (found := parse_rule_age(text)) or found > limits.LIFECYCLE_AGE_S_MAX:
+    with parsing_option(option):
+        found = parse_whole_seconds(text)
+    if not 0 < found <= limits.LIFECYCLE_AGE_S_MAX:
         raise typer.BadParameter(f"{text!r} is not an age such as 90min, 12h, 7d or 180d", param_hint=option)
     return found
 
@@ -185,9 +196,8 @@ def _parse_age(text: str | None, option: str) -> int | None:
 def _parse_size(text: str | None, option: str) -> int | None:
     if text is None:
         return None
-    if (found := parse_size(text)) is None:
-        raise typer.BadParameter(f"{text!r} is not a size such as 500000 or 10M", param_hint=option)
-    return found
+    with parsing_option(option):
+        return parse_size(text)
 
 
 def _rule_table(directories: list[Lifecycle]) -> list[str]:
@@ -206,14 +216,14 @@ def _filter(rule: LifecycleRule) -> str:
 
 
 def _expiration(rule: LifecycleRule) -> str:
-    parts = [] if rule.expire_s is None else [format_rule_age(rule.expire_s)]
+    parts = [] if rule.expire_s is None else [format_duration(rule.expire_s)]
     if rule.expire_at_ms is not None:
         parts.append(f"from {datetime.fromtimestamp(rule.expire_at_ms / 1000, UTC):%Y-%m-%d %H:%M} UTC")
     return ", ".join(parts) or "never"
 
 
 def _history(rule: LifecycleRule) -> str:
-    parts = [] if rule.noncurrent_s is None else [format_rule_age(rule.noncurrent_s)]
+    parts = [] if rule.noncurrent_s is None else [format_duration(rule.noncurrent_s)]
     return ", ".join(parts + [f"keep {rule.noncurrent_keep}"] * bool(rule.noncurrent_keep)) or "default"
 
 

@@ -10,10 +10,11 @@ from urllib.parse import urlsplit
 import typer
 
 from raftfs import limits
+from raftfs.amounts import DAY_S, accept_minutes, parse_duration
 from raftfs.errors import ConfigError
 from raftfs.net.addresses import names_this_machine
 from raftfs_cli.arguments import connection, store_paths
-from raftfs_cli.arguments.amounts import parse_duration
+from raftfs_cli.arguments.amounts import parsing_option
 from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
@@ -110,9 +111,10 @@ def _describe_access(entry: ShareEntry) -> str:
 def _parse_expiry(text: str | None) -> float | None:
     if text is None:
         return None
-    found = parse_duration(text)
+    with parsing_option("--for"):
+        found = parse_duration(text, on_bare_m=accept_minutes)  # an early expiry ends access, and loses nothing
     if not found or found > limits.SHARE_S_MAX:
-        days = limits.SHARE_S_MAX // 86_400
+        days = limits.SHARE_S_MAX // DAY_S
         raise typer.BadParameter(
             f"{text!r} is not a duration of at most {days}d, such as 12h or 30d", param_hint="--for"
         )

@@ -15,6 +15,7 @@ from raftfs import limits
 from raftfs.errors import InvalidRequest
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection, revisions
+from raftfs_cli.arguments.amounts import parse_days
 from raftfs_cli.arguments.completion import complete_local_or_remote
 from raftfs_cli.commands.files.transfer import IncompleteTransfer, Jobs, SkippedFileReporter
 from raftfs_cli.terminal import output
@@ -80,8 +81,12 @@ _Resync = Annotated[
     typer.Option("--resync", help="With --both: discard the saved sync state and merge both sides without deletions."),
 ]
 _TrashDays = Annotated[
-    int | None,
-    typer.Option(metavar="DAYS", min=0, help="With --both: days to keep replaced and deleted local files. Default: 7."),
+    float | None,
+    typer.Option(
+        metavar="DAYS",
+        parser=parse_days,
+        help="With --both: days to keep replaced and deleted local files. Default: 7.",
+    ),
 ]
 
 

@@ -165,6 +165,8 @@ def _parse_options(options: str) -> _MountOptions:
         exit_on_rollback="exit_on_rollback" in names, soft_stat="soft_stat" in names,
     )  # fmt: skip
     for name, value in _split_options(options):
+        if name in _KERNEL_OPTIONS | _FLAG_OPTIONS and value.lower() not in ("", "1", "true", "yes", "on"):
+            raise ConfigError(f"-o {name}={value}: this option takes no value; omit it to turn it off")
         if name in _CONNECTION_OPTIONS:
             found.connection[name] = value
         elif name in _KERNEL_OPTIONS:

@@ -11,9 +11,11 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, cast
 import typer
 
 from raftfs import paths
+from raftfs.amounts import accept_minutes, parse_duration
 from raftfs.disk.user_state import locked_state_file
 from raftfs.errors import Diverged, InvalidRequest, Pruned
-from raftfs_cli.arguments import amounts, connection, store_paths
+from raftfs_cli.arguments import connection, store_paths
+from raftfs_cli.arguments.amounts import parsing_option
 from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
@@ -77,9 +79,8 @@ def watch(
         )
     if exec_ is None and (settle is not None or not retry):
         raise typer.BadParameter("--settle and --no-retry require --exec")
-    settle_s = None if settle is None else amounts.parse_duration(settle, "s")
-    if settle is not None and settle_s is None:
-        raise typer.BadParameter(f"--settle takes a duration such as 10s or 2m, not {settle!r}")
+    with parsing_option("--settle"):
+        settle_s = None if settle is None else parse_duration(settle, unit="s", on_bare_m=accept_minutes)
 
     async def follow(client: AsyncClient) -> None:
         if (action := exec_ if post is None else post) is None:
@@ -95,7 +96,7 @@ def watch(
 
 async def _run_exec_or_webhook(
     client: AsyncClient, path: str, action: str, since: int | None, count: int | None, secret: Path | None,
-    settle_s: int | None, *, retry: bool,
+    settle_s: float | None, *, retry: bool,
 ) -> None:  # fmt: skip
     """Watch ``path`` and run the shell command ``action`` per change. With ``secret``, ``action`` is a webhook URL."""
     from raftfs.client.synchronization.remote_sync import fetch_cluster_id

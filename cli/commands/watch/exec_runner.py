@@ -24,7 +24,7 @@ class SettledFileFinder:
     """Finds the files that a change wrote or moved into place, once they have stayed unchanged for ``settle_s``. A file
     that changes again is left to that later event, so no per-file state is needed."""
 
-    def __init__(self, client: AsyncClient, settle_s: int) -> None:
+    def __init__(self, client: AsyncClient, settle_s: float) -> None:
         self._client, self._settle_s = client, settle_s
         self._settled_revision = 0  # changes up to this revision are at least ``settle_s`` old
 

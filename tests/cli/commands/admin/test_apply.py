@@ -189,10 +189,10 @@ def test_token_create_reads_a_chosen_secret(raftfs: Raftfs, fs: Client, monkeypa
     [
         (DIRECTORY + "versoning = true", "directories.0.versoning: unknown field; did you mean versioning"),
         ("[settings]\nhistory_age = 1", "did you mean history_age_s"),
-        (DIRECTORY + 'rules = [{id = "a", expire = "6m"}]', 'such as "90min"'),
-        (DIRECTORY + 'rules = [{id = "a", expire = 7}]', "rules.0.expire: must be a duration with a unit"),
+        (DIRECTORY + 'rules = [{id = "a", expire = "6m"}]', "6mo for months"),
+        (DIRECTORY + 'rules = [{id = "a", expire = 7}]', "rules.0.expire: '7' is not a duration"),
         (DIRECTORY + 'rules = [{id = "a"}]', "a rule needs at least one of expire"),
-        (DIRECTORY + 'quota_bytes = "10 GB"', "quota_bytes: must be a number or a size"),
+        (DIRECTORY + 'quota_bytes = "1,5 GB"', "quota_bytes: '1,5 GB' is not a size"),
         (DIRECTORY + "public = true", "public: must be 'no', 'read' or 'list'"),
         (DIRECTORY + 'default_retention = {mode = "compliance", days = 1}', "requires object_lock"),
         ("directories = [{path = '/b/c', object_lock = true}, {path = '/b', object_lock = true}]", "applies to /b/c"),

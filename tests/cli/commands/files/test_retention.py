@@ -79,12 +79,13 @@ def test_mistakes_lock_nothing(raftfs: Raftfs, worm: str) -> None:
     for words, message in {
         f"set {worm}/a compliance 100y": "pass --yes",
         f"default {worm} compliance 100y": "for 100 years",
-        f"set {worm}/a compliance 30 --yes": "neither a period",
+        f"set {worm}/a compliance 30 --yes": "is not a duration",
         f"set {worm}/a compliance 2001-01-01 --yes": "must end in the future",
         f"set {worm}/a compliance 99999y --yes": "before the year 10000",
         f"set {worm}/a compliance": "requires UNTIL",
         f"set {worm}/a none 1d": "takes no UNTIL",
-        f"default {worm} governance 6m": "days or years",
+        f"default {worm} governance 6m": "6mo for months",
+        f"default {worm} governance 36h": "days or years",
         f"default {worm}/sub governance 1d": f"enabled for {worm}",
         "default /elsewhere governance 1d": "raftfs retention enable",
     }.items():

@@ -79,7 +79,7 @@ def test_invalid_arguments_set_no_rule(raftfs: Raftfs) -> None:
         (("/",), "--expire"),
         (("/", "--expire", "7"), "7d"),
         (("/", "--expire", "0d"), "7d"),
-        (("/", "--history", "6m"), "90min"),
+        (("/", "--history", "6m"), "6mo for months"),
         (("", "--expire", "7d"), "empty"),
         (("/", "--expire", "7d", "--prefix", ""), "empty"),
         (("/", "--expire", "7d", "--smaller-than", "0"), "greater"),
