@@ -33,7 +33,8 @@ class StateMachineApplier(Protocol):
 
     def apply(self, entries: Sequence[CommittedEntry]) -> list[list[Any]]:
         """Apply all entries or a prefix of them, and return the command results of each applied entry. Raises
-        StorageFull if there is no space for the first entry; the call is retried later. Any other exception stops the
+        StorageFull if there is no space for the first entry; the call is retried later. Raises Unavailable if the state
+        is corrupt and will be repaired; nothing more is applied until the next start. Any other exception stops the
         node, because its state could have diverged from the other members'."""
 
     @property

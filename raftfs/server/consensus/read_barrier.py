@@ -22,6 +22,7 @@ class ReadBarrier:
         self._has_leader_contact = has_leader_contact
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []  # heap of (read index, number, waiter)
         self._tiebreaker = itertools.count()  # orders reads with equal read indexes in the heap
+        self._halt_reason: str | None = None
 
     def __repr__(self) -> str:
         return f"<ReadBarrier, {len(self._waiting)} waiting>"
@@ -38,13 +39,23 @@ class ReadBarrier:
             if not waiter.done():
                 waiter.set_result(None)
 
+    def on_applying_halted(self, reason: str) -> None:
+        """Fail the reads that wait for entries, now and later, so that their clients can try another node."""
+        self._halt_reason = reason
+        while self._waiting:
+            waiter = self._waiting.pop()[2]
+            if not waiter.done():
+                waiter.set_exception(Unavailable(reason, retry_after_s=1.0))
+
     async def wait(self, *, timeout_s: float) -> int:
         """Wait until every change acknowledged before the call is applied here, and return the read index. Raises
-        Unavailable (no leader with a quorum) or DeadlineExceeded."""
+        Unavailable (no leader with a quorum, or a corrupt state) or DeadlineExceeded."""
         try:
             async with asyncio.timeout(timeout_s):
                 index = await self._obtain_read_index()
                 if self._applied_index() < index:
+                    if self._halt_reason is not None:
+                        raise Unavailable(self._halt_reason, retry_after_s=1.0)
                     waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
                     heapq.heappush(self._waiting, (index, next(self._tiebreaker), waiter))
                     self._request_tick()  # a follower may be holding the entries back

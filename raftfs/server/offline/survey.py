@@ -122,7 +122,7 @@ def take_survey(
 
     Raises CorruptData, DataTooNew, DataTooOld, ConfigError (nothing was ever written) or StorageFull (state copy).
     """
-    with closing(StateMachine(data_dir / "state.db")) as state:  # checks the whole database
+    with closing(StateMachine(data_dir / "state.db", verify_reads=False)) as state:  # checks the whole database
         applied, applied_term, revision = state.applied_index, state.applied_term, state.revision
     with closing(Journal(data_dir / "journal", commit_floor=applied)) as journal:
         index, configuration = newest_configuration(data_dir, journal)
@@ -191,7 +191,7 @@ def _preview_state_after_entries(
     directory.mkdir(mode=0o700)
     try:
         copy_database(data_dir / "state.db", directory / "state.db")
-        with closing(StateMachine(directory / "state.db")) as state:
+        with closing(StateMachine(directory / "state.db", verify_reads=False)) as state:
             changes = [
                 change for index in indices for change in _apply_and_describe_entry(state, decode_entry(journal, index))
             ]

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import json
 import random
+import re
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -14,10 +15,12 @@ import pytest
 
 from raftfs import Client
 from raftfs.errors import CorruptData
+from raftfs.server.chunks import hash_chunk
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.terminal.exit_codes import CORRUPT_DATA, OK
 from tests.support.clusters import NO_ELECTIONS, run_cluster, verify_converged, wait_until
+from tests.support.corruption import flip_bit_in_place, flip_bit_of_marker
 from tests.support.host_resources import MIB, chunk_files
 from tests.support.http_requests import fetch, put, sha256
 
@@ -72,12 +75,7 @@ def test_fsck_finds_corruption_on_any_disk_and_reports_the_repair_source() -> No
 
 def _flip_in_place(path: Path, part: float) -> None:
     """Flip a bit in place, as a failing disk would, while the node has the file open."""
-    at = int(path.stat().st_size * part)
-    with path.open("r+b") as file:
-        file.seek(at)
-        (byte,) = file.read(1)
-        file.seek(at)
-        file.write(bytes([byte ^ 0x40]))
+    flip_bit_in_place(path, int(path.stat().st_size * part))
 
 
 def _put_small_files(cluster: LocalCluster, files: dict[str, bytes]) -> None:
@@ -114,6 +112,55 @@ def test_corrupt_log_or_database_of_a_running_node_is_replaced() -> None:
         for url in cluster.node_urls.values():
             for path, data in files.items():
                 assert fetch(url, path).sha256 == sha256(data)
+
+
+def _restart_with_empty_wal(cluster: LocalCluster, node: str) -> Path:
+    """Restart a node, which moves all pages into its database file and empties its caches. Return that file."""
+    cluster.stop(node)
+    cluster.start(node)
+    return cluster.data_dir(node) / "state.db"
+
+
+def _wait_for_database_repair(cluster: LocalCluster, node: str, source: str) -> None:
+    wait_until("the repair", lambda: f"is corrupt: repaired from {source}" in cluster.log_tail(node, 100))
+    verify_converged(cluster)
+
+
+def test_corrupt_page_that_a_read_or_an_entry_meets_is_repaired_without_a_scrub() -> None:
+    order = b"account=4711 amount=1000"
+    with run_cluster(**NO_ELECTIONS) as cluster, Client(cluster.url, deadline_s=60) as client:
+        client.write("/order", order)
+        verify_converged(cluster)
+        reader, writer = (name for name in cluster.nodes if name != cluster.leader())
+
+        database = _restart_with_empty_wal(cluster, reader)
+        client.cluster_transfer(reader)
+        flip_bit_of_marker(database, order)
+        assert fetch(cluster.node_urls[reader], "/order").status == 503
+        assert client.read("/order") == order
+        _wait_for_database_repair(cluster, reader, "n")
+        assert cluster.leader() != reader
+
+        database = _restart_with_empty_wal(cluster, writer)
+        client.cluster_transfer(writer)
+        flip_bit_of_marker(database, order)
+        client.append("/order", b" paid")
+        _wait_for_database_repair(cluster, writer, "n")
+        for url in cluster.node_urls.values():
+            assert fetch(url, "/order").sha256 == sha256(order + b" paid")
+
+
+def test_single_server_corrects_a_flipped_bit_before_it_collects_garbage() -> None:
+    data = DATA[:MIB]
+    with run_cluster(1, chunk_grace_s=2, collect_period_s=0.2) as cluster, Client(cluster.url, deadline_s=60) as client:
+        client.write("/photo", data)
+        database = _restart_with_empty_wal(cluster, "n1")
+        digest, stored = hash_chunk(data), database.read_bytes()
+        for match in re.finditer(re.escape(digest), stored):
+            flip_bit_in_place(database, match.start() + 20)
+        client.write("/other", b"makes the readers drop their caches")
+        _wait_for_database_repair(cluster, "n1", "its checksum")
+        assert client.read("/photo") == data
 
 
 def test_corrupt_small_files_on_all_members_are_repaired_without_an_election() -> None:

@@ -184,11 +184,15 @@ class ClusterView:
 
     async def query_statuses(self) -> dict[str, NodeStatus | None]:
         """Return the status of every member, including this one; None for members that miss a short timeout."""
-        others = [member.id for member in self._members if member.id != self.node_id]
-        statuses = dict(zip(others, await asyncio.gather(*map(self._query_status, others)), strict=True))
+        statuses = await self.query_peer_statuses()
         statuses[self.node_id] = await self._own_status()
         self.erasure.update_reports({name: one.erasure if one else None for name, one in statuses.items()})
         return statuses
+
+    async def query_peer_statuses(self) -> dict[str, NodeStatus | None]:
+        """Like ``query_statuses``, but without this member, so that it works even if the local database is corrupt."""
+        others = [member.id for member in self._members if member.id != self.node_id]
+        return dict(zip(others, await asyncio.gather(*map(self._query_status, others)), strict=True))
 
     def _build_member_model(
         self, member: MemberRecord, status: NodeStatus | None, commit: int, hashes: Mapping[int, bytes]

@@ -54,6 +54,7 @@ class GarbageCollector:
     def __init__(self, context: ServiceContext, store: ChunkStore, cluster: ClusterView) -> None:
         self._store, self._reader, self._consensus = store, context.housekeeping, context.consensus
         self._cluster, self._timeout_s = cluster, context.config.request_deadline_s
+        self._verify_pages = context.verify_pages
         self.collected_index = 0
         """The latest erasure seal (see ``erasure``) whose unreferenced chunks have all been deleted."""
         self._pending_seals: deque[tuple[int, float]] = deque()  # (later seal, end time of the first round after it)
@@ -80,6 +81,8 @@ class GarbageCollector:
 
     def _collect(self, reader: Reader, due_s: float, undecided: Set[bytes]) -> GarbageCollectionReport:
         store, seals, sealed = self._store, self._pending_seals, reader.erasure_log_indexes().sealed
+        if not reader.verifies_pages and store.oldest_garbage_timestamp_s() <= due_s:
+            self._verify_database()  # or a corrupt page could make a chunk look unreferenced
         report = store.collect(
             lambda first: reader.chunks_in_slot(first).keys(),
             lambda digest: digest in undecided or reader.is_chunk_referenced(digest),
@@ -91,6 +94,11 @@ class GarbageCollector:
         while seals and seals[0][1] < oldest_s:
             self.collected_index = seals.popleft()[0]
         return report
+
+    def _verify_database(self) -> None:
+        first = 1
+        while self._verify_pages(first, limits.SCRUB_PAGES):
+            first += limits.SCRUB_PAGES
 
 
 class RevisionHoldPublisher:

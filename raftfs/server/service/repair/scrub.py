@@ -3,7 +3,8 @@
 Every byte is read from the disk itself and verified against its checksum, at a bounded rate. A corrupt chunk is
 quarantined, and backfill replaces it. A corrupt small content is fetched immediately. A corrupt log segment is deleted
 once its entries are durable in the database. A corrupt database is replaced by a state snapshot from the leader, and
-the node serves no reads until then. If no member can provide one, single flipped bits are corrected.
+the node serves no reads until then. If no member can provide one, single flipped bits are corrected. The same
+repair starts as soon as a query meets a corrupt page.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterator
+from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -35,7 +37,6 @@ from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.service.repair.state_transfer import StateSnapshotFetcher
 from raftfs.server.service.workers import Throttle
 from raftfs.server.state import PAGE_BYTES, StateMachine, UploadAbort
-from raftfs.server.state.storage.page_checksums import CorruptPage
 
 _log = logging.getLogger(__name__)
 
@@ -91,6 +92,7 @@ class Scrub:
         self._pass = _load_pass(self._path, self._clock.wall_ms())
         self._last_saved_s = 0.0  # monotonic time at which the progress was last persisted
         self._pass_task: asyncio.Task[None] | None = None
+        self._state_repair: asyncio.Task[None] | None = None  # once started, it ends with a restart of the node
         self._repair, repair.on_corruption = repair, self._increment_corruption_count
         self.bytes_read = 0  # since the process started
         # Intervals: between checks whether a pass is due, between saves of the progress, and between retries.
@@ -107,7 +109,7 @@ class Scrub:
         if not self._pass.hurried:
             await asyncio.sleep(self.poll_s)
         while True:
-            if not self._is_running and self._try_prepare_due_pass():
+            if not self._is_running and self._state_repair is None and self._try_prepare_due_pass():
                 self._start_pass_task()
             await asyncio.sleep(self.poll_s)
 
@@ -117,8 +119,12 @@ class Scrub:
             return
         if self._pass_task is not None:
             self._pass_task.cancel()
+        damages = self._pass.damages
         self._pass = self._pass.next_pass(self._clock.wall_ms(), hurried=True)
-        self._start_pass_task()
+        if self._state_repair is None:
+            self._start_pass_task()
+        else:  # the pass starts after the restart, and reports the repair
+            self._pass.damages = damages
 
     @property
     def _is_running(self) -> bool:
@@ -151,7 +157,7 @@ class Scrub:
             try:
                 await self._scrub_state()
             except CorruptData as error:
-                return await self.repair_state(error)
+                return self._start_state_repair(error)
             progress.part, progress.place = "chunks", ""
         for slot in range(int(progress.place[:2] or "0", 16), FOLDERS):
             await self._scrub_chunk_directory(slot)
@@ -215,7 +221,7 @@ class Scrub:
         return self._consensus.configuration.voters == {self._me}
 
     async def replace_diverged_state(self, error: CorruptData) -> None:
-        """Replace a diverged state using ``repair_state``. If it also diverged recently, first wait out a cooldown
+        """Replace a diverged state like a corrupt one. If it also diverged recently, first wait out a cooldown
         without serving reads: the cause persists, and the node would serve wrong data between replacements."""
         self._consensus.invalidate_state(error.detail)
         before_ms, now_ms = self._pass.differed_ms, self._clock.wall_ms()
@@ -229,9 +235,28 @@ class Scrub:
             self._consensus.invalidate_state(again)
             await asyncio.sleep(cooldown_s)
         self._pass.differed_ms = self._clock.wall_ms()
-        await self.repair_state(error)
+        self._start_state_repair(error)
 
-    async def repair_state(self, error: CorruptData) -> None:
+    async def repair_state_when_corrupt(self, corruption: Future[CorruptData]) -> None:
+        """Wait until a query meets corruption, then repair the database, and scrub the rest of the disk afterwards."""
+        error = await asyncio.wrap_future(corruption)
+        self.start_unthrottled_pass()
+        self._start_state_repair(error)
+
+    def _start_state_repair(self, error: CorruptData) -> None:
+        if self._state_repair is not None:
+            return
+        if self._pass_task is not None:
+            self._pass_task.cancel()
+        self._state_repair = self._background.spawn(self._repair_state_or_stop(error), "database repair")
+
+    async def _repair_state_or_stop(self, error: CorruptData) -> None:
+        try:
+            await self._repair_state(error)
+        except Exception as failure:
+            self._consensus.fail(failure)
+
+    async def _repair_state(self, error: CorruptData) -> None:
         """Replace the corrupt or diverged local state with a state snapshot from another member, or else correct it in
         place. The node then restarts, which ends this service."""
         _log.error("%s: this member serves no reads until its database is repaired", error.detail)
@@ -244,7 +269,10 @@ class Scrub:
         source = self._me if self._is_only_voter else await self._fetch_or_correct_state(error)
         _log.warning("%s: repaired from %s", error.detail, "its checksum" if source == self._me else source)
         corruptions[-1], self._pass.place = (error.detail, source), ""
-        await self._save_progress()
+        try:
+            await self._save_progress()
+        except OSError as failure:  # a full disk must not prevent the repair
+            _log.warning("cannot record the repair in %s: %s", self._path, failure)
         self._snapshot_fetcher.restart_needed.set()
         return None
 
@@ -268,17 +296,14 @@ class Scrub:
             copying.cancel()
 
     async def _intact_voters(self) -> list[str]:
-        statuses, voters = await self._cluster.query_statuses(), self._consensus.configuration.voters
+        statuses, voters = await self._cluster.query_peer_statuses(), self._consensus.configuration.voters
         return [name for name in sorted(voters) if (status := statuses.get(name)) and status.rejoining is None]
 
     async def _try_correct_flipped_bits(self, error: CorruptData) -> bool:
-        """Correct single flipped bits in the database. Return False if that does not repair the corruption, including
-        when the page was rewritten in the meantime and may still contain it."""
-        if not isinstance(error, CorruptPage):
-            return False
         try:
-            return error.page in await self._consensus.run_between_entries(StateMachine.correct_bit_flips)
-        except (CorruptData, OSError):
+            return await self._consensus.run_between_entries(partial(StateMachine.try_correct_bit_flips, found=error))
+        except OSError as failure:
+            _log.error("cannot correct the state database: %s", failure)
             return False
 
     def _verify_database_pages(self, first: int) -> int:

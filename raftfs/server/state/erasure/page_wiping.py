@@ -21,8 +21,7 @@ import google_crc32c
 
 from raftfs import limits
 from raftfs.disk import fsync
-from raftfs.errors import CorruptData
-from raftfs.server.state.storage.page_checksums import LOCK_PAGE, PAGE_BYTES, PageChecksums, page_checksum
+from raftfs.server.state.storage.page_checksums import LOCK_PAGE, PAGE_BYTES, CorruptPage, PageChecksums, page_checksum
 
 _SECTOR_BYTES: Final = 512
 _CRC_BYTES: Final = 4
@@ -100,7 +99,7 @@ class _DatabaseFile:
         with fsync.guard_read(self._database, offset):
             data = os.pread(self._fd, PAGE_BYTES, offset)
         if page_checksum(page, data) != self._sums.read(page, 1)[0]:
-            raise CorruptData(f"{self._database}: page {page}, at offset {offset}, is corrupt")
+            raise CorruptPage.at_offset(self._database, page, offset)
         return data
 
     def _page_kind(self, page: int) -> int | None:

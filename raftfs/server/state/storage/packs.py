@@ -26,6 +26,8 @@ import google_crc32c
 from raftfs.disk import fsync, portability
 from raftfs.errors import CorruptData
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES, sidecar_path
+from raftfs.server.state.storage.page_verifier import PageVerifier
+from raftfs.server.state.storage.read_hooks import FileHook
 
 PACKS_SINCE: Final = 4
 
@@ -228,8 +230,24 @@ class StateConnection(sqlite3.Connection):
     """A SQLite connection to a state database, together with the database's packs."""
 
     packs: PackReader
+    verifier: PageVerifier
+    """Set only for the writer."""
+    hooks: tuple[FileHook, ...] = ()
+
+    @contextmanager
+    def without_hooks(self) -> Iterator[None]:
+        for hook in self.hooks:
+            hook.remove()
+        try:
+            yield
+        finally:
+            for hook in self.hooks:
+                hook.install()
 
     def close(self) -> None:
+        for hook in self.hooks:
+            hook.remove()
+        self.hooks = ()
         super().close()
         self.packs.close()
 

@@ -14,6 +14,8 @@ from __future__ import annotations
 
 import os
 import struct
+import sys
+from array import array
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import groupby, product
@@ -35,22 +37,35 @@ _CHECKSUMS_OFFSET: Final = 4096
 _CHECKSUM: Final = struct.Struct("<I")
 
 # https://www.sqlite.org/walformat.html and https://www.sqlite.org/fileformat2.html#the_write_ahead_log
-_WAL_HEADER_BYTES: Final = 32
-_FRAME_HEADER: Final = struct.Struct(">II16x")  # page number; database size in pages if this is a commit frame
-_FRAME_BYTES: Final = _FRAME_HEADER.size + PAGE_BYTES
-_WHOLE_FRAME: Final = struct.Struct(f"{_FRAME_HEADER.format}{PAGE_BYTES}x")
-_FRAMES_PER_READ: Final = 24  # a larger buffer would need fresh memory for each read
+WAL_HEADER_BYTES: Final = 32
+FRAME_HEADER: Final = struct.Struct(">II16x")  # page number; database size in pages if this is a commit frame
+FRAME_BYTES: Final = FRAME_HEADER.size + PAGE_BYTES
+_WHOLE_FRAME: Final = struct.Struct(f"{FRAME_HEADER.format}{PAGE_BYTES}x")
+FRAMES_PER_READ: Final = 24  # a larger buffer would need fresh memory for each read
 _FRAME_SALTS: Final = slice(8, 16)
 _WAL_SALTS: Final = slice(16, 24)
 _INDEX_FRAMES: Final = struct.Struct("=I")
 _INDEX_FRAMES_OFFSET: Final = 16
 _INDEX_SALTS: Final = slice(32, 40)
-_INDEX_HEADER_BYTES: Final = 48
+INDEX_HEADER_BYTES: Final = 48
 _PAGES_PER_READ: Final = 256
 
 
 class CorruptPage(CorruptData):
     page = 0
+
+    @classmethod
+    def at_offset(cls, file: Path, page: int, offset: int) -> CorruptPage:
+        error = cls(f"{file}: page {page}, at offset {offset}, is corrupt")
+        error.page = page
+        return error
+
+
+class FlippedBit(NamedTuple):
+    """The ``offset`` within a page of the byte that has a flipped bit, and that byte without the flip."""
+
+    offset: int
+    correct_byte: bytes
 
 
 class WalState(NamedTuple):
@@ -83,10 +98,14 @@ def read_wal_state(database: Path) -> WalState:
     wal = sidecar_path(database, "-wal")
     if not wal.exists() or wal.stat().st_size == 0:
         return WalState(b"", 0)
-    index = sidecar_path(database, "-shm").read_bytes()[:_INDEX_HEADER_BYTES]
-    if len(index) < _INDEX_HEADER_BYTES:
+    index = sidecar_path(database, "-shm").read_bytes()[:INDEX_HEADER_BYTES]
+    if len(index) < INDEX_HEADER_BYTES:
         raise RuntimeError(f"{wal} has no index")
-    return WalState(index[_INDEX_SALTS], _INDEX_FRAMES.unpack_from(index, _INDEX_FRAMES_OFFSET)[0])
+    return decode_wal_index(index)
+
+
+def decode_wal_index(header: bytes) -> WalState:
+    return WalState(header[_INDEX_SALTS], _INDEX_FRAMES.unpack_from(header, _INDEX_FRAMES_OFFSET)[0])
 
 
 class PageChecksums:
@@ -108,7 +127,7 @@ class PageChecksums:
             header = self._newest_header(file.read(_CHECKSUMS_OFFSET))
             sums = _read_checksums(file, 1, header.pages)
         lost = wal.salts == header.salts and wal.frames < header.frames
-        newer = set() if lost else self._scan_wal(wal.frames)[0].keys()
+        newer = set() if lost else self._pages_in_frames(wal.frames)
         for page, data in self._read_pages(header.pages):
             if page not in newer and page != LOCK_PAGE and page_checksum(page, data) != sums[page - 1]:
                 raise CorruptData(
@@ -138,9 +157,7 @@ class PageChecksums:
         # After a checkpoint that a reader cut short, some pages are newer than their checksums, but still in the WAL.
         if corrupt := set(mismatched) - {LOCK_PAGE} - (self._pages_in_wal() if mismatched else set()):
             page = min(corrupt)
-            error = CorruptPage(f"{self._database}: page {page}, at offset {(page - 1) * PAGE_BYTES}, is corrupt")
-            error.page = page
-            raise error
+            raise CorruptPage.at_offset(self._database, page, (page - 1) * PAGE_BYTES)
         return count
 
     def correct_bit_flips(self, fd: int) -> list[int]:
@@ -165,19 +182,26 @@ class PageChecksums:
         with self.path.open("rb") as file:
             header, (stored,) = self._newest_header(file.read(_CHECKSUMS_OFFSET)), _read_checksums(file, page, 1)
         offset = (page - 1) * PAGE_BYTES
-        data = bytearray(_read_uncached(self._database, fd, offset, PAGE_BYTES))
-        if ((found := page_checksum(page, bytes(data))) ^ stored).bit_count() == 1:  # the bit is in the checksum
+        data = _read_uncached(self._database, fd, offset, PAGE_BYTES)
+        if ((found := page_checksum(page, data)) ^ stored).bit_count() == 1:  # the bit is in the checksum
             self._write_checksums_and_header(header, {page: found})
             return True
-        for at, bit in product(range(len(data)), range(8)):
-            data[at] ^= 1 << bit
-            if page_checksum(page, bytes(data)) == stored:
-                with fsync.guard_write(self._database):
-                    os.pwrite(fd, data[at : at + 1], offset + at)
-                fsync.sync_data(fd, self._database)
-                return True
-            data[at] ^= 1 << bit
-        return False
+        flip = find_flipped_bit(page, data, stored)
+        if flip is None:
+            return False
+        with fsync.guard_write(self._database):
+            os.pwrite(fd, flip.correct_byte, offset + flip.offset)
+        fsync.sync_data(fd, self._database)
+        return True
+
+    def load(self) -> array[int]:
+        """Return the checksums of all pages. Raises CorruptData."""
+        with self.path.open("rb") as file:
+            size = self._newest_header(file.read(_CHECKSUMS_OFFSET)).pages * _CHECKSUM.size
+            checksums = array("I", file.read(size).ljust(size, b"\0"))  # see ``_read_checksums``
+        if sys.byteorder == "big":
+            checksums.byteswap()
+        return checksums
 
     def read(self, first: int, count: int) -> tuple[int, ...]:
         with self.path.open("rb") as file:
@@ -186,9 +210,9 @@ class PageChecksums:
     def _pages_in_wal(self) -> set[int]:
         pages = set()
         with suppress(FileNotFoundError), sidecar_path(self._database, "-wal").open("rb") as file:
-            salts = file.read(_WAL_HEADER_BYTES)[_WAL_SALTS]
-            while len(frame := file.read(_FRAME_HEADER.size)) == _FRAME_HEADER.size and frame[_FRAME_SALTS] == salts:
-                pages.add(_FRAME_HEADER.unpack(frame)[0])
+            salts = file.read(WAL_HEADER_BYTES)[_WAL_SALTS]
+            while len(frame := file.read(FRAME_HEADER.size)) == FRAME_HEADER.size and frame[_FRAME_SALTS] == salts:
+                pages.add(FRAME_HEADER.unpack(frame)[0])
                 file.seek(PAGE_BYTES, os.SEEK_CUR)
         return pages
 
@@ -214,20 +238,13 @@ class PageChecksums:
         finally:
             os.close(fd)
 
-    def record_checkpoint(self, frames: int) -> None:
-        """Durably store the checksums of the pages in the first ``frames`` of the WAL, which were all just
-        checkpointed. The WAL must not be reused until this returns. Pages from earlier checkpoints of the same WAL are
-        included again, because a crash may have preserved the earlier header but not its checksums."""
-        with sidecar_path(self._database, "-wal").open("rb") as file:
-            salts = file.read(_WAL_HEADER_BYTES)[_WAL_SALTS]
+    def record_checkpoint(self, wal: WalState, pages: int, sums: dict[int, int]) -> None:
+        """Durably store ``sums``, the checksums of the pages in the WAL, after which the database has ``pages`` pages.
+        They must include the pages from earlier checkpoints of the same WAL, because a crash may have preserved the
+        earlier header but not its checksums."""
         with self.path.open("rb") as file:
             old = self._newest_header(file.read(_CHECKSUMS_OFFSET))
-        newest, pages = self._scan_wal(frames)
-        with sidecar_path(self._database, "-wal").open("rb", buffering=0) as file:
-            sums = {page: page_checksum(page, os.pread(file.fileno(), PAGE_BYTES, at)) for page, at in newest.items()}
-        self._write_checksums_and_header(
-            _ChecksumFileHeader(old.generation + 1, salts, frames, pages or old.pages), sums
-        )
+        self._write_checksums_and_header(_ChecksumFileHeader(old.generation + 1, wal.salts, wal.frames, pages), sums)
 
     def _newest_header(self, raw: bytes) -> _ChecksumFileHeader:
         """Return the newer of the two headers. Both must be valid, because a crash never tears a single sector."""
@@ -253,21 +270,17 @@ class PageChecksums:
         finally:
             os.close(fd)
 
-    def _scan_wal(self, frames: int) -> tuple[dict[int, int], int]:
-        """Return {page: offset of its newest copy} for the first ``frames`` of the WAL, and the database's size in
-        pages after them (0 if they contain no commit)."""
-        newest, pages = dict[int, int](), 0
+    def _pages_in_frames(self, frames: int) -> set[int]:
+        """Return the numbers of the pages in the first ``frames`` of the WAL."""
+        pages = set[int]()
         if not frames:
-            return newest, pages
+            return pages
         with sidecar_path(self._database, "-wal").open("rb", buffering=0) as file:
-            at = _WAL_HEADER_BYTES
-            for first in range(0, frames, _FRAMES_PER_READ):
-                block = os.pread(file.fileno(), min(_FRAMES_PER_READ, frames - first) * _FRAME_BYTES, at)
-                for page, size in _WHOLE_FRAME.iter_unpack(block):
-                    newest[page] = at + _FRAME_HEADER.size
-                    pages = size or pages
-                    at += _FRAME_BYTES
-        return newest, pages
+            for first in range(0, frames, FRAMES_PER_READ):
+                size = min(FRAMES_PER_READ, frames - first) * FRAME_BYTES
+                block = os.pread(file.fileno(), size, WAL_HEADER_BYTES + first * FRAME_BYTES)
+                pages.update(page for page, _ in _WHOLE_FRAME.iter_unpack(block))
+        return pages
 
     def _read_pages(self, pages: int) -> Iterator[tuple[int, bytes]]:
         """Yield (number, bytes) for the first ``pages`` pages of the database. Pages past its end are empty."""
@@ -288,6 +301,17 @@ def _encode_header(header: _ChecksumFileHeader) -> bytes:
 def page_checksum(page: int, data: bytes) -> int:
     """Return the CRC32C of a page combined with its number, so that a misplaced page is detected too."""
     return int(google_crc32c.value(data)) ^ page
+
+
+def find_flipped_bit(page: int, data: bytes, checksum: int) -> FlippedBit | None:
+    """Return the bit whose flip explains why a page does not have this ``checksum``, or None if no single bit does."""
+    candidate = bytearray(data)
+    for at, bit in product(range(len(data)), range(8)):
+        candidate[at] ^= 1 << bit
+        if page_checksum(page, bytes(candidate)) == checksum:
+            return FlippedBit(at, bytes([candidate[at]]))
+        candidate[at] ^= 1 << bit
+    return None
 
 
 def _read_checksums(file: BinaryIO, first: int, count: int) -> tuple[int, ...]:

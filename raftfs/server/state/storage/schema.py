@@ -33,6 +33,13 @@ from raftfs.server.state.formats import SCHEMA_MIGRATIONS, STEADY_TIME_SINCE
 from raftfs.server.state.rules import RULES, Rules
 from raftfs.server.state.storage.packs import PackReader, StateConnection, find_packs_with_lost_tails, load_pack_rows
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES, PageChecksums, WalState, read_wal_state, sidecar_path
+from raftfs.server.state.storage.page_verifier import PageVerifier, find_verifier
+from raftfs.server.state.storage.read_hooks import (
+    HooksUnavailable,
+    OpenedFiles,
+    hookable_vfs,
+    record_opened_files,
+)
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -241,9 +248,10 @@ def migrate_schema(db: sqlite3.Connection, current: int, version: int) -> None:
     db.execute(f"PRAGMA user_version = {version}")
 
 
-def open_writer(path: Path, version: int = UNDECIDED) -> StateConnection:
+def open_writer(path: Path, version: int = UNDECIDED, *, verify_reads: bool = True) -> StateConnection:
     """Open the database for its only writer and verify all pages, or create it with the format ``version``.
 
+    ``verify_reads``: also verify each page that this connection, or a reader that is opened later, reads from a file.
     The caller must checkpoint only with ``checkpoint_wal``, and close the connection with ``close_writer``. Raises
     DataTooNew, DataTooOld, CorruptData, StorageFull.
     """
@@ -268,7 +276,43 @@ def open_writer(path: Path, version: int = UNDECIDED) -> StateConnection:
             _delete_wal(path)
     for suffix in ("", "-wal", "-shm"):
         remove_world_access(sidecar_path(path, suffix))
-    return _open_and_validate(path, "rwc", writer=True, version=version)
+    vfs = _vfs_for_verified_reads(path) if verify_reads else None
+    with record_opened_files() as files:
+        db = _open_and_validate(
+            path, "mode=rwc" if vfs is None else f"mode=rwc&vfs={vfs}", writer=True, version=version
+        )
+    try:
+        db.verifier = PageVerifier(path, vfs)
+        if vfs is not None:
+            _hook_reads(db, path, files, db.verifier, is_writer=True)
+    except BaseException:
+        _close_without_checkpoint(db, path)
+        raise
+    return db
+
+
+def _vfs_for_verified_reads(path: Path) -> str | None:
+    try:
+        return hookable_vfs()
+    except HooksUnavailable as reason:
+        log.warning(
+            "cannot verify the pages of %s as they are read: %s. A page that becomes corrupt while this node runs may "
+            "be served until the next scrub. Use another build of Python, such as that of your distribution",
+            path,
+            reason,
+        )
+        return None
+
+
+def _hook_reads(
+    db: StateConnection, path: Path, files: OpenedFiles, verifier: PageVerifier, *, is_writer: bool
+) -> None:
+    """Verify all further reads of a connection that has opened ``files``."""
+    if not files.wal:
+        raise verifier.report_and_wrap(CorruptData(f"{path} is corrupt at offset 0: it is not in WAL mode"))
+    db.hooks = verifier.hook_reads(files, is_writer=is_writer)
+    db.execute("PRAGMA mmap_size = 0")  # the default depends on how SQLite was built
+    db.execute("PRAGMA shrink_memory")  # drops the pages that were read so far
 
 
 def _verify_pages(path: Path, sums: PageChecksums) -> None:
@@ -330,7 +374,7 @@ def _delete_wal(path: Path) -> None:
 def _verify_and_create_checksums(path: Path, sums: PageChecksums) -> None:
     """Verify a database that has no page checksums, such as a copy of another one, and create them."""
     log.warning("%s has no page checksums: checking the database and creating them", path)
-    db = _open_and_validate(path, "rw", writer=True)
+    db = _open_and_validate(path, "mode=rw", writer=True)
     try:
         db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
         found = find_corruption(db)
@@ -366,14 +410,16 @@ def checkpoint_wal(db: StateConnection, path: Path, *, wait: bool) -> bool:
     need it (``wait``: wait up to a second for them). Return False if readers prevented a complete copy. Raises
     CorruptData, or StorageFull, in which case nothing is lost and a later call may succeed."""
     sums = PageChecksums(path)
-    db.packs.sync()
     try:
+        db.packs.sync()
         _reserve_checksum_space(sums, path, _read_pragma(db, "page_count"))
-        busy, frames, copied = db.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
+        db.verifier.verify_before_checkpoint()
+        with db.without_hooks():  # otherwise each frame would wait for the GIL
+            busy, frames, copied = db.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
         if busy or frames != copied:
             return False
         if frames > 0:
-            sums.record_checkpoint(frames)
+            db.verifier.record_checkpoint()
         db.execute(f"PRAGMA busy_timeout = {round(_BUSY_TIMEOUT_S * 1000) if wait else 0}")
         if not db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]:
             db.packs.on_wal_emptied()
@@ -392,13 +438,17 @@ def _reserve_checksum_space(sums: PageChecksums, path: Path, pages: int) -> None
 
 
 def close_writer(db: StateConnection, path: Path) -> None:
-    """Close the writer's connection, leaving any part of the WAL that cannot be checkpointed.
-
-    SQLite would checkpoint that part when the last connection closes, without updating the checksums. So a read-only
-    connection, which never checkpoints, is opened first and closed last.
-    """
+    """Close the writer's connection, leaving any part of the WAL that cannot be checkpointed."""
     with suppress(OSError, CorruptData, *SQLITE_ERRORS):
         checkpoint_wal(db, path, wait=False)
+    db.verifier.detach()
+    _close_without_checkpoint(db, path)
+    db.verifier.close()
+
+
+def _close_without_checkpoint(db: StateConnection, path: Path) -> None:
+    """SQLite checkpoints when the last connection closes, without updating the checksums. So a read-only connection,
+    which never checkpoints, is opened first and closed last."""
     try:
         last = open_reader(path)
     except (RaftfsError, OSError, *SQLITE_ERRORS):
@@ -409,8 +459,27 @@ def close_writer(db: StateConnection, path: Path) -> None:
 
 
 def open_reader(path: Path) -> StateConnection:
-    """Open an existing database read-only; it never checkpoints. Raises DataTooNew, DataTooOld, CorruptData."""
-    return _open_and_validate(path, "ro", writer=False)
+    """Open an existing database read-only; it never checkpoints. Its reads are verified if this process has the writer.
+    Raises DataTooNew, DataTooOld, CorruptData."""
+    verifier = find_verifier(path)
+    if verifier is None or verifier.vfs is None:
+        return _open_and_validate(path, "mode=ro", writer=False)
+    return _open_and_validate(path, f"mode=ro&vfs={verifier.vfs}", writer=False, verifier=verifier)
+
+
+def _connect_verified(path: Path, uri_params: str, verifier: PageVerifier) -> StateConnection:
+    with record_opened_files() as files:
+        db = _connect(path, uri_params)
+        try:
+            # Opens the WAL. To do so, SQLite reads page 1 from the database even while a checkpoint is writing it.
+            _read_pragma(db, "user_version")
+            _hook_reads(db, path, files, verifier, is_writer=False)
+        except BaseException as error:
+            db.close()
+            if isinstance(error, SQLITE_ERRORS):
+                raise translate_error_or_abort(path, error) from error
+            raise
+    return db
 
 
 def _connect(path: Path, uri_params: str) -> StateConnection:
@@ -430,8 +499,10 @@ def _connect(path: Path, uri_params: str) -> StateConnection:
     return db
 
 
-def _open_and_validate(path: Path, mode: str, *, writer: bool, version: int = UNDECIDED) -> StateConnection:
-    db = _connect(path, f"mode={mode}")
+def _open_and_validate(
+    path: Path, uri_params: str, *, writer: bool, version: int = UNDECIDED, verifier: PageVerifier | None = None
+) -> StateConnection:
+    db = _connect(path, uri_params) if verifier is None else _connect_verified(path, uri_params, verifier)
     try:
         if writer:
             _configure_and_init_database(db, version)
@@ -507,7 +578,7 @@ def _read_pragma(db: sqlite3.Connection, name: str) -> int:
 
 def translate_error_or_abort(path: Path, error: Exception) -> Exception:
     """Return the exception to raise for a SQLite error: CorruptData, StorageFull, OSError for an I/O error, or the
-    error itself if it is a bug.
+    error itself if it is a bug. The CorruptData is a StateCorrupt if this process has the writer.
 
     Terminate the process if a write or fsync failed. SQLite would retry, and the kernel might then report success for
     data that never reached the disk.
@@ -529,6 +600,8 @@ def translate_error_or_abort(path: Path, error: Exception) -> Exception:
             return reason
         if primary == sqlite3.SQLITE_IOERR:
             return OSError(errno.EIO, os.strerror(errno.EIO), str(path))
+    if primary in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB) and (verifier := find_verifier(path)) is not None:
+        return verifier.report_and_wrap(CorruptData(f"{path} is corrupt: {error}"))
     missing = "no such table" in str(error) or "no such column" in str(error)
     if primary in (None, sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB) or missing:
         return CorruptData(f"{path} is corrupt: {error}")

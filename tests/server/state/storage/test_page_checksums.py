@@ -210,7 +210,7 @@ class UnverifiedMachine(StateMachine):
         hidden = path.rename(path.with_suffix(".hidden"))
         page_checksums.PageChecksums(path).create()  # as if nothing had been checkpointed yet
         hidden.rename(path)
-        super().__init__(path)
+        super().__init__(path, verify_reads=False)
 
 
 def test_corrupt_rows_are_served_without_page_checksums(memory: Path) -> None:

@@ -1,0 +1,182 @@
+"""Checksums of the frames in the write-ahead log (WAL), computed right after each commit and kept in memory.
+
+SQLite verifies a frame only when it recovers the WAL at startup, not when a query reads it or a checkpoint copies it.
+Its own checksum takes too long to compute in Python.
+"""
+
+from __future__ import annotations
+
+import mmap
+import os
+import threading
+import time
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import Final
+
+import google_crc32c
+
+from raftfs.disk import fsync, portability
+from raftfs.errors import CorruptData
+from raftfs.server.state.storage.page_checksums import (
+    FRAME_BYTES,
+    FRAME_HEADER,
+    FRAMES_PER_READ,
+    INDEX_HEADER_BYTES,
+    PAGE_BYTES,
+    WAL_HEADER_BYTES,
+    CorruptPage,
+    WalState,
+    decode_wal_index,
+    find_flipped_bit,
+    page_checksum,
+    sidecar_path,
+)
+
+_INDEX_RETRY_S: Final = 0.001
+_INDEX_RETRIES_MAX: Final = 10_000
+
+
+class WalChecksums:
+    """The checksums of one database's committed WAL frames. Thread-safe. The writer's connection must be open from
+    before this object's creation until ``close``. ``database_pages``: the size of the database without the WAL.
+    ``report`` is called for corruption that a query meets."""
+
+    def __init__(self, database: Path, database_pages: int, report: Callable[[CorruptData], None]) -> None:
+        self._path = sidecar_path(database, "-wal")
+        self._report = report
+        self._lock = threading.RLock()
+        self._salts = b""
+        self._frames: list[tuple[int, int]] = []  # (page, checksum), in the order of the file
+        self._versions: set[tuple[int, int]] = set()  # the same, for lookups
+        self._verified_frames = 0  # see ``verify_new_frames``
+        self.database_pages = database_pages
+        """The size of the database after the last frame."""
+        # Not closed before ``close``, because closing a descriptor drops SQLite's locks on that file.
+        self._index_fd = os.open(sidecar_path(database, "-shm"), os.O_RDONLY)
+        self._index = mmap.mmap(self._index_fd, 2 * INDEX_HEADER_BYTES, access=mmap.ACCESS_READ)
+        self._fd = os.open(self._path, os.O_RDWR)
+        self.update()
+
+    def close(self) -> None:
+        self._index.close()
+        os.close(self._index_fd)
+        os.close(self._fd)
+
+    def update(self) -> WalState:
+        """Compute the checksums of the frames that were committed since the last call. Only for the writer, and for a
+        reader that is using the WAL, because no other can be sure that the WAL is not reused meanwhile."""
+        with self._lock:
+            wal = self._read_index()
+            if wal.salts != self._salts:
+                self._frames = []
+                self._versions = set()
+                self._verified_frames = 0
+                self._salts = wal.salts
+            if wal.frames < len(self._frames):
+                raise CorruptData(f"{self._path} has lost its frames from offset {_page_offset(wal.frames)} on")
+            for first in range(len(self._frames), wal.frames, FRAMES_PER_READ):
+                self._add_frames(first, min(FRAMES_PER_READ, wal.frames - first))
+            return wal
+
+    def _add_frames(self, first: int, count: int) -> None:
+        block = os.pread(self._fd, count * FRAME_BYTES, WAL_HEADER_BYTES + first * FRAME_BYTES)
+        if len(block) < count * FRAME_BYTES:
+            raise CorruptData(f"{self._path} is truncated after offset {_page_offset(first)}")
+        for at in range(0, len(block), FRAME_BYTES):
+            page, database_pages = FRAME_HEADER.unpack_from(block, at)
+            self._frames.append((page, google_crc32c.value(block[at + FRAME_HEADER.size : at + FRAME_BYTES]) ^ page))
+            if database_pages:  # only in the last frame of a transaction
+                self.database_pages = database_pages
+        self._versions.update(self._frames[first:])
+
+    def _read_index(self) -> WalState:
+        """Read the header of the WAL's index. Its two copies differ while the writer is updating them."""
+        for _ in range(_INDEX_RETRIES_MAX):
+            header = self._index[:INDEX_HEADER_BYTES]
+            if header == self._index[INDEX_HEADER_BYTES:]:
+                return decode_wal_index(header)
+            time.sleep(_INDEX_RETRY_S)
+        raise CorruptData(f"the index of {self._path} is corrupt at offset 0")
+
+    def has_version(self, page: int, checksum: int) -> bool:
+        """Return True if some frame holds ``page`` with this checksum."""
+        return (page, checksum) in self._versions
+
+    def newest_checksums(self) -> dict[int, int]:
+        """Return the checksum that each page in the WAL will have after a complete checkpoint."""
+        with self._lock:
+            return dict(self._frames)
+
+    def matches(self, data: bytes, offset: int) -> bool:
+        frames, position = self._frames, offset // FRAME_BYTES
+        if position >= len(frames):
+            return False
+        page, checksum = frames[position]
+        return bool(google_crc32c.value(data) ^ page == checksum)
+
+    def recheck(self, read_again: Callable[[], bytes], offset: int) -> bool:
+        position = offset // FRAME_BYTES
+        try:
+            # Only the writer reads an uncommitted frame: its transaction has outgrown its cache.
+            if position >= self.update().frames or self.matches(read_again(), offset):
+                return True
+            self._report(self._corrupt_frame_error(position))
+        except CorruptData as error:
+            self._report(error)
+        return False
+
+    def verify_new_frames(self) -> list[int]:
+        """Verify the newest frame of each page that changed since the last call, and return those pages. Only for the
+        writer, which may try to checkpoint after every entry while a reader prevents that. Raises CorruptData."""
+        count = self.update().frames
+        positions = {self._frames[position][0]: position for position in range(self._verified_frames, count)}
+        for position in self._find_corrupt_frames(self._frames, positions.values()):
+            raise self._corrupt_frame_error(position)
+        self._verified_frames = count
+        return [*positions]
+
+    def verify_on_disk(self) -> None:
+        """Verify the newest frame of each page, bypassing the page cache. Raises CorruptData."""
+        portability.drop_page_cache(self._fd)
+        with self._lock:
+            salts = self._salts
+            frames = self._frames.copy()
+        positions = {page: position for position, (page, _) in enumerate(frames)}
+        for position in self._find_corrupt_frames(frames, positions.values()):
+            with self._lock:
+                if self._read_index().salts == salts:  # otherwise the WAL was reused in the meantime
+                    raise self._corrupt_frame_error(position)
+            return
+
+    def correct_bit_flips(self) -> list[int]:
+        """Durably correct every frame that has a single flipped bit, and return their page numbers. Only for the
+        writer. Raises CorruptPage at the first frame with other corruption."""
+        corrected = []
+        for position in self._find_corrupt_frames(self._frames, range(self.update().frames)):
+            page, checksum = self._frames[position]
+            flip = find_flipped_bit(page, self._read_page(position), checksum)
+            if flip is None:
+                raise self._corrupt_frame_error(position)
+            with fsync.guard_write(self._path):
+                os.pwrite(self._fd, flip.correct_byte, _page_offset(position) + flip.offset)
+            fsync.sync_data(self._fd, self._path)
+            corrected.append(page)
+        return corrected
+
+    def _find_corrupt_frames(self, frames: list[tuple[int, int]], positions: Iterable[int]) -> Iterable[int]:
+        for position in positions:
+            page, checksum = frames[position]
+            if page_checksum(page, self._read_page(position)) != checksum:
+                yield position
+
+    def _read_page(self, position: int) -> bytes:
+        return os.pread(self._fd, PAGE_BYTES, _page_offset(position))
+
+    def _corrupt_frame_error(self, position: int) -> CorruptPage:
+        page, _ = self._frames[position]
+        return CorruptPage.at_offset(self._path, page, _page_offset(position))
+
+
+def _page_offset(position: int) -> int:
+    return WAL_HEADER_BYTES + position * FRAME_BYTES + FRAME_HEADER.size
