@@ -152,7 +152,7 @@ def test_corrupt_page_that_a_read_or_an_entry_meets_is_repaired_without_a_scrub(
 
 def test_single_server_corrects_a_flipped_bit_before_it_collects_garbage() -> None:
     data = DATA[:MIB]
-    with run_cluster(1, chunk_grace_s=2, collect_period_s=0.2) as cluster, Client(cluster.url, deadline_s=60) as client:
+    with LocalCluster(1, chunk_grace_s=2, collect_period_s=0.2) as cluster, cluster.client(deadline_s=60) as client:
         client.write("/photo", data)
         database = _restart_with_empty_wal(cluster, "n1")
         digest, stored = hash_chunk(data), database.read_bytes()
