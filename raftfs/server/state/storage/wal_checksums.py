@@ -9,10 +9,8 @@ from __future__ import annotations
 import mmap
 import os
 import threading
-import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Final
 
 import google_crc32c
 
@@ -33,9 +31,6 @@ from raftfs.server.state.storage.page_checksums import (
     sidecar_path,
 )
 
-_INDEX_RETRY_S: Final = 0.001
-_INDEX_RETRIES_MAX: Final = 10_000
-
 
 class WalChecksums:
     """The checksums of one database's committed WAL frames. Thread-safe. The writer's connection must be open from
@@ -54,7 +49,7 @@ class WalChecksums:
         """The size of the database after the last frame."""
         # Not closed before ``close``, because closing a descriptor drops SQLite's locks on that file.
         self._index_fd = os.open(sidecar_path(database, "-shm"), os.O_RDONLY)
-        self._index = mmap.mmap(self._index_fd, 2 * INDEX_HEADER_BYTES, access=mmap.ACCESS_READ)
+        self._index = mmap.mmap(self._index_fd, INDEX_HEADER_BYTES, access=mmap.ACCESS_READ)
         self._fd = os.open(self._path, os.O_RDWR)
         self.update()
 
@@ -91,13 +86,8 @@ class WalChecksums:
         self._versions.update(self._frames[first:])
 
     def _read_index(self) -> WalState:
-        """Read the header of the WAL's index. Its two copies differ while the writer is updating them."""
-        for _ in range(_INDEX_RETRIES_MAX):
-            header = self._index[:INDEX_HEADER_BYTES]
-            if header == self._index[INDEX_HEADER_BYTES:]:
-                return decode_wal_index(header)
-            time.sleep(_INDEX_RETRY_S)
-        raise CorruptData(f"the index of {self._path} is corrupt at offset 0")
+        """Read the header of the WAL's index. During a commit, its number of frames is the old or the new one."""
+        return decode_wal_index(self._index[:])
 
     def has_version(self, page: int, checksum: int) -> bool:
         """Return True if some frame holds ``page`` with this checksum."""
