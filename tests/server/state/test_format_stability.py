@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 import gzip
-import hashlib
 import re
-import sqlite3
+from collections import defaultdict
+from contextlib import closing
 from pathlib import Path
+from typing import get_args
 
 import msgspec
+import pytest
 
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
-from raftfs.server.state import StateMachine
+from raftfs.server.state import Code, Command, StateMachine
+from raftfs.server.state.commands import Expire, decode_envelope
+from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.rules import RULES, Rules, SettingSpec
+from tests.server.state.recorded_logs import FORMAT_5_LOG, RecordedEntry, hash_rows
 
 FORMAT_1 = Rules(
     clock_ms_max=9_007_199_254_740_992,
@@ -134,6 +139,24 @@ FORMAT_5 = msgspec.structs.replace(
     },
 )
 
+DELETIONS_BY_KIND_OF_RULE = {
+    "/days": [0, 0, 0, 13, 0, 8],
+    "/age": [0, 8],
+    "/date": [0, 8],
+    "/prefix": [0, 1],
+    "/larger": [0, 1],
+    "/smaller": [0, 1],
+    "/tags": [0, 1],
+    "/disabled": [0, 0],
+    "/noncurrent": [0, 5],
+    "/keep": [2, 0],
+    "/markers": [0, 5],
+    "/versioned": [0, 5, 0, 8, 0, 8],
+    "/locked": [0, 1, 0, 1, 0, 1, 1],
+}
+"""The recorded log of format 5 applies each kind of rule just before and exactly when something is due. In /locked,
+four versions are due from the start, and each is deleted only once its retention or legal hold has ended."""
+
 
 def test_rules_of_existing_formats_are_unchanged() -> None:
     assert RULES == {UNDECIDED: FORMAT_1, 1: FORMAT_1, 2: FORMAT_1, 3: FORMAT_1, 4: FORMAT_4, 5: FORMAT_5}
@@ -153,7 +176,7 @@ def test_recorded_format_1_log_reproduces_its_hash_and_rows(tmp_path: Path) -> N
     state_hash = machine.state_hash.hex()
     machine.close()
     assert state_hash == "90db732f9a749bbec45beace56c354b1b455e4f13f876311d1a51cd0db4011dc"
-    assert _hash_rows(tmp_path / "state.db") == "2ac6949f482e407258837eefb69c73ab623ccd000fe6fc6a1689af8086203baf"
+    assert hash_rows(tmp_path / "state.db") == "2ac6949f482e407258837eefb69c73ab623ccd000fe6fc6a1689af8086203baf"
 
 
 def test_recorded_format_4_log_reproduces_its_hash_and_rows(tmp_path: Path) -> None:
@@ -166,16 +189,38 @@ def test_recorded_format_4_log_reproduces_its_hash_and_rows(tmp_path: Path) -> N
     state_hash = machine.state_hash.hex()
     machine.close()
     assert state_hash == "e8753fa04fe4cd41df0609a43173f415e4a1316df638f2b0d43a0bf3a3147051"
-    assert _hash_rows(tmp_path / "state.db") == "84ef73780320bb4e4852acabc469bee6d43c29181cb521bf296aa1c58b645747"
+    assert hash_rows(tmp_path / "state.db") == "84ef73780320bb4e4852acabc469bee6d43c29181cb521bf296aa1c58b645747"
 
 
-def _hash_rows(path: Path) -> str:
-    """Hash all tables except the results stored for retries, whose error messages may be reworded."""
-    found = hashlib.sha256()
-    with sqlite3.connect(path) as db:
-        for (table,) in db.execute("SELECT name FROM sqlite_master WHERE type = 'table' ORDER BY name").fetchall():
-            columns = [column for _, column, *_ in db.execute(f"PRAGMA table_info({table})")]
-            selected = ", ".join(column for column in columns if (table, column) != ("outcome", "result"))
-            found.update(repr((table, sorted(db.execute(f"SELECT {selected} FROM {table}"), key=repr))).encode())
-    db.close()
-    return found.hexdigest()
+@pytest.fixture(scope="module")
+def format_5_log() -> list[RecordedEntry]:
+    """The log that release 0.2.0 recorded with ``tests/recorders/format_5_log.py``."""
+    return msgspec.msgpack.decode(gzip.decompress(FORMAT_5_LOG.read_bytes()), type=list[RecordedEntry])
+
+
+def test_recorded_format_5_log_reproduces_its_hash_and_rows(format_5_log: list[RecordedEntry], tmp_path: Path) -> None:
+    deletions = defaultdict[str, list[int]](list)  # by directory, the files and versions that each Expire deleted
+    with closing(StateMachine(tmp_path / "state.db")) as machine:
+        for index, entry in enumerate(format_5_log, 1):
+            results = machine.apply(index, entry.term, entry.commands)
+            commands = [decode_envelope(data).command for data in entry.commands]
+            assert [result.code for result in results] == entry.codes, (index, commands, results)
+            assert machine.state_hash.startswith(entry.state_hash_prefix), (index, commands, results)
+            if entry.rows is not None:
+                assert hash_rows(tmp_path / "state.db") == entry.rows, f"the tables differ after entry {index}"
+            for command, result in zip(commands, results, strict=True):
+                if isinstance(command, Expire):
+                    deletions[command.path].append(len(result.operations))
+        assert machine.state_hash.hex() == "fdd3214471d0277c8dea5d45681aab6de47079f70fdc4307e37cdd224d4669df"
+    assert {path: deletions[path] for path in DELETIONS_BY_KIND_OF_RULE} == DELETIONS_BY_KIND_OF_RULE
+
+
+def test_recorded_format_5_log_has_every_command_accepted_and_rejected(format_5_log: list[RecordedEntry]) -> None:
+    accepted = set[type]()
+    rejected = set[type]()
+    for entry in format_5_log:
+        for data, code in zip(entry.commands, entry.codes, strict=True):
+            outcome = accepted if code < Code.NOT_FOUND else rejected
+            outcome.add(type(decode_envelope(data).command))
+    assert accepted == {kind for kind in get_args(Command) if COMMANDS_SINCE.get(kind, 1) <= 5}
+    assert rejected == accepted

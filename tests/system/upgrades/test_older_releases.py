@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import io
+import os
+import random
 import secrets
 import subprocess
 import tarfile
 import time
+from collections.abc import Iterator
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
@@ -35,8 +38,11 @@ RELEASES = {
     2: "13cfb6822e866f16e4fdac79c44bc8018c1b3cbe",
     3: "2a198ea695885f1d39478e0cccd27ca224adb22b",
     4: "5e4957e3406281f49005d45f9c5a28b36c7179a9",
+    5: "85db05826de55bce4b4c1aef90e0fdc3a775d0e6",
 }
 """Data format → a commit for which it is the newest format. The first commit is the first release."""
+FORMATS = [pytest.param(format, marks=pytest.mark.deep if format < 4 else ()) for format in RELEASES]
+"""CI tests the newest release, and the newest one whose upgrade switches the format."""
 SHORT_PERIODS = {"collect_period_s": 2, "backfill_period_s": 1, "chunk_grace_s": 5}
 
 
@@ -73,6 +79,14 @@ async def copy_through_old_frontend(url: str, folder: Path) -> None:
             assert (await backup.restore_paths(source, saved, ["/small"])).same == 1
 
 
+def check_old_nodes(fs, format: int) -> None:
+    with pytest.raises(UpgradeUnfinished):  # a secret that looks generated would pass the checks of an older format
+        fs.token_create("chosen", s3=True, token="a1" * 20)
+    for place in (fs.cluster_placement, fs.cluster_place) if format == 4 else ():
+        with pytest.raises(UpgradeUnfinished):
+            place(copies=2, witness="n3")
+
+
 def check_old_frontend(fs, format: int, folder: Path) -> None:
     for report in (fs.object_lock_configs, fs.lifecycle_list):
         with pytest.raises(UpgradeUnfinished, match="the frontend is too old"):
@@ -93,7 +107,7 @@ def check_placement_and_patches(fs, large: bytes, grown: bytes) -> None:
         assert fs.read(path) == data[:5] + b"new" + data[8:]
 
 
-@pytest.mark.parametrize("format", RELEASES)
+@pytest.mark.parametrize("format", FORMATS)
 def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int, tmp_path: Path) -> None:
     old = extract_release(format, tmp_path / "old")
     cluster = LocalCluster(nodes=3, dir=tmp_path / "cluster", **NO_ELECTIONS)
@@ -129,15 +143,11 @@ def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int,
             assert (fs.object_lock_configs(), fs.lifecycle_list()) == ([], [])
             asyncio.run(delete_bucket_policy(fs))
             bookmark = fs.bookmark()
-            assert bookmark.timeline is None
+            assert (bookmark.timeline is None) == (format < 5)
             for name in (*cluster.nodes, "frontend"):
-                if name in cluster.nodes:  # a secret that looks generated would pass the checks of an older format
-                    with pytest.raises(UpgradeUnfinished):
-                        fs.token_create("chosen", s3=True, token="a1" * 20)
-                    for place in (fs.cluster_placement, fs.cluster_place) if format == 4 else ():
-                        with pytest.raises(UpgradeUnfinished):
-                            place(copies=2, witness="n3")
-                else:  # the nodes may use features that the old frontend cannot report
+                if format < 5 and name in cluster.nodes:
+                    check_old_nodes(fs, format)
+                elif format < 5:  # the nodes may use features that the old frontend cannot report
                     wait_until("the switch", lambda: fs.cluster_status().format == FORMAT_VERSION)
                     check_old_frontend(fs, format, tmp_path)
                 cluster.stop(name)
@@ -179,6 +189,35 @@ def commit_with_fixed_key(cluster: LocalCluster) -> int:
 def check_token(cluster: LocalCluster, token: str) -> None:
     with raftfs.connect(cluster.url, token=token) as fs:
         assert fs.read("/small") == b"new"
+
+
+@pytest.fixture(scope="module")
+def current_cluster() -> Iterator[LocalCluster]:
+    with LocalCluster(nodes=1) as cluster:
+        yield cluster
+
+
+@pytest.mark.parametrize("format", FORMATS)
+def test_command_of_an_older_release_works_with_this_release(
+    format: int, current_cluster: LocalCluster, tmp_path: Path
+) -> None:
+    old = extract_release(format, tmp_path / "old")
+
+    def run(*arguments: object) -> None:
+        environment = {**os.environ, **current_cluster.environment}
+        done = subprocess.run([*old.program, *map(str, arguments)], env=environment, capture_output=True, check=False)
+        assert done.returncode == 0, done.stderr
+
+    path = f"/format-{format}"
+    data = random.Random(format).randbytes(9_000_000)
+    with current_cluster.client() as fs:
+        fs.write(path, data)
+        run("get", path, tmp_path / "file")
+        assert (tmp_path / "file").read_bytes() == data
+        changed = data[:5] + b"new" + data[8:]  # newer commands send only the changed chunk
+        (tmp_path / "file").write_bytes(changed)
+        run("put", tmp_path / "file", path)
+        assert fs.read(path) == changed
 
 
 def test_full_cluster_of_the_first_release_gains_capacity_after_the_upgrade(tmp_path: Path) -> None:

@@ -1,0 +1,133 @@
+"""The data directories and backups that release 0.2.0 wrote (``tests/recorders/release_data.py``) stay usable."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import tarfile
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from raftfs import backup
+from raftfs.client import AsyncClient, Client
+from raftfs.errors import Forbidden, ObjectLocked
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.net.tokens import s3_token
+from raftfs.server.offline import fsck
+from raftfs.testing import LocalCluster
+from tests.support.issuer import Issuer
+from tests.system.upgrades.recorded_data import (
+    ARCHIVE,
+    CLUSTER_ID,
+    CONTENTS,
+    describe_configuration,
+    describe_tree,
+    pattern,
+)
+
+RESTORED_FIELDS = ("path", "size", "content_type", "metadata", "object_lock")
+
+
+@pytest.fixture
+def recorded(tmp_path: Path) -> Path:
+    with tarfile.open(ARCHIVE) as archive:
+        archive.extractall(tmp_path / "recorded", filter="tar")
+    return tmp_path / "recorded"
+
+
+@pytest.fixture
+def facts(recorded: Path) -> dict[str, Any]:
+    return json.loads((recorded / "facts.json").read_text())
+
+
+def without_new_fields(found: Any, recorded: Any) -> Any:
+    """Drop the fields that the API has gained since the recording."""
+    if isinstance(found, dict) and isinstance(recorded, dict):
+        return {key: without_new_fields(found[key], value) for key, value in recorded.items()}
+    if isinstance(found, list) and isinstance(recorded, list) and len(found) == len(recorded):
+        return list(map(without_new_fields, found, recorded))
+    return found
+
+
+def check_history(fs: Client) -> None:
+    (snapshot,) = fs.snapshot_list()
+    assert fs.read("/history/draft", revision=snapshot.revision) == b"first"
+    assert fs.read("/history/file", revision=fs.stat("/history/file").revision - 1) == b"second"
+    fs.undelete("/history/deleted")
+    assert fs.read("/history/deleted") == pattern("deleted", 40_000)
+
+
+def check_locks_apply(fs: Client) -> None:
+    for name in ("default", "compliance", "held"):
+        path = f"/locked/{name}"
+        with pytest.raises(ObjectLocked):
+            fs.forget(path, fs.stat(path).revision, bypass_governance=name != "default")
+
+
+@contextmanager
+def run_moved_node(cluster: LocalCluster) -> Iterator[Callable[..., Client]]:
+    """Yield a function that connects to the node. No frontend runs, which would use the node's recorded address."""
+    url = cluster.node_urls["n1"]
+    connect = partial(cluster.client, url, direct=False)
+    try:
+        cluster.start("n1")
+        with connect() as fs:
+            fs.cluster_move("n1", cluster.peer("n1"), url)
+        yield connect
+    finally:
+        cluster.down()
+
+
+@pytest.mark.parametrize("directory", ["killed", "stopped"])
+def test_data_directory_opens_with_everything_in_it(directory: str, recorded: Path, facts: dict[str, Any]) -> None:
+    with Issuer() as issuer:
+        cluster = LocalCluster(1, recorded / "cluster", providers=[issuer.provider()], cluster_id=CLUSTER_ID)
+        cluster.data_dir("n1").parent.mkdir(parents=True)
+        (recorded / directory).rename(cluster.data_dir("n1"))
+        assert fsck.examine(cluster.data_dir("n1"), chunks=True).findings == []
+        with run_moved_node(cluster) as connect, connect() as fs:
+            assert {path: fs.read(path) for path in CONTENTS} == CONTENTS
+            assert without_new_fields(describe_tree(fs), facts["tree"]) == facts["tree"]
+            assert without_new_fields(describe_configuration(fs), facts["configuration"]) == facts["configuration"]
+            check_history(fs)
+            check_locks_apply(fs)
+            assert fs.token_s3_secret("reader") == facts["token"]
+            with connect(token=s3_token(facts["token"])) as reader:
+                assert reader.read("/files/inline") == b"inline"
+                with pytest.raises(Forbidden):
+                    reader.read("/history/file")
+            with connect(token=fs.sign_in_with_jwt(issuer.jwt()).secret) as person:
+                person.write("/history/signed", b"the binding still grants this")
+        assert fsck.examine(cluster.data_dir("n1"), chunks=True).findings == []
+
+
+def check_restored(url: str, facts: dict[str, Any]) -> None:
+    configuration = facts["configuration"]
+    with Client(url) as fs:
+        assert {path: fs.read(path) for path in CONTENTS} == CONTENTS
+        for found, entry in zip(describe_tree(fs), facts["tree"], strict=True):
+            expected = {field: entry[field] for field in RESTORED_FIELDS if field in entry}
+            if entry["path"] == "/locked":  # its metadata names the revision at which versioning was enabled
+                del expected["metadata"]
+            assert without_new_fields(found, expected) == expected
+        expected = {
+            "rules": [{**rule, "enabled": False} for rule in configuration["rules"]],
+            "lock_configs": configuration["lock_configs"],
+        }
+        assert without_new_fields(describe_configuration(fs), expected) == expected
+
+
+@pytest.mark.parametrize("name", ["backup", "backup.tar"])
+async def test_backup_verifies_and_restores(name: str, recorded: Path, facts: dict[str, Any]) -> None:
+    async with InProcessCluster(recorded / "cluster", nodes=1) as cluster, AsyncClient(cluster.urls[0]) as client:
+        with closing(backup.open_source(recorded / name)) as source:
+            report = backup.verify(source)
+            assert report.findings == []
+            assert [one.files for one in report.backups] == [len(CONTENTS)]
+            await backup.restore(client, source)
+        await asyncio.to_thread(check_restored, cluster.urls[0], facts)
