@@ -25,6 +25,7 @@ from raftfs.backup.manifest import BackupChunk, DirectoryLine, EntryLine, FileLi
 from raftfs.backup.pin import pinned_revision
 from raftfs.backup.store import Source
 from raftfs.client import AsyncClient
+from raftfs.client.api.omissions import Omissions
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import BatchLimit, for_each, is_batch_rejection
 from raftfs.client.export_pages import TreeEntry
@@ -103,7 +104,7 @@ async def restore(
 
     A cluster that contains only part of the backup counts as empty, so an interrupted restore can be resumed. Raises
     Conflict if the cluster has other files or another client writes to it during the restore, NotFound, CorruptData if
-    the backup is corrupt (the affected file is not written), and any error from writing to the cluster.
+    the backup is corrupt (after all intact files are restored), and any error from writing to the cluster.
     """
     info = await asyncio.to_thread(validate_manifest, source, name)
     run = _RestoreRun(client, source, info, "refuse", is_full=True, object_lock=object_lock)
@@ -163,6 +164,7 @@ class _RestoreRun:
         self._has_authors = self._keeps_authors = False
         self._files = self._size = 0  # count and total bytes of the files to restore
         self._written = self._same = self._skipped = 0
+        self._corrupt = Omissions()  # files whose data in the backup is corrupt or missing
 
     async def run(self, roots: list[tuple[str, str]], report: ProgressCallback | None, concurrency: int) -> Restored:
         """Restore ``roots``, which are pairs of a source path in the backup and a target path in the cluster."""
@@ -183,6 +185,14 @@ class _RestoreRun:
         reached = 0
         for top, target in roots:
             reached = await self._verify_restored_subtree(top, target)
+        try:
+            self._corrupt.raise_if_any()
+        except RaftfsError as error:
+            error.detail += (
+                ". All other files were restored and verified, but no lifecycle rules or locks. Repeat the restore "
+                "with an intact copy of this backup, or restore these paths from another backup"
+            )
+            raise
         for top, target in roots if self._has_configuration else ():
             await self._restore_configuration(top, target, concurrency)
         notes = await self._configuration.notes([target for _, target in roots])
@@ -297,13 +307,30 @@ class _RestoreRun:
                 missing.append((pair, item))
         if len(missing) < 2 or not await self._try_write_together(missing):
             for pair, item in missing:
-                if self._keeps_authors:
-                    await self._restore_with_author(pair, item)
-                elif isinstance(item, DirectoryLine):
-                    await self._restore_directory(pair, item)
-                else:
-                    await self._restore_file(pair, item)
+                await self._restore_entry(pair, item)
         self._written += len(missing)
+
+    async def _restore_entry(self, pair: BackupClusterPair, item: EntryLine) -> None:
+        try:
+            if self._keeps_authors:
+                await self._restore_with_author(pair, item)
+            elif isinstance(item, DirectoryLine):
+                await self._restore_directory(pair, item)
+            else:
+                await self._restore_file(pair, item)
+        except (CorruptData, NotFound):
+            # The cluster can raise these errors, too. Only a fault of the backup lets the restore continue.
+            if (fault := await asyncio.to_thread(self._find_fault_in_backup, item)) is None:
+                raise
+            self._corrupt.add(pair.path, fault)
+
+    def _find_fault_in_backup(self, item: EntryLine) -> RaftfsError | None:
+        try:
+            for chunk in item.chunks if isinstance(item, FileLine) else ():
+                self._chunk_reader.read(chunk)
+        except (CorruptData, NotFound) as fault:
+            return fault
+        return None
 
     def _should_keep_existing(self, pair: BackupClusterPair) -> bool:
         if pair.in_cluster is None or self._is_replaceable(pair):
@@ -318,7 +345,11 @@ class _RestoreRun:
     async def _try_write_together(self, batch: _Batch) -> bool:
         """Write small files and directories in one transaction. Return False if the cluster rejects it; the caller
         then writes them individually, so that the error is that of the offending entry."""
-        tx, started_s = await asyncio.to_thread(self._build_transaction, batch), time.monotonic()
+        try:
+            tx = await asyncio.to_thread(self._build_transaction, batch)
+        except (CorruptData, NotFound):  # the backup lacks the data of one file
+            return False
+        started_s = time.monotonic()
         try:
             await self._client.commit(tx)
         except RaftfsError as error:
@@ -426,6 +457,8 @@ class _RestoreRun:
 
     def _is_difference_expected(self, pair: BackupClusterPair) -> bool:
         """Return True if this restore deliberately leaves the entry different from the backup."""
+        if pair.path in self._corrupt.errors:
+            return True
         if pair.in_cluster is None or self._is_replaceable(pair):
             return False
         return self._existing == "skip" or (

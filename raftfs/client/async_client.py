@@ -13,6 +13,7 @@ from raftfs.client.api import transfer
 from raftfs.client.api.file_transfers import FileTransferMixin
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import iter_pages
+from raftfs.client.api.omissions import Omissions, OnUnreadable
 from raftfs.client.api.transfer import BothSummary, OnError, RestoreSummary, SyncSummary, TreeSummary
 from raftfs.client.http import encoding
 from raftfs.client.http.body import make_body, open_local_body
@@ -229,6 +230,7 @@ class AsyncClient(FileTransferMixin):
         at: Moment | None = None,
         progress: bool | ProgressCallback | None = None,
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+        on_error: OnUnreadable | None = None,
     ) -> SyncSummary:
         """Synchronize the local directory ``local`` with the directory ``remote`` (one-way). Only differences are
         downloaded.
@@ -237,6 +239,8 @@ class AsyncClient(FileTransferMixin):
         for ``sync_put``, and local files are written as by ``get_tree``. ``delete`` never deletes what the store cannot
         represent: sockets, devices, broken symbolic links and names that are not UTF-8. It deletes a symbolic link
         rather than its target, and replaces a link with a real directory if anything below it differs.
+
+        Files that the store cannot provide are reported as by ``get_tree``, and ``delete`` is then skipped.
         """
         from raftfs.client.local.filters import ExcludeRules
         from raftfs.client.synchronization import local_sync
@@ -245,7 +249,10 @@ class AsyncClient(FileTransferMixin):
         options = local_sync.SyncOptions(
             delete, update, dry_run, progress, concurrency, ExcludeRules(exclude), resolved, max_delete
         )
-        return await local_sync.sync_from_store(self, paths.normalize(remote), Path(local), options)
+        omissions = Omissions(on_error)
+        summary = await local_sync.sync_from_store(self, paths.normalize(remote), Path(local), options, omissions)
+        omissions.raise_unless_reported()
+        return summary
 
     async def sync_copy(
         self,
@@ -262,13 +269,14 @@ class AsyncClient(FileTransferMixin):
         at: Moment | None = None,
         progress: bool | ProgressCallback | None = None,
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
+        on_error: OnUnreadable | None = None,
     ) -> SyncSummary:
         """Synchronize the directory ``target`` with ``source`` (one-way), including content types and metadata.
 
         ``to`` is a client for the cluster that contains ``target``. None means the same cluster, in which case no file
         contents are transferred. ``revision`` or ``at`` selects a past state of ``source``, as for ``read``. The other
         arguments and errors are the same as for ``sync_put``. Also raises Conflict if the two directories are the same
-        or one contains the other.
+        or one contains the other. Files that the store cannot provide are treated as by ``sync_get``.
         """
         if not isinstance(to, Configured | None):
             raise TypeError(f"`to` must be a client, such as raftfs.connect(url), not {to!r}")
@@ -279,7 +287,12 @@ class AsyncClient(FileTransferMixin):
         options = local_sync.SyncOptions(
             delete, update, dry_run, progress, concurrency, ExcludeRules(exclude), resolved, max_delete
         )
-        return await remote_sync.sync_remote(self, paths.normalize(source), to, paths.normalize(target), options)
+        omissions = Omissions(on_error)
+        summary = await remote_sync.sync_remote(
+            self, paths.normalize(source), to, paths.normalize(target), options, omissions
+        )
+        omissions.raise_unless_reported()
+        return summary
 
     async def sync_both(
         self,
@@ -334,8 +347,9 @@ class AsyncClient(FileTransferMixin):
         The restore is not atomic. After an error, call it again to resume. With ``admin:/``, it first creates a
         snapshot from which it can be undone. ``dry_run``: change nothing, and return a summary of what would be done.
 
-        Check ``failed`` in the result: a path that cannot be rolled back does not stop the restore. Raises NotFound if
-        ``path`` did not exist then, Pruned, QuotaExceeded and UpgradeUnfinished.
+        Check ``failed`` in the result: a path that cannot be rolled back does not stop the restore. That includes a
+        file whose old version was pruned from the history, which is left as it is. Raises NotFound if ``path`` did not
+        exist then, Pruned if the whole revision has expired, QuotaExceeded and UpgradeUnfinished.
         """
         from raftfs.client.synchronization.restore import restore
 
@@ -353,17 +367,27 @@ class AsyncClient(FileTransferMixin):
         consistency: Consistency = "linearizable",
         revision: int | None = None,
         at: Moment | None = None,
+        on_error: OnUnreadable | None = None,
     ) -> TreeSummary:
         """Download a directory recursively, at a single revision, into the local directory ``local``.
 
-        Local files with the same names are replaced; other files are kept. The first error stops the transfer and is
-        raised. Raises NotFound, NotADirectory, OSError; and InvalidPath, before anything is written, for names that are
+        Local files with the same names are replaced; other files are kept. A file that was pruned from the history, or
+        has no intact replica, is left out. ``on_error`` is then called with its path and the error; without that, the
+        error is raised once all other files are downloaded. Any other error stops the transfer.
+
+        Raises NotFound, NotADirectory, OSError; and InvalidPath, before anything is written, for names that are
         invalid or collide on the local file system, as ``a`` and ``A`` do on macOS and Windows.
         """
         top, revision = paths.normalize(remote), await self._resolve_revision(revision, at)
         entries: list[Entry] = []
+        omissions = Omissions(on_error)
         with adding_hints_to_errors(not_a_directory="use get to download a file"):
-            async for listed in iter_pages(self, top, recursive=True, consistency=consistency, revision=revision):
+            async for listed in iter_pages(
+                self, top, recursive=True, consistency=consistency, revision=revision, skip_pruned=True
+            ):
+                for pruned in listed.pruned:
+                    if pruned.type == "file":
+                        omissions.add_pruned(pruned.path, listed.revision)
                 entries += listed.entries
                 revision = listed.revision
         directories = [entry.path for entry in entries if entry.type == "directory"]
@@ -379,10 +403,21 @@ class AsyncClient(FileTransferMixin):
         with progress_reporter(progress, top) as report:
             sizes = {entry.path: entry.size for entry in files}
             tally = Tally(report, sum(sizes.values()), len(sizes))
-            await self.fetch_files(top, sizes, to_local, tally, concurrency, revision=revision, consistency=consistency)
+            await self.fetch_files(
+                top,
+                sizes,
+                to_local,
+                tally,
+                concurrency,
+                revision=revision,
+                consistency=consistency,
+                omissions=omissions,
+            )
         abandoned = [path for path in abandoned if path.relative_to(local).as_posix() not in names]
         await asyncio.to_thread(temporary_files.remove_abandoned_downloads, abandoned)
-        return TreeSummary(len(files), len(directories) + 1, sum(sizes.values()))
+        omissions.raise_unless_reported()
+        fetched = [size for path, size in sizes.items() if path not in omissions.errors]
+        return TreeSummary(len(fetched), len(directories) + 1, sum(fetched))
 
 
 def _download_destination(local: StrPath, remote: str) -> Path:

@@ -108,6 +108,21 @@ async def test_corrupt_or_missing_objects_are_never_restored(saved: Path, other:
     assert not await other.exists("/large")
 
 
+@pytest.mark.parametrize("size", [10, 100_000])
+async def test_a_corrupt_file_does_not_stop_the_others(
+    tmp_path: Path, client: AsyncClient, other: AsyncClient, size: int
+) -> None:
+    for name in "abc":
+        await client.write(f"/{name}", name.encode() * size)
+    await backup.create(client, tmp_path / "b")
+    for path in (tmp_path / "b" / OBJECTS_DIR).rglob("*"):
+        if path.is_file():
+            path.write_bytes(path.read_bytes().replace(b"a" * size, b"x" * size))
+    with open_backup(tmp_path / "b") as source, pytest.raises(errors.CorruptData, match="1 path could not be read: /a"):
+        await backup.restore(other, source, concurrency=1)
+    assert [one.path async for one in other.list("/")] == ["/b", "/c"]
+
+
 async def test_restore_does_not_overwrite_a_concurrent_write(saved: Path, other: AsyncClient) -> None:
     class RacingClient(AsyncClient):
         async def write(self, path: str, data: object, **options: object):  # type: ignore[no-untyped-def]

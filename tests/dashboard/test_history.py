@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import io
 import json
 import random
@@ -11,12 +12,13 @@ from PIL import Image
 from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.select import Select
 
-from raftfs import connect
+from raftfs import AsyncClient, connect
 from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
 from tests.dashboard.helpers import ROW, axe_violations, log_in, run_action, show_details, wait_for_events
 from tests.support.clusters import wait_until
+from tests.support.pruning import prune_old_versions
 
 DELETED = ".deleted li"
 NOTE = "#version .diff-note"
@@ -112,6 +114,27 @@ def test_directory_is_browsed_and_restored_as_of_an_earlier_time(
     assert client.read("/was/plan.txt") == b"first"
     browser.click(".notice button", "Undo")
     wait_until("the newer one", lambda: client.read("/was/plan.txt") == b"second")
+
+
+def test_folder_with_a_pruned_file_is_shown_and_restored(
+    browser: Browser, cluster: LocalCluster, client: Client
+) -> None:
+    async def prune() -> None:
+        async with AsyncClient.from_options(client.options) as fs:
+            await prune_old_versions(fs, "/gaps/logs/sub/busy")
+
+    for path in ("/gaps/logs/a", "/gaps/logs/sub/busy", "/gaps/logs/sub/z"):
+        revision = client.write(path, b"old", parents=True).revision
+    client.write("/gaps/logs/sub/busy", b"new")
+    asyncio.run(prune())
+    client.remove("/gaps/logs", recursive=True)
+    log_in(browser, cluster, "/gaps")
+    browser.run(f"location.hash = '#past/{revision}/gaps/logs/sub'")
+    browser.find(".versions li", "no longer in the history")
+    browser.run(f"location.hash = '#past/{revision}/gaps'")
+    browser.click('[aria-label="Restore logs"]')
+    browser.find(".notice", "no longer has that version: /gaps/logs/sub/busy")
+    assert [one.name for one in client.list("/gaps/logs", recursive=True)] == ["a", "sub", "z"]
 
 
 def test_object_lock_is_shown_and_its_rejections_are_explained(

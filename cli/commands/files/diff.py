@@ -22,6 +22,7 @@ from raftfs_cli.commands.files.sync import SyncSide
 from raftfs_cli.commands.files.transfer import SkippedFileReporter
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.file_names import parse_prefixed_store_path
+from raftfs_cli.terminal.omissions import reporting_omissions
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient, SyncSummary
@@ -66,7 +67,7 @@ def diff(
             from raftfs.client.synchronization import remote_sync  # imported lazily: few commands hash files
 
             return _print_diff_and_return_equal(
-                await remote_sync.diff_since_revision(client, paths.normalize(sides[0].path), revision)
+                await remote_sync.diff_since_revision(client, paths.normalize(sides[0].path), revision, omissions)
             )
         if new is None or not await _is_directory(client, sides[0]):
             return await _diff_files_and_return_equal(client, *sides, same_file=new is None, revision=revision)
@@ -76,7 +77,9 @@ def diff(
             )
         return await _diff_trees_and_return_equal(client, *sides)
 
-    if not connection.run_with_client(compare):
+    with reporting_omissions() as omissions:
+        is_same = connection.run_with_client(compare)
+    if not is_same:
         raise typer.Exit(_EXIT_DIFFERENT)
 
 

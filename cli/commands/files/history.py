@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from raftfs.errors import NotFound
+from raftfs import paths
+from raftfs.errors import NotFound, Pruned
 from raftfs.limits import PAGE_ENTRIES_MAX
 from raftfs_cli.arguments import connection, revisions, store_paths
 from raftfs_cli.arguments.amounts import parse_number_or_duration, parsing_option
@@ -15,6 +16,7 @@ from raftfs_cli.commands.erasure_wait import wait_until_erased
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.confirmation import Confirmation, Yes
 from raftfs_cli.terminal.object_lock import describe_lock
+from raftfs_cli.terminal.omissions import reporting_omissions
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
@@ -140,15 +142,26 @@ def undelete(
 ) -> None:
     """Restore a deleted file or directory, or an older version of one.
 
-    No data is copied, so this is fast even for large files. Missing parent directories are created.
+    No data is copied, so this is fast even for large files. Missing parent directories are created. If the
+    history has lost some files of a directory, they are reported and the others are restored.
     """
 
     async def restore(client: AsyncClient) -> Entry:
         chosen = await revisions.resolve_revision(client, revision, at)
-        return await client.undelete(path, target, revision=chosen, replace=replace, parents=True)
+        try:
+            return await client.undelete(path, target, revision=chosen, replace=replace, parents=True)
+        except Pruned:
+            if chosen is None:
+                raise
+        from raftfs_cli.commands.files.partial_undelete import undelete_retained_entries
 
-    entry = connection.run_with_client(restore)
-    output.result(entry, f"restored {entry.path}")
+        source = paths.normalize(path)
+        destination = source if target is None else paths.normalize(target)
+        return await undelete_retained_entries(client, source, destination, chosen, omissions)
+
+    with reporting_omissions() as omissions:
+        entry = connection.run_with_client(restore)
+        output.result(entry, f"restored {entry.path}")
 
 
 @snapshot_app.command()

@@ -21,9 +21,11 @@ from raftfs_cli.terminal import output
 from raftfs_cli.terminal.confirmation import Confirmation
 from raftfs_cli.terminal.file_names import display_name
 from raftfs_cli.terminal.object_lock import describe_lock
+from raftfs_cli.terminal.omissions import reporting_omissions
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
+    from raftfs.client.api.omissions import Omissions
     from raftfs.models import Entry, EntryList
 
 HumanSizes = Annotated[
@@ -73,9 +75,10 @@ def ls(
             )
         print_deleted_entries((listed or ["/"])[0], glob, human=human, null=null)
         return
-    style, options = _ListFormat(long, human, by_time, null), {"recursive": recursive, "glob": glob}
+    style = _ListFormat(long, human, by_time, null)
 
     async def show(client: AsyncClient) -> None:
+        options: dict[str, Any] = {"recursive": recursive, "glob": glob, "omissions": omissions}
         given = await store_paths.expand_globs(client, listed or ["/"], **connection.read_option_kwargs())
         if output.is_json_mode():
             await _print_pages_as_json(_list_pages_of_paths(client, given, **options))
@@ -84,7 +87,8 @@ def ls(
         else:
             await _print_listings(client, given, style, options)
 
-    connection.run_with_client(show)
+    with reporting_omissions() as omissions:
+        connection.run_with_client(show)
 
 
 async def _print_listing(client: AsyncClient, path: str, style: _ListFormat, options: dict[str, Any]) -> None:
@@ -117,14 +121,18 @@ async def _list_pages_of_paths(client: AsyncClient, given: list[str], **options:
             yield page
 
 
-async def _list_pages(client: AsyncClient, path: str, **options: Any) -> AsyncIterator[EntryList]:
+async def _list_pages(
+    client: AsyncClient, path: str, *, omissions: Omissions, **options: Any
+) -> AsyncIterator[EntryList]:
     """Yield all pages of a listing at one revision. The listing of a file contains only that file."""
     from raftfs.client.api.listing import iter_pages
     from raftfs.client.api.versions import locate
     from raftfs.models import EntryList
 
     try:
-        async for page in iter_pages(client, path, **options):
+        async for page in iter_pages(client, path, skip_pruned=True, **options):
+            for pruned in page.pruned:
+                omissions.add_pruned(pruned.path, page.revision)
             yield page
     except NotADirectory:
         if options.get("glob") is not None:
@@ -177,14 +185,15 @@ def tree(path: Annotated[str, store_paths.path_argument(help="A directory.")] = 
     """Show a directory and its contents as a tree."""
 
     async def show(client: AsyncClient) -> None:
-        pages = _list_pages(client, path, recursive=True, **connection.read_option_kwargs())
+        pages = _list_pages(client, path, omissions=omissions, recursive=True, **connection.read_option_kwargs())
         if output.is_json_mode():
             await _print_pages_as_json(pages)
             return
         entries = [entry async for page in pages for entry in page.entries]
         output.print_lines(paths.normalize(path), *_tree_lines(entries, paths.normalize(path)))
 
-    connection.run_with_client(show)
+    with reporting_omissions() as omissions:
+        connection.run_with_client(show)
 
 
 def _tree_lines(entries: list[Entry], top: str) -> list[str]:
@@ -267,13 +276,16 @@ def du(
                 emit([total])
                 continue
             stack: list[_DirectorySize] = [_DirectorySize(paths.normalize(path), 0)]
-            async for page in _list_pages(client, path, recursive=True, **connection.read_option_kwargs()):
+            async for page in _list_pages(
+                client, path, omissions=omissions, recursive=True, **connection.read_option_kwargs()
+            ):
                 emit([left for entry in page.entries for left in _add_to_directory_totals(stack, entry)])
             emit(_pop_finished_directories(stack, None))
 
-    connection.run_with_client(show)
-    if as_json is not None:
-        as_json.finish(next=None)
+    with reporting_omissions() as omissions:
+        connection.run_with_client(show)
+        if as_json is not None:
+            as_json.finish(next=None)
 
 
 def _add_to_directory_totals(stack: list[_DirectorySize], entry: Entry) -> Iterator[_DirectorySize]:
@@ -344,7 +356,7 @@ def find(
     async def show(client: AsyncClient) -> None:
         shown, revision = output.JsonListPrinter(), 0
         for top in await store_paths.expand_globs(client, tops or ["/"], **connection.read_option_kwargs()):
-            async for page in _search_by_name(client, top, name):
+            async for page in _search_by_name(client, top, name, omissions):
                 found = [entry for entry in page.entries if matches(entry)]
                 revision = page.revision
                 if output.is_json_mode():
@@ -354,21 +366,26 @@ def find(
         if output.is_json_mode():
             shown.finish(next=None, revision=revision)
 
-    connection.run_with_client(show)
+    with reporting_omissions() as omissions:
+        connection.run_with_client(show)
 
 
 def _emit_lines(names: Iterable[str]) -> None:
     output.print_lines(*names)
 
 
-async def _search_by_name(client: AsyncClient, top: str, name: str | None) -> AsyncIterator[EntryList]:
+async def _search_by_name(
+    client: AsyncClient, top: str, name: str | None, omissions: Omissions
+) -> AsyncIterator[EntryList]:
     """Yield pages of the entries under ``top``. The server filters by name, to keep the responses small."""
     pattern = None if name is None else f"**/{name}"
     try:
-        async for page in _list_pages(client, top, recursive=True, glob=pattern, **connection.read_option_kwargs()):
+        async for page in _list_pages(
+            client, top, omissions=omissions, recursive=True, glob=pattern, **connection.read_option_kwargs()
+        ):
             yield page
     except NotADirectory:
-        async for page in _list_pages(client, top, **connection.read_option_kwargs()):
+        async for page in _list_pages(client, top, omissions=omissions, **connection.read_option_kwargs()):
             if name is None or fnmatchcase(page.entries[0].name, name):
                 yield page
 

@@ -21,6 +21,7 @@ from raftfs_cli.commands.files.transfer import IncompleteTransfer, Jobs, Skipped
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.file_names import parse_prefixed_store_path
 from raftfs_cli.terminal.help_text import RAW_ARGS_KEY
+from raftfs_cli.terminal.omissions import reporting_omissions
 from raftfs_cli.terminal.progress import ProgressMeter, Quiet, open_progress_meter
 
 if TYPE_CHECKING:
@@ -146,13 +147,17 @@ def sync(
         how |= {"resync": resync} | ({} if trash_days is None else {"trash_days": trash_days})
         _sync_two_way(sides, other_token, how, dry_run=dry_run, quiet=quiet)
         return
-    with open_progress_meter("sent" if sides[1].local is None else "fetched", quiet=quiet) as meter:
-        skipped = SkippedFileReporter()
-        how |= {"delete": delete, "update": update, "progress": meter.add_transfer()}
-        done = connection.run_with_client(lambda client: _sync_one_way(client, *sides, other_token, at, skipped, how))
-    _print_one_way_result(done, skipped, meter, "fetch" if sides[1].local else "send", dry_run=dry_run, quiet=quiet)
-    if done.newer and not quiet and not output.is_json_mode():
-        _warn_about_newer_files(done.newer, update=update, dry_run=dry_run)
+    with reporting_omissions() as omissions:
+        with open_progress_meter("sent" if sides[1].local is None else "fetched", quiet=quiet) as meter:
+            skipped = SkippedFileReporter()
+            how |= {"delete": delete, "update": update, "progress": meter.add_transfer()}
+            how["on_error"] = omissions.add if sides[0].local is None else skipped.add
+            done = connection.run_with_client(lambda client: _sync_one_way(client, *sides, other_token, at, how))
+        _print_one_way_result(done, skipped, meter, "fetch" if sides[1].local else "send", dry_run=dry_run, quiet=quiet)
+        if done.newer and not quiet and not output.is_json_mode():
+            _warn_about_newer_files(done.newer, update=update, dry_run=dry_run)
+        if omissions.errors and done.kept and not output.is_json_mode():
+            output.say(f"raftfs: --delete was skipped, so these entries remain in DST: {_join_first_names(done.kept)}")
     if skipped.entries:
         raise IncompleteTransfer(
             f"{plural(len(skipped.entries), 'path')} could not be uploaded{_incomplete_sync_message_suffix(done)}"
@@ -261,7 +266,6 @@ async def _sync_one_way(
     target: SyncSide,
     other_token: str | None,
     at: str | None,
-    skipped: SkippedFileReporter,
     how: dict[str, Any],
 ) -> SyncSummary:
     if source.local is not None and target.local is not None:
@@ -274,7 +278,7 @@ async def _sync_one_way(
         _client_for_side(client, target, other_token, only_store=not is_store_to_store) as destination,
     ):
         if source.local is not None:
-            return await destination.sync_put(source.local, target.path, on_error=skipped.add, **how)
+            return await destination.sync_put(source.local, target.path, **how)
         if at is not None:
             how = how | {"revision": await revisions.resolve_revision(origin, None, at)}
         if target.local is not None:

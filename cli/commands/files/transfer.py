@@ -12,16 +12,18 @@ from typing import IO, TYPE_CHECKING, Annotated, Any, Literal
 import typer
 
 from raftfs import limits, paths
-from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, NotFound, RaftfsError
+from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, NotFound, Pruned, RaftfsError
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection, store_paths, targets
 from raftfs_cli.arguments.completion import complete_store_path
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.file_names import parse_prefixed_store_path
+from raftfs_cli.terminal.omissions import reporting_omissions
 from raftfs_cli.terminal.progress import ProgressMeter, Quiet, open_progress_meter
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
+    from raftfs.client.api.omissions import Omissions
     from raftfs.models import Entry
 
 Ack = Literal["quorum", "all"]
@@ -232,30 +234,53 @@ def get(
         options = connection.read_option_kwargs()
         found = await store_paths.expand_globs(client, sources, **options)
         into = targets.target_must_be_directory(found, target.replace(os.sep, "/")) or Path(target).is_dir()
-        entries = [await client.stat(targets.directory_of_slash_dot(source) or source, **options) for source in found]
+        entries = [await _stat_source(client, targets.directory_of_slash_dot(one) or one, options) for one in found]
         for entry in entries:
             if entry.type == "directory" and not recursive:
                 raise IsADirectory(f"{entry.path} is a directory")
         local_paths = [targets.resolve_local_target(source, target, into=into) for source in found]
         targets.reject_duplicate_targets(local_paths)
         return [
-            await _download_file_or_tree(client, entry, local, options, jobs, meter)
+            await _download_file_or_tree(client, entry, local, options, jobs, meter, omissions)
             for entry, local in zip(entries, local_paths, strict=True)
         ]
 
-    with open_progress_meter("fetched", quiet=quiet) as meter:
-        fetched = connection.run_with_client(fetch)
-    _print_transfer_summary(fetched, meter, quiet)
+    with reporting_omissions() as omissions:
+        with open_progress_meter("fetched", quiet=quiet) as meter:
+            fetched = connection.run_with_client(fetch)
+        _print_transfer_summary(fetched, meter, quiet)
+
+
+async def _stat_source(client: AsyncClient, path: str, options: dict[str, Any]) -> Entry:
+    """Like ``stat``, but also finds a directory whose old metadata was pruned, because its files may be intact."""
+    from raftfs.models import Entry
+
+    try:
+        return await client.stat(path, **options)
+    except Pruned:
+        await client.list_page(path, limit=1, skip_pruned=True, **options)  # raises Pruned again for a file
+    path = paths.normalize(path)
+    return Entry(
+        path=path, name=paths.split(path)[1], type="directory", size=0, revision=0, created_ms=0, modified_ms=0
+    )
 
 
 async def _download_file_or_tree(
-    client: AsyncClient, entry: Entry, local: Path, options: dict[str, Any], jobs: int, meter: ProgressMeter
+    client: AsyncClient,
+    entry: Entry,
+    local: Path,
+    options: dict[str, Any],
+    jobs: int,
+    meter: ProgressMeter,
+    omissions: Omissions,
 ) -> dict[str, Any]:
     report = meter.add_transfer()
     if entry.type == "directory":
         # A tree is read at one revision, so --max-staleness does not apply to its files.
         options = {name: value for name, value in options.items() if name != "max_staleness"}
-        tree = await client.get_tree(entry.path, local, progress=report, concurrency=jobs, **options)
+        tree = await client.get_tree(
+            entry.path, local, progress=report, concurrency=jobs, on_error=omissions.add, **options
+        )
         counts = {"files": tree.files, "directories": tree.directories, "size": tree.size}
         return {"path": entry.path, "local": str(local), "type": "directory", **counts}
     local.parent.mkdir(parents=True, exist_ok=True)

@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Callable, Mapping
-from contextlib import aclosing, suppress
+from contextlib import aclosing, nullcontext, suppress
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
 
 from raftfs import limits
 from raftfs.client.api import transfer
+from raftfs.client.api.omissions import FILE_READ_ERRORS, Omissions
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import LocalFile, OnError
@@ -173,7 +174,7 @@ class FileTransferMixin(StoreCalls):
     async def fetch_files(
         self, top: str, sizes: dict[str, int], place: Callable[[str], Path], tally: Tally, concurrency: int,
         *, revision: int | None, consistency: Consistency = "linearizable", together: bool = True,
-        changed_ns: Mapping[str, int] | None = None,
+        changed_ns: Mapping[str, int] | None = None, omissions: Omissions | None = None,
     ) -> None:  # fmt: skip
         """Download selected files below the directory ``top``, at a single revision.
 
@@ -182,6 +183,7 @@ class FileTransferMixin(StoreCalls):
         - ``together``: fetch small files in batches, from a paged export of everything below ``top``. If most files are
           needed, this is faster than one request per file.
         - ``changed_ns``: the modification times to set on the local files, keyed by path in the store.
+        - ``omissions``: receives the files that the store cannot provide. Without it, the first one raises its error.
         """
         times = changed_ns or {}
         remaining, query = set(sizes), encoding.read_query_params(consistency, None, revision)
@@ -192,15 +194,19 @@ class FileTransferMixin(StoreCalls):
                 remaining.discard(path)
 
         async def fetch(path: str) -> None:
-            await self._download_file(path, place(path), query, tally, None, times.get(path))
+            with nullcontext() if omissions is None else omissions.if_unreadable(path):
+                await self._download_file(path, place(path), query, tally, None, times.get(path))
 
         small = [size for size in sizes.values() if size <= limits.INLINE_BYTES_MAX]
         if together and len(small) > 1:
             limit = transfer.export_page_size_for(small)
-            exported = self.export_pages(top, revision=revision, data_since=0, limit=limit, consistency=consistency)
+            exported = self.export_pages(
+                top, revision=revision, data_since=0, limit=limit, consistency=consistency, skip_pruned=True
+            )
             step = limits.CLIENT_BUNDLE_FILES_MAX
-            # Public paths can be listed and read without a token, but not exported.
-            with suppress(Unauthorized, Forbidden):
+            # Public paths can be listed and read without a token, but not exported. The single downloads below report
+            # any file that the store cannot read.
+            with suppress(Unauthorized, Forbidden, *FILE_READ_ERRORS):
                 async with aclosing(exported):
                     async for page in exported:
                         found = [entry for entry in page.entries if entry.data is not None and entry.path in sizes]

@@ -24,6 +24,7 @@ from blake3 import blake3
 from raftfs import limits, paths
 from raftfs.client.api import transfer
 from raftfs.client.api.file_transfers import FileTransferMixin
+from raftfs.client.api.omissions import Omissions
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import OnError, SyncSummary
@@ -100,8 +101,9 @@ class OneWaySyncPlan:
         if self.type_conflicts and not (options.delete and is_readable):
             raise Conflict(
                 f"{self.type_conflicts[0]} is a file on one side and a directory on the other: replacing it requires "
-"the `delete` option", outcome="not_applied",
-            )  # fmt: skip
+                "the `delete` option" + ("" if is_readable else " and a source that is completely readable"),
+                outcome="not_applied",
+            )
         if (
             options.delete
             and is_readable
@@ -176,15 +178,18 @@ def plan_from_path_differences(
 
 async def list_remote_tree(
     client: StoreCalls, top: str, *, missing_ok: bool = False, revision: int | None = None,
-    excluded: ExcludeRules | None = None,
+    excluded: ExcludeRules | None = None, omissions: Omissions | None = None,
 ) -> tuple[RemoteEntries, int]:  # fmt: skip
-    """Return the non-excluded entries below ``top`` and the listing's revision. Raises NotADirectory, NotFound."""
+    """Return the non-excluded entries below ``top`` and the listing's revision. Raises NotADirectory, NotFound, and
+    Pruned for a pruned file unless there are ``omissions`` to add it to."""
     found: RemoteEntries = {}
+    pruned_files: list[str] = []
     listed_revision = 0
     try:
-        async with aclosing(client.export_pages(top, revision=revision)) as pages:
+        async with aclosing(client.export_pages(top, revision=revision, skip_pruned=omissions is not None)) as pages:
             async for page in pages:
                 listed_revision = page.revision
+                pruned_files += [paths.relative_to(one.path, top) for one in page.pruned if one.type == "file"]
                 for entry in page.entries:
                     name = paths.relative_to(entry.path, top)
                     if entry.offset:  # more chunks of a file that started on the previous page
@@ -197,8 +202,14 @@ async def list_remote_tree(
         return {}, 0
     if (itself := found.pop("", None)) is not None and itself.type == "file":
         raise NotADirectory(f"{top} is a file", outcome="not_applied")
-    for name in excluded.find_excluded(is_directory_by_path(found)) if excluded else ():
-        del found[name]
+    hidden = (
+        excluded.find_excluded(is_directory_by_path(found) | dict.fromkeys(pruned_files, False)) if excluded else ()
+    )
+    for name in hidden:
+        found.pop(name, None)
+    for name in pruned_files:
+        if omissions is not None and name not in hidden:
+            omissions.add_pruned(paths.join(top, name), listed_revision)
     return found, listed_revision
 
 
@@ -346,9 +357,13 @@ async def remove_remote_entries(client: StoreCalls, entries: list[TreeEntry], to
 # Downloading
 
 
-async def sync_from_store(client: FileTransferMixin, top: str, local: Path, options: SyncOptions) -> SyncSummary:
+async def sync_from_store(
+    client: FileTransferMixin, top: str, local: Path, options: SyncOptions, omissions: Omissions
+) -> SyncSummary:
     excluded = options.excluded.with_priority_patterns(temporary_files.internal_exclude_patterns(local))
-    stored, revision = await list_remote_tree(client, top, revision=options.revision, excluded=excluded)
+    stored, revision = await list_remote_tree(
+        client, top, revision=options.revision, excluded=excluded, omissions=omissions
+    )
     stats: dict[str, os.stat_result] = {}
     extra: dict[str, _LocalOnlyEntry] = {}
     hidden: set[str] = set()
@@ -382,9 +397,11 @@ async def sync_from_store(client: FileTransferMixin, top: str, local: Path, opti
     linked = await asyncio.to_thread(symlinks.map_paths_to_first_symlink, local, stored) if options.delete else {}
     unlinked = _plan_symlink_replacement(plan, local, linked, stored, stats)
     local_files = [name for name in target if not target[name]] + [name for name in extra if extra[name].fingerprint]
-    plan.validate(options, is_directory_by_path(stored), local_files)
+    plan.validate(options, is_directory_by_path(stored), local_files, is_readable=not omissions.errors)
     sizes = {name: files[name].size for name in (*plan.added, *plan.changed)}
     if options.dry_run:
+        if omissions.errors:
+            return plan.summary(sizes, (), plan.extra)
         return plan.summary(sizes, plan.type_conflicts + plan.extra if options.delete else ())
     await asyncio.to_thread(local_names.check_name_collisions, local, stored)
     for name in (*plan.type_conflicts, *unlinked):
@@ -397,13 +414,20 @@ async def sync_from_store(client: FileTransferMixin, top: str, local: Path, opti
         tally = Tally(report, sum(sizes.values()), len(sizes))
         needed = {name: files[name] for name in sizes}
         together = 2 * len(sizes) > len(files)
-        await _download_files(client, top, needed, to_local, tally, options.concurrency, revision, together=together)
+        await _download_files(
+            client, top, needed, to_local, tally, options.concurrency, revision, omissions, together=together
+        )
+    for path in omissions.errors:
+        files.pop(paths.relative_to(path, top), None)
+        sizes.pop(paths.relative_to(path, top), None)
     executables = [
         to_local(one.path) for name, one in files.items() if is_executable(one.metadata) and name not in linked
     ]
     await asyncio.to_thread(_make_executable, executables)
     abandoned = [path for path in abandoned if path.relative_to(local).as_posix() not in stored]
     await asyncio.to_thread(temporary_files.remove_abandoned_downloads, abandoned)
+    if omissions.errors:  # an extra file may be the only copy of one that was left out
+        return plan.summary(sizes, plan.type_conflicts, extra)
     removed = await asyncio.to_thread(_remove_unchanged_local_entries, extra)
     return plan.summary(sizes, plan.type_conflicts + removed)
 
@@ -428,7 +452,7 @@ def _plan_symlink_replacement(
 
 async def _download_files(
     client: FileTransferMixin, top: str, files: RemoteEntries, to_local: Callable[[str], Path], tally: Tally,
-    concurrency: int, revision: int, *, together: bool,
+    concurrency: int, revision: int, omissions: Omissions, *, together: bool,
 ) -> None:  # fmt: skip
     """Download the large files one at a time, each in concurrent chunks, and then all other files."""
     sizes = {entry.path: entry.size for entry in files.values()}
@@ -437,14 +461,25 @@ async def _download_files(
             from raftfs.client.synchronization import delta_download  # Windows cannot replace a file that is open
 
             report = tally.progress_callback_for_file(entry.path)
-            if await delta_download.download_delta(
-                client, entry, to_local(entry.path), revision, report, entry_mtime_ns(entry)
-            ):
-                tally.add(entry.path, 0, 1)
+            with omissions.if_unreadable(entry.path):
+                if await delta_download.download_delta(
+                    client, entry, to_local(entry.path), revision, report, entry_mtime_ns(entry)
+                ):
+                    tally.add(entry.path, 0, 1)
+                    del sizes[entry.path]
+            if entry.path in omissions.errors:
                 del sizes[entry.path]
     times = {entry.path: entry_mtime_ns(entry) for entry in files.values()}
     await client.fetch_files(
-        top, sizes, to_local, tally, concurrency, revision=revision, together=together, changed_ns=times
+        top,
+        sizes,
+        to_local,
+        tally,
+        concurrency,
+        revision=revision,
+        together=together,
+        changed_ns=times,
+        omissions=omissions,
     )
 
 

@@ -14,6 +14,7 @@ from raftfs import limits, paths
 from raftfs.client.api import transfer
 from raftfs.client.api.chunk_lists import chunks_with_offsets, hash_body
 from raftfs.client.api.compose import Slice
+from raftfs.client.api.omissions import FILE_READ_ERRORS, Omissions
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import SyncSummary
@@ -53,32 +54,33 @@ class _RemoteFileRangeBody(SeekableBody):
 
 
 async def sync_remote(
-    client: StoreCalls, source: str, to: Configured | None, target: str, options: SyncOptions
+    client: StoreCalls, source: str, to: Configured | None, target: str, options: SyncOptions, omissions: Omissions
 ) -> SyncSummary:
     overlap = paths.is_inside(source, target) or paths.is_inside(target, source)
     if to is None or to.options == client.options:
         if overlap:
             raise Conflict(f"{source} and {target} are the same directory, or one is inside the other")
-        return await _RemoteSyncRun(client, source, client, target, options).run()
+        return await _RemoteSyncRun(client, source, client, target, options, omissions).run()
     async with create_client_ignoring_env(type(client), to.options) as other:
         if overlap and await _is_same_cluster(client, other):
             raise Conflict(f"both URLs refer to the same cluster, in which {source} and {target} overlap")
-        return await _RemoteSyncRun(client, source, other, target, options).run()
+        return await _RemoteSyncRun(client, source, other, target, options, omissions).run()
 
 
-async def diff_since_revision(client: StoreCalls, path: str, revision: int) -> SyncSummary:
+async def diff_since_revision(client: StoreCalls, path: str, revision: int, omissions: Omissions) -> SyncSummary:
     """Return the entries added, changed or removed below ``path`` since a revision. ``path`` need not exist."""
     options = SyncOptions(
         delete=True, update=False, dry_run=True, progress=None, concurrency=limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT
     )
-    sync_run = _RemoteSyncRun(client, path, client, path, options, since=revision)
+    sync_run = _RemoteSyncRun(client, path, client, path, options, omissions, since=revision)
     found = await sync_run.run()
     created = [
         name
         for name, entry in sync_run._source_entries.items()
         if entry.type == "directory" and name not in sync_run._target_entries
     ]
-    return replace(found, added=sorted([*found.added, *created]))
+    added = [name for name in (*found.added, *created) if paths.join(path, name) not in omissions.errors]
+    return replace(found, added=sorted(added))
 
 
 async def fetch_cluster_id(client: StoreCalls) -> str:
@@ -112,12 +114,13 @@ class _RemoteSyncRun:
     """One run of ``sync_copy``. If ``since`` is given, the target is compared as it was at that revision."""
 
     def __init__(
-        self, client: StoreCalls, source: str, other: StoreCalls, target: str, options: SyncOptions, *,
-        since: int | None = None,
+        self, client: StoreCalls, source: str, other: StoreCalls, target: str, options: SyncOptions,
+        omissions: Omissions, *, since: int | None = None,
     ) -> None:  # fmt: skip
         self._client, self._source = client, source
         self._target_client, self._target = other, target
         self._options, self._since = options, since
+        self._omissions = omissions
         self._source_entries: RemoteEntries = {}  # as of _revision
         self._target_entries: RemoteEntries = {}  # as of _target_revision
         self._revision = 0
@@ -126,10 +129,16 @@ class _RemoteSyncRun:
     async def run(self) -> SyncSummary:
         is_compared, options = self._since is not None, self._options
         self._source_entries, self._revision = await list_remote_tree(
-            self._client, self._source, missing_ok=is_compared, revision=options.revision, excluded=options.excluded
+            self._client,
+            self._source,
+            missing_ok=is_compared,
+            revision=options.revision,
+            excluded=options.excluded,
+            omissions=self._omissions,
         )
+        is_readable = not self._omissions.errors
         self._target_entries, self._target_revision = await list_remote_tree(
-            self._target_client, self._target, missing_ok=True, revision=self._since
+            self._target_client, self._target, missing_ok=True, revision=self._since, omissions=self._omissions
         )
         target = is_directory_by_path(self._target_entries)
         source, hidden = is_directory_by_path(self._source_entries), self._options.excluded.find_excluded(target)
@@ -143,9 +152,11 @@ class _RemoteSyncRun:
             plan.add_file(name, self._options, exists=existing is not None, is_same=is_same, is_newer=is_newer)
 
         await transfer.for_each(files, compare_file, self._options.concurrency)
-        plan.validate(self._options, source, visible_file_paths(self._target_entries, hidden))
+        plan.validate(self._options, source, visible_file_paths(self._target_entries, hidden), is_readable=is_readable)
         sizes = {name: files[name].size for name in (*plan.added, *plan.changed)}
         if self._options.dry_run:
+            if self._options.delete and not is_readable:
+                return plan.summary(sizes, (), plan.extra)
             return plan.summary(sizes, plan.type_conflicts + plan.extra if self._options.delete else ())
         for name in plan.type_conflicts:
             await self._target_client.remove(paths.join(self._target, name), recursive=True)
@@ -163,10 +174,14 @@ class _RemoteSyncRun:
                 names = [name for _, name, _ in group]
                 if len(names) == 1 or not await self._try_copy_batch([files[name] for name in names], tally):
                     for name in names:
-                        await self._copy_file(name, files[name], tally)
-                        tally.add(paths.join(self._target, name), 0, 1)
+                        with self._omissions.if_unreadable(files[name].path):
+                            await self._copy_file(name, files[name], tally)
+                            tally.add(paths.join(self._target, name), 0, 1)
 
             await transfer.for_each(batches, send, self._options.concurrency)
+        if self._omissions.errors:  # an extra file may be the only copy of one that was left out
+            copied = {name: size for name, size in sizes.items() if files[name].path not in self._omissions.errors}
+            return plan.summary(copied, plan.type_conflicts, plan.extra if self._options.delete else ())
         extra = [self._target_entries[name] for name in plan.extra] if self._options.delete else []
         return plan.summary(
             sizes, plan.type_conflicts + await remove_remote_entries(self._target_client, extra, self._target)
@@ -194,9 +209,12 @@ class _RemoteSyncRun:
         transaction = Transaction()
         contents: list[bytes] = []
         if self._target_client is not self._client:
-            contents = await asyncio.gather(
-                *(self._client.read(entry.path, revision=self._revision) for entry in entries)
-            )
+            try:
+                contents = await asyncio.gather(
+                    *(self._client.read(entry.path, revision=self._revision) for entry in entries)
+                )
+            except FILE_READ_ERRORS:
+                return False
         for number, entry in enumerate(entries):
             path = paths.join(self._target, paths.relative_to(entry.path, self._source))
             options = _write_options_for_copy(entry)

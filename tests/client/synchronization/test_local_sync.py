@@ -13,6 +13,7 @@ import pytest
 
 from raftfs import AsyncClient, Client, Slice, errors, limits
 from raftfs.client import Progress
+from raftfs.client.api.omissions import Omissions
 from raftfs.client.synchronization.remote_sync import diff_since_revision
 from tests.support.stages import quick_first
 
@@ -167,11 +168,11 @@ async def test_diff_since_revision_lists_added_changed_and_removed_paths(fs: Asy
     await fs.write(f"{folder}/changes", b"2")
     await fs.write(f"{folder}/becomes-a-directory/new", b"1", parents=True)
     await fs.mkdir(f"{folder}/empty")
-    found = await diff_since_revision(fs, folder, then)
+    found = await diff_since_revision(fs, folder, then, Omissions())
     assert found.added == ["becomes-a-directory/new", "empty"]
     assert (found.changed, found.removed) == (["changes"], ["becomes-a-directory", "gone", "gone/deep"])
     await fs.remove(folder, recursive=True)
-    found = await diff_since_revision(fs, folder, then)
+    found = await diff_since_revision(fs, folder, then, Omissions())
     assert "stays" in {*found.removed, *found.kept}
 
 

@@ -1,6 +1,7 @@
 // Lists what one token or person has changed since a given time, and undoes it after a preview.
 
 import {getJson, postJson} from "../api/client.js";
+import {getRetained} from "../history/pruned_entries.js";
 import {make, nameElement} from "../common/dom.js";
 import {emptyState} from "../common/empty_state.js";
 import {showForm} from "../common/form_dialog.js";
@@ -104,7 +105,7 @@ async function search(event) {
   outcome.replaceChildren();
   listing.replaceChildren(note("Searching…"));
   try {
-    const {revision} = await getJson(`v1/dirs/?limit=1&time_ms=${Math.max(0, new Date(timeInput.value).getTime())}`);
+    const {revision} = await getRetained(`v1/dirs/?limit=1&time_ms=${Math.max(0, new Date(timeInput.value).getTime())}`);
     await showChanges({author, since: revision}, mine);
   } catch (error) {
     if (mine === generation) listing.replaceChildren(problem(error));

@@ -27,8 +27,14 @@ async function askSchedule() {
   const locked = make("input", {type: "checkbox", checked: Boolean(before.snapshot_locked)});
   showForm(TITLE, "Save", () => {
     const schedule = {snapshot_every_s: every.seconds() ?? 0, snapshot_keep_s: keep.seconds(), snapshot_locked: Number(locked.checked)};
-    if (!schedule.snapshot_every_s || !locked.checked) return save(schedule);
-    showForm("Lock all scheduled snapshots?", "Save and lock", () => save(schedule), lockWarning("a scheduled snapshot", schedule.snapshot_keep_s));
+    const shortening = before.snapshot_every_s && 2 * schedule.snapshot_keep_s < before.snapshot_keep_s
+      ? make("p", {class: "warn"}, `New snapshots will be kept for ${formatAge(schedule.snapshot_keep_s)} instead of ${formatAge(before.snapshot_keep_s)}.`) : null;
+    if (schedule.snapshot_every_s && locked.checked) {
+      return showForm("Lock all scheduled snapshots?", "Save and lock", () => save(schedule), ...shortening ? [shortening] : [],
+        lockWarning("a scheduled snapshot", schedule.snapshot_keep_s));
+    }
+    if (!shortening) return save(schedule);
+    showForm("Keep snapshots for less time?", "Shorten", () => save(schedule), shortening);
   }, every.element, keep.element, make("label", {class: "fields"}, locked, "Lock each snapshot until it expires"),
   make("p", {class: "soft"}, "Changes affect only later snapshots."));
 }

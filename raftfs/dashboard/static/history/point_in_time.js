@@ -11,7 +11,8 @@ import {formatBytes, formatTime} from "../common/format.js";
 import {emptyState} from "../common/empty_state.js";
 import {fileIcon} from "../files/file_kinds.js";
 import {tryOrNotify} from "../common/notifications.js";
-import {join} from "../api/paths.js";
+import {baseName, join} from "../api/paths.js";
+import {getRetained} from "./pruned_entries.js";
 import {restore} from "./restore.js";
 import {homeDirectory, hasRole} from "../api/permissions.js";
 import {versionNameButton} from "./version_dialog.js";
@@ -40,7 +41,7 @@ const introduction = emptyState("history", "Browse this folder's history",
 const goToRevision = at => { location.hash = pointInTimeUrl(path, at); };
 
 async function goToTime(ms) {
-  const find = async () => goToRevision((await getJson(`v1/dirs${encodePath(path)}?limit=1&time_ms=${ms}`)).revision);
+  const find = async () => goToRevision((await getRetained(`v1/dirs${encodePath(path)}?limit=1&time_ms=${ms}`)).revision);
   if (!await tryOrNotify(`Could not load the history of ${path}`, find)) emptyMessage.hidden = true;
 }
 
@@ -55,11 +56,17 @@ function makeRow(entry) {
         ? make("button", {"aria-label": `Restore ${name}`, onclick: () => restore({...entry, at: revision}, {isVersion: true})}, "Restore") : null));
 }
 
+function makePrunedRow({path: of, type}) {
+  const name = baseName(of);
+  return make("li", {}, fileIcon({path: of, name, type}),
+    make("div", {}, nameElement(name), make("span", {class: "soft"}, "This version is no longer in the history.")));
+}
+
 async function loadPage(query) {
   const current = generation;
-  const page = await getJson(`v1/dirs${encodePath(path)}?limit=${PAGE_ENTRIES}&${query}`, {headers: {"Raftfs-Authors": "true"}});
+  const page = await getRetained(`v1/dirs${encodePath(path)}?limit=${PAGE_ENTRIES}&${query}`, {headers: {"Raftfs-Authors": "true"}});
   if (current !== generation) return;
-  list.append(...page.entries.map(makeRow));
+  list.append(...page.entries.map(makeRow), ...page.pruned.filter(entry => entry.type === "file").map(makePrunedRow));
   emptyMessage.hidden = list.children.length > 0 || page.next !== null;
   moreButton.hidden = page.next === null;
   moreButton.onclick = () => tryOrNotify("Could not load more items", () => loadPage(`cursor=${encodeURIComponent(page.next)}`));

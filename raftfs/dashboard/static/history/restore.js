@@ -3,7 +3,8 @@
 import {encodePath, ApiError, getJson, request} from "../api/client.js";
 import {statEntry} from "../files/listing.js";
 import {tryOrNotify, notify, notifyDone} from "../common/notifications.js";
-import {pathWithSuffix} from "../api/paths.js";
+import {baseName, join, pathWithSuffix} from "../api/paths.js";
+import {getRetained} from "./pruned_entries.js";
 import {resolveRestoreConflict} from "./restore_conflicts.js";
 import {outermost, removeOperation, transact} from "../api/transactions.js";
 
@@ -18,8 +19,38 @@ async function undeleteIfAbsent(params) {
     return await (await undelete({...params, parents: true})).json();
   } catch (error) {
     if (error.code === "already_exists") return null;
+    if (error.code !== "pruned" || params.revision === undefined) throw error;
+  }
+  const {from, to = from, revision} = params, missing = [];
+  if (!await undeleteRetained(from, to, revision, missing)) return null;
+  if (missing.length) notify(`Not restored, because the history no longer has that version: ${missing.join(", ")}`, {bad: true});
+  return statEntry(to);
+}
+
+/** Restore a directory entry by entry, and add those that were pruned to `missing`. Return false if `to` is taken. */
+async function undeleteRetained(from, to, revision, missing) {
+  const {entries: [{metadata}]} = await getRetained(`v1/export?path=${encodeURIComponent(from)}&limit=1&revision=${revision}`);
+  try {
+    await transact([{op: "mkdir", path: to, parents: true}, ...Object.keys(metadata).length ? [{op: "metadata", path: to, metadata}] : []]);
+  } catch (error) {
+    if (error.code === "already_exists") return false;
     throw error;
   }
+  for (let query = `revision=${revision}`; query;) {
+    const page = await getRetained(`v1/dirs${encodePath(from)}?${query}`);
+    missing.push(...page.pruned.map(entry => entry.path));
+    for (const {path, type} of page.entries) {
+      const target = join(to, baseName(path));
+      try {
+        await undelete({from: path, to: target, revision});
+      } catch (error) {
+        if (error.code !== "pruned") throw error;
+        if (type === "file" || !await undeleteRetained(path, target, revision, missing)) missing.push(path);
+      }
+    }
+    query = page.next && `cursor=${encodeURIComponent(page.next)}`;
+  }
+  return true;
 }
 
 /** Report restored entries. An undo (`isUndo`) cannot itself be undone, which would only delete them again. */

@@ -3,10 +3,10 @@
 // The comparison is repeated after the user responds, because others may have added files. If either side exceeds one
 // page of /v1/export, nothing is compared and every existing entry counts as deleted or changed.
 
-import {getJson} from "../api/client.js";
 import {showDialog} from "../common/dialogs.js";
 import {make} from "../common/dom.js";
 import {formatItemCount} from "../common/format.js";
+import {getRetained} from "./pruned_entries.js";
 
 const LISTED_PATHS_MAX = 5;
 
@@ -14,7 +14,7 @@ let dialogCount = 0;
 
 /** Return the first page of the entries at and below a path. */
 const exportTree = (path, revision) =>
-  getJson(`v1/export?path=${encodeURIComponent(path)}${revision === undefined ? "" : `&revision=${revision}`}`);
+  getRetained(`v1/export?path=${encodeURIComponent(path)}${revision === undefined ? "" : `&revision=${revision}`}`);
 
 const contentKey = entry => JSON.stringify([entry.path, entry.type, entry.chunks]);
 

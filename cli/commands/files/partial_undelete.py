@@ -1,0 +1,56 @@
+"""Undeletes a directory file by file. The store undeletes it in one step only if none of its files was pruned."""
+
+from __future__ import annotations
+
+from contextlib import aclosing
+from typing import TYPE_CHECKING
+
+from raftfs import limits, paths
+from raftfs.client.api.listing import iter_pages
+from raftfs.client.api.transfer import for_each
+from raftfs.errors import Pruned
+
+if TYPE_CHECKING:
+    from raftfs.client import AsyncClient
+    from raftfs.client.api.omissions import Omissions
+    from raftfs.models import Entry
+
+
+async def undelete_retained_entries(
+    client: AsyncClient, source: str, target: str, revision: int, omissions: Omissions
+) -> Entry:
+    """Copy what the history has of the directory ``source`` to ``target``, which must not exist: replacing it would
+    delete files whose old state is unknown. Raises Pruned if ``source`` itself is no longer known."""
+    async with aclosing(client.export_pages(source, revision=revision, limit=1, skip_pruned=True)) as pages:
+        first_page = await anext(pages)
+    top = first_page.entries[0]
+    if await client.exists(target):
+        raise Pruned(
+            f"some files of {source} at revision {revision} were pruned from the history, so {target} is not replaced: "
+            "roll the other files back with `raftfs restore`, or undelete them to a new path"
+        )
+    if any(pruned.path == source for pruned in first_page.pruned):
+        omissions.add_pruned(source, revision)
+
+    async def create_directory(path: str, metadata: dict[str, str]) -> None:
+        await client.mkdir(path, parents=True)
+        if metadata:
+            await client.set_metadata(path, {**metadata})
+
+    def destination(entry: Entry) -> str:
+        return paths.join(target, paths.relative_to(entry.path, source))
+
+    async def undelete_file(entry: Entry) -> None:
+        with omissions.if_unreadable(entry.path):
+            await client.undelete(entry.path, destination(entry), revision=revision)
+
+    await create_directory(target, top.metadata)
+    async for page in iter_pages(client, source, recursive=True, revision=revision, skip_pruned=True):
+        for pruned in page.pruned:
+            omissions.add_pruned(pruned.path, revision)
+        for entry in page.entries:
+            if entry.type == "directory":
+                await create_directory(destination(entry), entry.metadata)
+        files = [entry for entry in page.entries if entry.type == "file"]
+        await for_each(files, undelete_file, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+    return await client.stat(target)
