@@ -98,13 +98,40 @@ def _compile_rule(pattern: str) -> tuple[re.Pattern[str], bool]:
         raise InvalidRequest(f"the pattern {pattern!r} is invalid: {error.msg}", outcome="not_applied") from None
 
 
-_GLOB_TOKEN: Final = re.compile(r"(\*\*+)|(\*)|(\?)|\[([!^]?)(\](?:\\.|[^\]\\])*|(?:\\.|[^\]\\])+)\]|\\?(.)", re.DOTALL)
+_SET_MEMBER: Final = r"\[:[^\]]*:\]|\\.|[^\]\\]"
+_GLOB_TOKEN: Final = re.compile(
+    rf"(\*\*+)|(\*)|(\?)|\[([!^]?)(\](?:{_SET_MEMBER})*+|(?:{_SET_MEMBER})++)\]|\\?(.)", re.DOTALL
+)
+_CHARACTER_CLASSES: Final = {
+    "alnum": "0-9A-Za-z",
+    "alpha": "A-Za-z",
+    "blank": r" \t",
+    "cntrl": r"\x00-\x1f\x7f",
+    "digit": "0-9",
+    "graph": "!-~",
+    "lower": "a-z",
+    "print": " -~",
+    "punct": r"!-/:-@\[-`{-~",
+    "space": r" \t-\r",
+    "upper": "A-Z",
+    "xdigit": "0-9A-Fa-f",
+}
 
 
 def _glob_token_to_regex(found: re.Match[str]) -> str:
     """Return the regular expression for one token of a glob pattern. Only ``**`` matches a slash."""
     everything, some, one, negated, listed, text = found.groups()
     if listed is not None:
-        escaped = re.sub(r"\\(.)|([^\w-])", lambda each: re.escape(each[1] or each[2]), listed, flags=re.DOTALL)
-        return f"(?!/)[{'^' if negated else ''}{escaped}]"
+        members = re.sub(r"\[:([^\]]*):\]|\\(.)|([^\w-])", _set_member_to_regex, listed, flags=re.DOTALL)
+        return f"(?!/)[{'^' if negated else ''}{members}]"
     return ".*" if everything else "[^/]*" if some else "[^/]" if one else re.escape(text)
+
+
+def _set_member_to_regex(found: re.Match[str]) -> str:
+    """Translate a character class such as ``[:digit:]``, or a special character, in brackets. Raises re.error."""
+    name, escaped, special = found.groups()
+    if name is None:
+        return re.escape(escaped or special)
+    if name not in _CHARACTER_CLASSES:
+        raise re.error(f"[:{name}:] is not a character class; use one of {', '.join(_CHARACTER_CLASSES)}")
+    return _CHARACTER_CLASSES[name]

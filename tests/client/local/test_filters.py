@@ -56,7 +56,24 @@ def test_random_patterns_exclude_the_same_files_as_rsync(seed: int, tmp_path: Pa
         assert set(tree) - ExcludeRules(patterns).find_excluded(tree) == copied, patterns
 
 
-@pytest.mark.parametrize("pattern", ["", "/", "+ ", "- /", "[b-a]"])
+CLASSES = ["alnum", "alpha", "blank", "cntrl", "digit", "graph", "lower", "print", "punct", "space", "upper", "xdigit"]
+
+
+@pytest.mark.parametrize(
+    "pattern", [*(f"x[[:{name}:]]" for name in CLASSES), "x[![:digit:]]", "x[_[:upper:][:digit:]a-c]", "x[:digit:]"]
+)
+def test_character_class_excludes_the_same_files_as_rsync(pattern: str, tmp_path: Path) -> None:
+    tree = {f"x{chr(code)}": False for code in range(1, 128) if chr(code) != "/"}
+    (tmp_path / "source").mkdir()
+    for name in tree:
+        (tmp_path / "source" / name).touch()
+    subprocess.run(["rsync", "-r", f"--exclude={pattern}", "source/", "copy/"], check=True, cwd=tmp_path)
+    excluded = tree.keys() - os.listdir(tmp_path / "copy")
+    assert excluded
+    assert ExcludeRules([pattern]).find_excluded(tree) == excluded
+
+
+@pytest.mark.parametrize("pattern", ["", "/", "+ ", "- /", "[b-a]", "[[:digits:]]"])
 def test_pattern_that_cannot_match_anything_is_rejected(pattern: str) -> None:
     with pytest.raises(InvalidRequest, match="pattern"):
         ExcludeRules([pattern])
