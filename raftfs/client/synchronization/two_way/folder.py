@@ -44,7 +44,9 @@ class LocalSyncTree:
         on_error: Callable[[Path, Exception], None],
     ) -> None:  # fmt: skip
         """List the directory tree, and hash the files that may differ from their ``known`` state."""
-        if not self.path.exists():
+        try:
+            self.path.stat()  # ``exists`` would report an unreadable directory as missing, and thus as empty
+        except FileNotFoundError:
             return
         tree = await asyncio.to_thread(transfer.scan_local_tree, self.path, top, excluded)
         for path, error in tree.rejected:

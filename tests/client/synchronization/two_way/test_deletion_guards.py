@@ -149,3 +149,14 @@ def test_one_way_sync_has_a_percentage_limit_only_with_max_delete(pair: SyncPair
         pair.fs.sync_put(pair.here, pair.top, delete=True, max_delete=50)
     pair.fs.sync_put(pair.here, pair.top, delete=True)
     assert pair.read_remote() == {"index": "index"}
+
+
+def test_unreadable_directory_does_not_count_as_empty_even_without_a_deletion_limit(pair: SyncPair) -> None:
+    pair.here = pair.here / "folder"
+    pair.write_and_sync({"file": "text"})
+    parent = pair.here.parent
+    parent.rename(parent.with_name("moved"))
+    parent.touch()  # unlike missing permissions, this also stops root
+    with pytest.raises(NotADirectoryError):
+        pair.sync(max_delete=100)
+    assert pair.read_remote() == {"file": "text"}
