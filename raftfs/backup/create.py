@@ -20,6 +20,7 @@ from raftfs import limits
 from raftfs.backup import manifest
 from raftfs.backup.bundle_catalog import BundledChunkCatalog
 from raftfs.backup.configuration import ConfigurationRecorder
+from raftfs.backup.exclusive_file import create_file_exclusively
 from raftfs.backup.lineage import find_base_backup, newest_header_per_history
 from raftfs.backup.manifest import BackupChunk, DirectoryLine, FileLine, HeaderLine, Info, ManifestWriter
 from raftfs.backup.pin import pinned_revision
@@ -30,9 +31,8 @@ from raftfs.client import AsyncClient
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry, TreePage
 from raftfs.client.progress import ProgressCallback, Tally
-from raftfs.disk import fsync
 from raftfs.disk.private_files import open_private
-from raftfs.errors import AlreadyExists, BadAnswer, CorruptData, Diverged, InvalidRequest, NotFound, Pruned
+from raftfs.errors import BadAnswer, CorruptData, Diverged, InvalidRequest, NotFound, Pruned
 from raftfs.models import Bookmark
 
 
@@ -123,19 +123,11 @@ async def create_tar_file(
     concurrency: int = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
 ) -> Created:
     """Like ``create_tar``, but write to a file that only its owner can read. The file appears at ``path`` only when it
-    is complete and durable. Also raises AlreadyExists if ``path`` exists."""
-    if path.exists():
-        raise AlreadyExists(f"{path} already exists, and a tar file can hold only one backup", outcome="not_applied")
-    started_s, temporary = time.monotonic(), path.with_name(path.name + ".part")
-    try:
-        with translate_disk_full_error(path), open_private(temporary, "wb") as stream:
-            done = await _write_tar(client, stream, str(path), report, concurrency)
-            fsync.sync_data(stream.fileno(), temporary)
-        temporary.rename(path)
-        fsync.sync_directory(path.absolute().parent)
-    except BaseException:
-        temporary.unlink(missing_ok=True)
-        raise
+    is complete and durable. Also raises AlreadyExists if ``path`` exists, and Conflict if another backup is being
+    written to it."""
+    started_s = time.monotonic()
+    with translate_disk_full_error(path), create_file_exclusively(path) as stream:
+        done = await _write_tar(client, stream, str(path), report, concurrency)
     await report_backup(client, done.backup, path, started_s)
     return done
 

@@ -350,3 +350,25 @@ def test_full_local_disk_is_distinguished_from_a_full_store(tmp_path: Path) -> N
         file.write(b"x")
     with pytest.raises(errors.StorageFull, match="n1 is full"), translate_disk_full_error(tmp_path):
         raise errors.StorageFull("n1 is full")
+
+
+async def test_overlapping_backups_to_one_tar_file_leave_the_first_intact(tmp_path: Path, client: AsyncClient) -> None:
+    await write_sample_tree(client)
+    path = tmp_path / "one.tar"
+    (tmp_path / "one.tar.part").write_bytes(b"left by a killed run")
+    runs = [backup.create_tar_file(client, path) for _ in range(2)]
+    first, second = await asyncio.gather(*runs, return_exceptions=True)
+    assert isinstance(second, errors.Conflict)
+    with closing(backup.open_source(path)) as source:
+        report = backup.verify(source)
+    assert report.findings == []
+    assert report.backups == [first.backup]
+
+
+async def test_tar_backup_does_not_replace_a_file_that_appears_meanwhile(tmp_path: Path, client: AsyncClient) -> None:
+    await write_sample_tree(client)
+    path = tmp_path / "one.tar"
+    with pytest.raises(errors.AlreadyExists):
+        await backup.create_tar_file(client, path, report=lambda _: path.write_text("precious"))
+    assert path.read_text() == "precious"
+    assert not (tmp_path / "one.tar.part").exists()
