@@ -10,6 +10,7 @@ import typer
 
 from raftfs.client.time_parsing import TIME_EXAMPLES, parses_as_time
 from raftfs.errors import Forbidden, InvalidRequest, Pruned
+from raftfs.revisions import FileRevision, StoreRevision
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
@@ -23,13 +24,17 @@ AtOption = Annotated[str | None, typer.Option("--at", metavar="TIME", help=f"Lik
 """The --at option for commands that declare their own --revision."""
 
 
-async def resolve_revision(client: AsyncClient, revision: int | str | None, at: str | None) -> int | None:
+async def resolve_revision(
+    client: AsyncClient, revision: StoreRevision | str | None, at: str | None
+) -> StoreRevision | None:
     """Return the revision that ``--revision`` or ``--at`` selects, or None if neither is given. A number or a time
     takes precedence over a snapshot with the same name, except for a ``_NEWER_DURATION``. Raises InvalidRequest."""
     if revision is not None and at is not None:
         raise InvalidRequest("--revision and --at cannot be used together", outcome="not_applied")
     if not is_snapshot_name(revision, at):
-        return await client.revision_at(at) if at is not None else None if revision is None else int(revision)
+        if at is not None:
+            return await client.revision_at(at)
+        return None if revision is None else StoreRevision(int(revision))
     name = revision if at is None else at
     if at is not None and parses_as_time(at):
         with suppress(Forbidden):  # a client that may not list snapshots cannot use their names
@@ -49,12 +54,12 @@ async def resolve_revision(client: AsyncClient, revision: int | str | None, at: 
     )
 
 
-async def resolve_version(client: AsyncClient, path: str, revision: int) -> int:
+async def resolve_version(client: AsyncClient, path: str, revision: StoreRevision) -> FileRevision:
     """Return the revision that identifies the version which ``path`` had at ``revision``. Raises NotFound."""
     try:
         return (await client.stat(path, revision=revision)).revision
     except Pruned:  # a retained version may be older than the oldest readable revision
-        return revision
+        return FileRevision(revision)
 
 
 def is_snapshot_name(revision: int | str | None, at: str | None) -> bool:

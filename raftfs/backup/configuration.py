@@ -19,6 +19,7 @@ from raftfs.errors import CorruptData, Forbidden, InvalidRequest, ObjectLocked, 
 from raftfs.models import ObjectLock
 from raftfs.models.lifecycle import LifecycleRule
 from raftfs.models.object_lock import ObjectLockConfigRequest
+from raftfs.revisions import FileRevision, StoreRevision
 from raftfs.wording import plural
 
 log = logging.getLogger(__name__)
@@ -35,7 +36,7 @@ class ConfigurationRecorder:
         self._locks, self._recorded_locks = LockIndex(), 0
         self._notes: list[str] = []
 
-    async def load(self, client: AsyncClient, revision: int) -> None:
+    async def load(self, client: AsyncClient, revision: StoreRevision) -> None:
         try:
             lifecycles, configs = await client.lifecycle_list(), await client.object_lock_configs()
         except UpgradeUnfinished as error:  # an old frontend, which is no reason to leave the files without a backup
@@ -52,7 +53,7 @@ class ConfigurationRecorder:
         return msgspec.structs.replace(line, lifecycle=rules, object_lock=config)
 
     def complete_file(self, line: FileLine) -> FileLine:
-        if (lock := self._locks.find(line.path, line.revision)) is None:
+        if (lock := self._locks.find(line.path, FileRevision(line.revision))) is None:
             return line
         self._recorded_locks += 1
         return msgspec.structs.replace(line, object_lock=lock.model_dump(exclude_defaults=True))
@@ -92,7 +93,7 @@ class ConfigurationRestorer:
                 plural(self._compliance_files, "file"),
             )
 
-    async def restore(self, path: str, line: EntryLine, revision: int) -> None:
+    async def restore(self, path: str, line: EntryLine, revision: FileRevision) -> None:
         """Restore the configuration of the entry that was restored to ``path`` and has this revision."""
         if isinstance(line, DirectoryLine) and line.lifecycle:
             await self._restore_rules(path, line)
@@ -116,7 +117,7 @@ class ConfigurationRestorer:
         if present is None or (present.path == path and present.mode is None and default.mode is not None):
             await self._client.set_object_lock_config(path, default.mode, days=default.days, years=default.years)
 
-    async def _restore_lock(self, path: str, revision: int, lock: ObjectLock) -> None:
+    async def _restore_lock(self, path: str, revision: FileRevision, lock: ObjectLock) -> None:
         if missing_protection(None, lock) is None:  # it has ended
             return
         if not self._object_lock:

@@ -13,6 +13,7 @@ from raftfs.client import AsyncClient
 from raftfs.errors import NotADirectory, NotFound
 from raftfs.models import ObjectLock
 from raftfs.models.object_lock import LockedVersion
+from raftfs.revisions import FileRevision, StoreRevision
 
 _TRANSIT_MS: Final = 1000  # a cluster rejects a retention that has ended by the time the request arrives
 
@@ -45,7 +46,7 @@ def missing_protection(present: ObjectLock | None, wanted: ObjectLock) -> Object
 
 
 async def add_protection(
-    client: AsyncClient, path: str, revision: int, present: ObjectLock | None, wanted: ObjectLock
+    client: AsyncClient, path: str, revision: FileRevision, present: ObjectLock | None, wanted: ObjectLock
 ) -> None:
     """Set the ``missing_protection`` of a version. Raises the errors of ``set_retention``."""
     if (missing := missing_protection(present, wanted)) is None:
@@ -68,7 +69,7 @@ class LockIndex:
         self._db.execute("CREATE TABLE lock (path TEXT, revision INTEGER, json TEXT, PRIMARY KEY (path, revision))")
         self.count = 0
 
-    async def load(self, client: AsyncClient, directory: str, revision: int) -> None:
+    async def load(self, client: AsyncClient, directory: str, revision: StoreRevision) -> None:
         """Add the locks below a directory, for the versions that existed at ``revision``."""
         async for version in iter_locked_versions(client, directory):
             if version.revision <= revision:
@@ -79,11 +80,11 @@ class LockIndex:
                 if earlier.object_lock is not None:
                     self._add(earlier.path, earlier.revision, earlier.object_lock)
 
-    def _add(self, path: str, revision: int, lock: ObjectLock) -> None:
+    def _add(self, path: str, revision: FileRevision, lock: ObjectLock) -> None:
         row = (path, revision, lock.model_dump_json())
         self.count += self._db.execute("INSERT OR IGNORE INTO lock VALUES (?, ?, ?)", row).rowcount
 
-    def find(self, path: str, revision: int) -> ObjectLock | None:
+    def find(self, path: str, revision: FileRevision) -> ObjectLock | None:
         query = "SELECT json FROM lock WHERE path = ? AND revision = ?"
         row = self._db.execute(query, (path, revision)).fetchone() if self.count else None
         return None if row is None else ObjectLock.model_validate_json(row[0])

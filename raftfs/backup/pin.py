@@ -12,12 +12,13 @@ from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.errors import RaftfsError
 from raftfs.net.tokens import HOLD_PREFIX
+from raftfs.revisions import StoreRevision
 
 log = logging.getLogger(__name__)
 
 
 @asynccontextmanager
-async def pinned_revision(client: AsyncClient, revision: int | None = None) -> AsyncIterator[int]:
+async def pinned_revision(client: AsyncClient, revision: StoreRevision | None = None) -> AsyncIterator[StoreRevision]:
     """Yield a revision (by default the current one) that is protected from pruning during the ``with`` block.
 
     The protection is a snapshot that is renewed every third of ``HOLD_S``, and expires after ``HOLD_S`` if this process
@@ -37,7 +38,7 @@ async def pinned_revision(client: AsyncClient, revision: int | None = None) -> A
             log.info("could not delete snapshot %s, which will expire automatically: %s", name, error.detail)
 
 
-async def _keep_renewing(client: AsyncClient, name: str, revision: int) -> None:
+async def _keep_renewing(client: AsyncClient, name: str, revision: StoreRevision) -> None:
     while True:
         await asyncio.sleep(limits.HOLD_S / 3)
         try:

@@ -44,6 +44,7 @@ from raftfs.errors import (
     UpgradeUnfinished,
 )
 from raftfs.models import RetentionMode
+from raftfs.revisions import FileRevision, StoreRevision
 
 _BATCH_ENTRIES_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 4  # an entry takes up to two operations
 _AUTHORS_SINCE: Final = 5  # the first data format that records authors
@@ -58,7 +59,7 @@ class Restored:
 
     backup: Info
     """The backup that was restored."""
-    revision: int
+    revision: StoreRevision
     """The cluster revision at which the restored files were verified against the backup."""
     written: int
     """The number of files and directories written."""
@@ -182,7 +183,7 @@ class _RestoreRun:
             tally = Tally(report, self._size, self._files)
             for (top, target), revision in zip(roots, revisions, strict=True):
                 await self._restore_subtree(top, target, revision, tally, concurrency)
-        reached = 0
+        reached = StoreRevision(0)
         for top, target in roots:
             reached = await self._verify_restored_subtree(top, target)
         try:
@@ -207,7 +208,7 @@ class _RestoreRun:
 
     # Checking for conflicts
 
-    async def _check_conflicts(self, top: str, target: str, revision: int | None) -> int:
+    async def _check_conflicts(self, top: str, target: str, revision: StoreRevision | None) -> StoreRevision:
         """Reject the restore if existing entries at ``target`` conflict with the backup. Compare at ``revision`` (by
         default the current one), and return the revision that was used."""
         cluster = ClusterTree(self._client, target, revision)
@@ -269,14 +270,16 @@ class _RestoreRun:
 
     # Writing
 
-    async def _restore_directories_first(self, revision: int) -> None:
+    async def _restore_directories_first(self, revision: StoreRevision) -> None:
         """Create the directories in order. One that a file created as its parent would get that file's author."""
         async with aclosing(self._iter_pairs("/", "/", ClusterTree(self._client, "/", revision))) as pairs:
             missing = (one async for one in pairs if isinstance(one.in_backup, DirectoryLine) and not one.in_cluster)
             async for batch in _iter_batches(missing, self._batch_limit):
                 await self._client.commit(self._build_transaction(batch))
 
-    async def _restore_subtree(self, top: str, target: str, revision: int, tally: Tally, concurrency: int) -> None:
+    async def _restore_subtree(
+        self, top: str, target: str, revision: StoreRevision, tally: Tally, concurrency: int
+    ) -> None:
         pairs = self._iter_pairs(top, target, ClusterTree(self._client, target, revision))
         async with aclosing(pairs), aclosing(_iter_batches(pairs, self._batch_limit)) as batches:
             lock = asyncio.Lock()
@@ -295,7 +298,7 @@ class _RestoreRun:
             workers = min(concurrency, limits.CLIENT_TRANSFERS_AT_ONCE_MAX)
             await for_each(range(workers), work, workers)
 
-    async def _restore_batch(self, batch: _Batch, revision: int) -> None:
+    async def _restore_batch(self, batch: _Batch, revision: StoreRevision) -> None:
         """Write the files and directories that do not match the backup yet."""
         missing: _Batch = []
         for pair, item in batch:
@@ -415,7 +418,7 @@ class _RestoreRun:
 
     async def _restore_configuration(self, top: str, target: str, concurrency: int) -> None:
         """Restore the rules and locks of the directories, and the locks of the files that match the backup."""
-        cluster, files = ClusterTree(self._client, target), list[tuple[str, EntryLine, int]]()
+        cluster, files = ClusterTree(self._client, target), list[tuple[str, EntryLine, FileRevision]]()
 
         async def lock_files() -> None:
             workers = min(concurrency, limits.CLIENT_TRANSFERS_AT_ONCE_MAX)
@@ -436,7 +439,7 @@ class _RestoreRun:
 
     # Verification
 
-    async def _verify_restored_subtree(self, top: str, target: str) -> int:
+    async def _verify_restored_subtree(self, top: str, target: str) -> StoreRevision:
         """Compare the restored ``target`` with the backup's ``top``; return the revision compared. Raises Conflict."""
         cluster = ClusterTree(self._client, target)
         mismatches: list[str] = []
@@ -526,7 +529,7 @@ _Batch: TypeAlias = list[tuple[BackupClusterPair, EntryLine]]
 class ClusterTree:
     """Reads a subtree of the cluster at ``revision``. If that is None, ``entries`` sets it to the current revision."""
 
-    def __init__(self, client: AsyncClient, path: str, revision: int | None = None) -> None:
+    def __init__(self, client: AsyncClient, path: str, revision: StoreRevision | None = None) -> None:
         self._client, self._path = client, path
         self.revision = revision
 
@@ -580,7 +583,7 @@ def relocate_subtree_entries(items: Iterator[EntryLine], top: str, target: str) 
             yield (paths.join(target, rest) if rest else target), item
 
 
-async def matches_backup(client: AsyncClient, pair: BackupClusterPair, revision: int | None) -> bool:
+async def matches_backup(client: AsyncClient, pair: BackupClusterPair, revision: StoreRevision | None) -> bool:
     """Return True if the cluster's entry has the same type, content, content type and metadata as the backup's. Content
     is compared by chunk digests, or by reading the data if the chunk boundaries differ."""
     item, existing = pair.in_backup, pair.in_cluster
@@ -595,7 +598,7 @@ async def matches_backup(client: AsyncClient, pair: BackupClusterPair, revision:
     return await _has_same_content(client, pair.path, item, revision)
 
 
-async def _has_same_content(client: AsyncClient, path: str, item: FileLine, revision: int | None) -> bool:
+async def _has_same_content(client: AsyncClient, path: str, item: FileLine, revision: StoreRevision | None) -> bool:
     at = 0
     for chunk in item.chunks:
         data = await client.read(path, start=at, stop=at + chunk.length, revision=revision)

@@ -28,6 +28,7 @@ from raftfs.client.time_parsing import Moment
 from raftfs.errors import InvalidRequest
 from raftfs.models import Consistency, Entry, ObjectLockRequest
 from raftfs.paths import StorePath
+from raftfs.revisions import FileRevision, StoreRevision
 
 
 class AsyncClient(FileTransferMixin):
@@ -73,7 +74,7 @@ class AsyncClient(FileTransferMixin):
         *,
         progress: bool | ProgressCallback | None = None,
         if_absent: bool = False,
-        if_match: int | None = None,
+        if_match: FileRevision | None = None,
         content_type: str | None = None,
         metadata: Mapping[str, str] | None = None,
         parents: bool = False,
@@ -119,7 +120,7 @@ class AsyncClient(FileTransferMixin):
         progress: bool | ProgressCallback | None = None,
         consistency: Consistency = "linearizable",
         max_staleness: float | None = None,
-        revision: int | None = None,
+        revision: StoreRevision | None = None,
         at: Moment | None = None,
         timeout: float | None = None,
     ) -> int:
@@ -226,7 +227,7 @@ class AsyncClient(FileTransferMixin):
         exclude: Iterable[str] = (),
         max_delete: float | None = None,
         dry_run: bool = False,
-        revision: int | None = None,
+        revision: StoreRevision | None = None,
         at: Moment | None = None,
         progress: bool | ProgressCallback | None = None,
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
@@ -265,7 +266,7 @@ class AsyncClient(FileTransferMixin):
         exclude: Iterable[str] = (),
         max_delete: float | None = None,
         dry_run: bool = False,
-        revision: int | None = None,
+        revision: StoreRevision | None = None,
         at: Moment | None = None,
         progress: bool | ProgressCallback | None = None,
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
@@ -339,7 +340,7 @@ class AsyncClient(FileTransferMixin):
         )  # fmt: skip
 
     async def restore(
-        self, path: StorePath, *, revision: int | None = None, at: Moment | None = None, dry_run: bool = False
+        self, path: StorePath, *, revision: StoreRevision | None = None, at: Moment | None = None, dry_run: bool = False
     ) -> RestoreSummary:
         """Roll a directory back to ``revision`` (such as that of a snapshot) or to the time ``at``: restore the files
         that were changed or deleted since, and remove those that were added. No file contents are transferred.
@@ -365,7 +366,7 @@ class AsyncClient(FileTransferMixin):
         progress: bool | ProgressCallback | None = None,
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
         consistency: Consistency = "linearizable",
-        revision: int | None = None,
+        revision: StoreRevision | None = None,
         at: Moment | None = None,
         on_error: OnUnreadable | None = None,
     ) -> TreeSummary:

@@ -7,6 +7,7 @@ from typing import Final, Literal, TypeVar
 import msgspec
 
 from raftfs.errors import BadAnswer
+from raftfs.revisions import FileRevision, StoreRevision
 from raftfs.wording import describe_decode_error
 
 T = TypeVar("T")
@@ -27,7 +28,7 @@ class TreeEntry(msgspec.Struct):
     path: str
     type: Literal["file", "directory"]
     size: int
-    revision: int
+    revision: FileRevision
     created_ms: int
     modified_ms: int
     content_type: str | None = None
@@ -51,7 +52,7 @@ class PrunedTreeEntry(msgspec.Struct):
 class TreePage(msgspec.Struct):
     entries: list[TreeEntry]
     next: str | None
-    revision: int
+    revision: StoreRevision
     pruned: list[PrunedTreeEntry] = []
 
 

@@ -15,6 +15,7 @@ from raftfs import limits, paths
 from raftfs.errors import InvalidRequest
 from raftfs.models import Author, Change, WatchEvent
 from raftfs.paths import StorePath
+from raftfs.revisions import StoreRevision
 
 _BATCH_ITEMS_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 2  # a directory with metadata takes two operations
 _BATCH_BYTES_MAX: Final = 256 * 1024**2  # so that the marker advances while large files are transferred
@@ -97,7 +98,7 @@ class DirtyPath(NamedTuple):
     there), "modified", "metadata", or "tree" (the whole subtree may differ). ``last`` is its latest change."""
 
     kind: str
-    revision: int
+    revision: StoreRevision
     last: Change
 
     @property
@@ -162,7 +163,7 @@ class EventBatch:
         return True
 
     def _try_add_change(
-        self, change: Change, revision: int, read: _PathSet, replaced: dict[int, Change | DirtyPath]
+        self, change: Change, revision: StoreRevision, read: _PathSet, replaced: dict[int, Change | DirtyPath]
     ) -> bool:
         path, may_omit = change.path, self._upcoming[change.path] > self._retained
         if change.change in _MOVE_KINDS:
@@ -203,7 +204,7 @@ class EventBatch:
             self._bytes += (item.last.size or 0) * (item.kind != "metadata")
         self.items.append(item)
 
-    def _fall_back_to_tree_diff(self, revision: int, changes: Sequence[Change]) -> None:
+    def _fall_back_to_tree_diff(self, revision: StoreRevision, changes: Sequence[Change]) -> None:
         """Fall back to comparing the subtrees that the batch's only event changes. If the event renames or copies a
         directory or large file, also set ``is_entangled``, so that the caller avoids sending that data again."""
         self.is_entangled = any(map(is_large_rename_or_copy, changes))
@@ -213,7 +214,7 @@ class EventBatch:
 
 
 def split_into_batches(
-    events: Sequence[WatchEvent], roots: Sequence[str], retained: int, stops: set[int]
+    events: Sequence[WatchEvent], roots: Sequence[str], retained: int, stops: set[StoreRevision]
 ) -> Iterator[EventBatch]:
     """Group events into batches that end at revisions in ``stops``. The target keeps ``retained`` versions per file."""
     per_event = [replicated_changes(event, roots) for event in events]

@@ -22,6 +22,7 @@ from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree
 from raftfs.errors import ChunkUnavailable, Conflict, CorruptData, DeadlineExceeded, RaftfsError, Unavailable
 from raftfs.follow.bandwidth_limit import BandwidthLimiter
 from raftfs.follow.unreadable_chunks import UNREADABLE_CHUNKS_MAX, unreadable_chunk_digests
+from raftfs.revisions import StoreRevision
 
 _RUN_CHUNKS_MIN: Final = 16  # a longer run is split, so that its uploads can proceed in parallel
 _RUNS_MAX: Final = 2000  # per file, so that one transaction can reference them all
@@ -48,7 +49,7 @@ class SourceReader(NamedTuple):
     limiter: BandwidthLimiter
     jobs: int
 
-    async def read_chunk(self, path: str, revision: int, chunk: ChunkWithOffset) -> bytes:
+    async def read_chunk(self, path: str, revision: StoreRevision, chunk: ChunkWithOffset) -> bytes:
         """Read and verify a chunk of a file. Raises ChunkUnavailable, or CorruptData on a digest mismatch."""
         unreadable = unreadable_chunk_digests(self.source)
         try:
@@ -66,14 +67,16 @@ class SourceReader(NamedTuple):
             raise CorruptData(f"checksum mismatch in the {chunk.length} bytes of {path} at offset {chunk.start}")
         return data
 
-    async def recheck_unreadable_chunks(self, path: str, revision: int, chunks: Iterable[ChunkWithOffset]) -> None:
+    async def recheck_unreadable_chunks(
+        self, path: str, revision: StoreRevision, chunks: Iterable[ChunkWithOffset]
+    ) -> None:
         """Raise ChunkUnavailable if a previously unreadable chunk is still unreadable, before any data is sent."""
         known = unreadable_chunk_digests(self.source)
         for chunk in chunks:
             if chunk.digest in known:
                 await self._probe_chunk(path, revision, chunk)
 
-    async def _probe_chunk(self, path: str, revision: int, chunk: ChunkWithOffset) -> None:
+    async def _probe_chunk(self, path: str, revision: StoreRevision, chunk: ChunkWithOffset) -> None:
         """Try to read one byte of a chunk with a short timeout. Raise ChunkUnavailable; ignore timeouts and outages."""
         try:
             with suppress(DeadlineExceeded):
@@ -84,7 +87,7 @@ class SourceReader(NamedTuple):
             if isinstance(error, ChunkUnavailable):
                 raise
 
-    async def read_file(self, new: TreeEntry, revision: int) -> bytes:
+    async def read_file(self, new: TreeEntry, revision: StoreRevision) -> bytes:
         if new.data is not None:
             await self.limiter.wait(new.size)
             return new.data
@@ -94,7 +97,9 @@ class SourceReader(NamedTuple):
 class _ConsecutiveChunksBody(SeekableBody):
     """Consecutive chunks of a source file, as the body of one upload."""
 
-    def __init__(self, reader: SourceReader, path: str, revision: int, chunks: Sequence[ChunkWithOffset]) -> None:
+    def __init__(
+        self, reader: SourceReader, path: str, revision: StoreRevision, chunks: Sequence[ChunkWithOffset]
+    ) -> None:
         self._reader, self.path, self._revision, self._chunks = reader, path, revision, chunks
         self.version, self.size = (path, revision), sum(chunk.length for chunk in chunks)
 
@@ -179,7 +184,7 @@ async def upload_missing_chunks(
 
 
 def _plan_reuse_and_transfer(
-    new: TreeEntry, old: TreeEntry | None, revision: int
+    new: TreeEntry, old: TreeEntry | None, revision: StoreRevision
 ) -> list[Slice | list[ChunkWithOffset]]:
     """Split ``new`` into ranges to reuse from ``old`` (at the target's ``revision``) and runs of chunks to transfer. A
     partial chunk ends a run, so that the target gets the same chunk boundaries as the source."""

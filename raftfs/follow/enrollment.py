@@ -17,6 +17,7 @@ from raftfs.follow.source_check import OriginCheck, is_empty_or_from_source, is_
 from raftfs.follow.step import undo_unpublished_changes
 from raftfs.follow.target import Standby, read_status
 from raftfs.models.replication import FollowStatus, Marker
+from raftfs.revisions import StoreRevision
 
 log = logging.getLogger(__name__)
 
@@ -121,7 +122,7 @@ class StandbyReplicationSetup:
             await self._snapshot_old_files(target.status.shown)
         await self._warn_of_missing_roots()
 
-    async def _snapshot_old_files(self, revision: int) -> None:
+    async def _snapshot_old_files(self, revision: StoreRevision) -> None:
         snapshot = await self._target.client.snapshot_create(f"replaced-at-r{revision}", revision=revision)
         log.warning(
             "replacing the target's files; its snapshot %s keeps the old files until you delete it", snapshot.name

@@ -35,6 +35,7 @@ from raftfs.follow.failures import path_too_long_message
 from raftfs.follow.target import read_status
 from raftfs.models import Author
 from raftfs.models.transactions import RemoveOperation, TransactionResult
+from raftfs.revisions import FileRevision, StoreRevision
 
 log = logging.getLogger(__name__)
 
@@ -48,7 +49,12 @@ class FailbackMerge:
     unknown (None), nothing is removed or replaced. ``name`` is added to the file names of conflict copies."""
 
     def __init__(
-        self, reader: SourceReader, revision: int, promoted: AsyncClient, common: int | None, name: str
+        self,
+        reader: SourceReader,
+        revision: StoreRevision,
+        promoted: AsyncClient,
+        common: StoreRevision | None,
+        name: str,
     ) -> None:
         self._reader, self._promoted, self._name = reader, promoted, name
         self._old_tree = RemoteTree(reader.source, revision)
@@ -183,12 +189,12 @@ class FailbackMerge:
         else:
             log.warning("both clusters changed %s: the version from %s is saved as %s", new.path, self._name, path)
 
-    async def _copy_lock(self, old_path: str, path: str, revision: int) -> None:
+    async def _copy_lock(self, old_path: str, path: str, revision: FileRevision) -> None:
         lock = (await self._reader.source.stat(old_path, revision=self._old_tree.revision)).object_lock
         if lock is None:
             return
         try:
-            present = (await self._promoted.stat(path, revision=revision)).object_lock
+            present = (await self._promoted.stat(path, revision=StoreRevision(revision))).object_lock
             await add_protection(self._promoted, path, revision, present, lock)
         except (InvalidRequest, NotFound, ObjectLocked, UpgradeUnfinished) as error:
             log.warning("%s is merged without its object lock: %s", path, error.detail)

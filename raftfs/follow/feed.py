@@ -13,11 +13,12 @@ from raftfs.client import AsyncClient
 from raftfs.errors import Diverged, Pruned, Unavailable
 from raftfs.models import Bookmark, WatchEvent
 from raftfs.models.replication import Marker
+from raftfs.revisions import StoreRevision
 
 _READ_AHEAD_CHANGES_MAX: Final = 10_000  # buffered while the replicator is busy
 
 
-async def revision_time_ms(source: AsyncClient, revision: int) -> int | None:
+async def revision_time_ms(source: AsyncClient, revision: StoreRevision) -> int | None:
     """Return the commit time of a source revision, or None if its event has been pruned."""
     if not revision:
         return None
@@ -31,7 +32,7 @@ async def revision_time_ms(source: AsyncClient, revision: int) -> int | None:
 
 
 async def require_revision_in_history(
-    source: AsyncClient, revision: int, time_ms: int | None, timeline: str | None = None
+    source: AsyncClient, revision: StoreRevision, time_ms: int | None, timeline: str | None = None
 ) -> None:
     """Raise Diverged unless the source has ``revision`` on ``timeline`` or, if that is None, at ``time_ms``."""
     now = await source.bookmark(Bookmark(revision=revision, timeline=timeline))
@@ -58,7 +59,7 @@ async def has_marker_revision(cluster: AsyncClient, marker: Marker) -> bool:
 
 
 async def events_after(
-    source: AsyncClient, revision: int, time_ms: int | None, timeline: str | None = None
+    source: AsyncClient, revision: StoreRevision, time_ms: int | None, timeline: str | None = None
 ) -> AsyncGenerator[list[WatchEvent], None]:
     """Yield the events after ``revision``, which was committed at ``time_ms``, and an empty list every few seconds
     while idle. Raises Pruned, Diverged if the source has lost changes, and the errors of a watch."""
@@ -74,9 +75,11 @@ async def events_after(
         await asyncio.sleep(limits.CLIENT_RETRY_DELAY_S_MIN)
 
 
-async def events_until(source: AsyncClient, marker: Marker, goal: int) -> AsyncGenerator[WatchEvent, None]:
+async def events_until(source: AsyncClient, marker: Marker, goal: StoreRevision) -> AsyncGenerator[WatchEvent, None]:
     """Yield the events after the marker's revision, up to ``goal``. Raises the errors of ``events_after``."""
-    async with aclosing(events_after(source, marker.revision or 0, marker.time_ms, marker.timeline)) as stream:
+    async with aclosing(
+        events_after(source, marker.revision or StoreRevision(0), marker.time_ms, marker.timeline)
+    ) as stream:
         async for events in stream:
             for event in events:
                 if event.revision <= goal:

@@ -22,6 +22,7 @@ from raftfs.follow.failures import count_skipped_files
 from raftfs.follow.source_check import verify_source
 from raftfs.follow.target import Standby, read_status
 from raftfs.models.replication import FailedPath, Lag, LagRequest, Marker
+from raftfs.revisions import StoreRevision
 
 log = logging.getLogger(__name__)
 
@@ -29,7 +30,7 @@ log = logging.getLogger(__name__)
 class _PendingEvents(NamedTuple):
     """A summary of unreplicated events, up to ``revision``. ``time_ms`` is the commit time of the first event."""
 
-    revision: int
+    revision: StoreRevision
     time_ms: int
     revisions: int
     size: int
@@ -39,7 +40,7 @@ class LagMeter:
     """Measures the lag repeatedly, reading each event only once."""
 
     def __init__(self, source: AsyncClient) -> None:
-        self._source, self._read_until, self._start_ms = source, 0, time.time_ns() // 10**6
+        self._source, self._read_until, self._start_ms = source, StoreRevision(0), time.time_ns() // 10**6
         self._pending: deque[_PendingEvents] = deque()
 
     async def measure(self, marker: Marker, target: AsyncClient | None = None) -> Lag:
@@ -63,10 +64,10 @@ class LagMeter:
         seconds = _age_s(marker.time_ms or self._start_ms)
         return Lag(seconds=seconds, revisions=newest - (marker.revision or 0), bytes=max(0, size))
 
-    async def _collect_pending_events(self, marker: Marker, newest: int) -> None:
+    async def _collect_pending_events(self, marker: Marker, newest: StoreRevision) -> None:
         if self._read_until > newest:  # the source was rolled back, and the target has accepted that
-            self._read_until, self._pending = 0, deque()
-        self._read_until = max(self._read_until, marker.revision or 0)
+            self._read_until, self._pending = StoreRevision(0), deque()
+        self._read_until = max(self._read_until, marker.revision or StoreRevision(0))
         if self._read_until >= newest:
             return
         async with aclosing(self._source._watch_with_revisions(paths.ROOT, self._read_until)) as stream:
@@ -108,7 +109,7 @@ async def measure_lag(source: AsyncClient, marker: Marker, target: AsyncClient |
     return await LagMeter(source).measure(marker, target)
 
 
-async def has_caught_up(source: AsyncClient, marker: Marker | None, revision: int) -> bool:
+async def has_caught_up(source: AsyncClient, marker: Marker | None, revision: StoreRevision) -> bool:
     """Return True if a target with this marker has all changes up to ``revision``. Raises like ``measure_lag``."""
     if marker is None or marker.revision is None:
         return False

@@ -36,6 +36,7 @@ from raftfs.models import Entry
 from raftfs.models.lifecycle import Lifecycle
 from raftfs.models.object_lock import LockedVersion, ObjectLockConfig
 from raftfs.paths import is_inside
+from raftfs.revisions import StoreRevision
 
 log = logging.getLogger(__name__)
 
@@ -85,13 +86,13 @@ class ProtectionReplicator:
                     self._pending = None
                     await self._set_lock_config(ObjectLockConfig(path=own.path))
 
-    async def replicate_configuration(self, reached: int | None) -> None:
+    async def replicate_configuration(self, reached: StoreRevision | None) -> None:
         """Copy the source's rules and lock configurations once the standby has the source revision at which they were
         read, so that they do not apply to older files. ``reached``: its present one, or None to copy them now."""
         with self._tolerating_old_frontend():
             await self._replicate_configuration(reached)
 
-    async def _replicate_configuration(self, reached: int | None) -> None:
+    async def _replicate_configuration(self, reached: StoreRevision | None) -> None:
         if self._pending is None or reached is None:
             found = await read_protection(self._source, self._target.marker.paths)
             self._pending = await self._source.revision(), found

@@ -33,6 +33,7 @@ from raftfs.follow.step import ReplicationStep
 from raftfs.follow.target import Standby
 from raftfs.models import Bookmark, Change
 from raftfs.models.replication import Marker
+from raftfs.revisions import StoreRevision
 
 TREE_MISMATCH_ERRORS: Final = (NotFound, AlreadyExists, NotADirectory, IsADirectory)
 _BULK_READ_FILES_MIN: Final = 4  # fewer small files are read individually
@@ -60,7 +61,7 @@ async def apply_batch(reader: SourceReader, target: Standby, batch: EventBatch) 
     return None
 
 
-async def fast_forward_standby(reader: SourceReader, target: Standby, goal: int) -> None:
+async def fast_forward_standby(reader: SourceReader, target: Standby, goal: StoreRevision) -> None:
     """Bring the standby to the source revision ``goal`` without intermediate versions: replay the renames and copies of
     large files and directories where possible, then copy what still differs. Raises Pruned if events are missing."""
     marker, named, removers, time_ms, timeline = target.marker, set[str](), Removers(), None, None
@@ -100,7 +101,7 @@ async def _update_subtrees_by_diff(
         await step.finish(marker)
 
 
-async def _try_replay_rename_or_copy(target: Standby, change: Change, goal: int) -> None:
+async def _try_replay_rename_or_copy(target: Standby, change: Change, goal: StoreRevision) -> None:
     assert change.source is not None
     txn = Transaction()
     (txn.rename if change.change == "renamed" else txn.copy)(change.source, change.path, replace=True, parents=True)
@@ -111,7 +112,7 @@ async def _try_replay_rename_or_copy(target: Standby, change: Change, goal: int)
 
 
 async def update_standby_by_full_diff(
-    reader: SourceReader, target: Standby, goal: int | None, *, accepts_loss: bool = False
+    reader: SourceReader, target: Standby, goal: StoreRevision | None, *, accepts_loss: bool = False
 ) -> None:
     """Compare the whole tree, and update the standby to match the source at revision ``goal`` (None for the latest).
     Raises Pruned, and Diverged if the source has lost changes and ``accepts_loss`` is not set."""

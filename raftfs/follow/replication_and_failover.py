@@ -42,6 +42,7 @@ from raftfs.follow.step import undo_unpublished_changes
 from raftfs.follow.target import Standby, read_status
 from raftfs.models.replication import Marker
 from raftfs.paths import StorePath
+from raftfs.revisions import StoreRevision
 
 log = logging.getLogger(__name__)
 
@@ -153,7 +154,7 @@ async def _catch_up(source: AsyncClient, standby: Standby, replicator: Replicato
 
 
 async def _is_caught_up_and_unmodified(
-    source: AsyncClient, standby: Standby, replicator: Replicator, until: int
+    source: AsyncClient, standby: Standby, replicator: Replicator, until: StoreRevision
 ) -> bool:
     """Return True if a promoted standby has reached revision ``until`` and has not been modified since."""
     if standby.status.newest != standby.status.shown:

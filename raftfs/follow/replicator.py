@@ -35,6 +35,7 @@ from raftfs.follow.source_check import is_marker_source
 from raftfs.follow.step import undo_unpublished_changes
 from raftfs.follow.target import Standby, read_status
 from raftfs.models import SnapshotEntry
+from raftfs.revisions import StoreRevision
 
 log = logging.getLogger(__name__)
 
@@ -64,9 +65,11 @@ class Replicator:
         self.enrollment = StandbyReplicationSetup(reader.source, target, roots)
         self._retries = SkippedFileRetrySchedule(reader.source)
         self._is_full = False  # the last attempt failed for lack of space
-        self._freed_at_revision: int | None = None  # the source revision at which ``_free_standby_space`` last ran
+        self._freed_at_revision: StoreRevision | None = (
+            None  # the source revision at which ``_free_standby_space`` last ran
+        )
 
-    async def run(self, until: int | None = None) -> None:
+    async def run(self, until: StoreRevision | None = None) -> None:
         """Replicate until promotion or source revision ``until``. Raises Conflict if the standby is unsuitable."""
         if await self._try_prepare_standby():
             try:
@@ -113,7 +116,7 @@ class Replicator:
         await self.enrollment.create_or_verify_marker(accepts_loss=self.accepts_loss)
         return True
 
-    async def _catch_up_and_stream_changes(self, until: int | None) -> None:
+    async def _catch_up_and_stream_changes(self, until: StoreRevision | None) -> None:
         reader, target = self._reader, self._target
         if target.marker.is_returning:
             await self._run_failback()
@@ -159,11 +162,11 @@ class Replicator:
                 )
         self._freed_at_revision = now
 
-    async def _next_snapshot_revision(self) -> int | None:
+    async def _next_snapshot_revision(self) -> StoreRevision | None:
         """Return the revision of the oldest source snapshot that the standby has not reached."""
         return self._first_pending_snapshot_revision(await snapshots.list_user_snapshots(self._reader.source))
 
-    def _first_pending_snapshot_revision(self, listed: Sequence[SnapshotEntry]) -> int | None:
+    def _first_pending_snapshot_revision(self, listed: Sequence[SnapshotEntry]) -> StoreRevision | None:
         marker = self._target.marker
         first = (marker.goal or 0) if marker.revision is None else marker.revision + 1
         return min((one.revision for one in listed if one.revision >= first), default=None)
@@ -220,7 +223,7 @@ class Replicator:
             await replay.update_standby_by_full_diff(reader, target, goal, accepts_loss=self.accepts_loss)
             self.accepts_loss = self._must_compare = False
             self._retries.restart_backoff_timer()
-            await self._snapshots.replicate(listed, target.marker.revision or 0)
+            await self._snapshots.replicate(listed, target.marker.revision or StoreRevision(0))
             if goal is None:
                 log.info("the target has caught up to revision %d of the source", target.marker.revision)
                 return
@@ -241,9 +244,9 @@ class Replicator:
             )
             self._must_compare = True
 
-    async def _stream_source_changes(self, until: int | None) -> None:
+    async def _stream_source_changes(self, until: StoreRevision | None) -> None:
         reader, target = self._reader, self._target
-        reached, saved_s, checked_s = target.marker.revision or 0, time.monotonic(), -math.inf
+        reached, saved_s, checked_s = target.marker.revision or StoreRevision(0), time.monotonic(), -math.inf
         ahead = feed.events_after(reader.source, reached, target.marker.time_ms, target.marker.timeline)
         async with aclosing(feed.read_ahead(ahead)) as stream, self._protection.replicating_locks():
             async for events in stream:

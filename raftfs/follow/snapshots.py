@@ -19,13 +19,14 @@ from raftfs.follow.step import ReplicationStep, undo_unpublished_changes
 from raftfs.follow.target import Standby
 from raftfs.models import SnapshotEntry
 from raftfs.net.tokens import HOLD_PREFIX
+from raftfs.revisions import StoreRevision
 
 log = logging.getLogger(__name__)
 
 _ROLE_SNAPSHOT_NAME: Final = re.compile(r"(promoted|unfinished|returned|replaced)-at-r[0-9]+")
 
 
-async def snapshot_for_role_change(client: AsyncClient, occasion: str, revision: int) -> str | None:
+async def snapshot_for_role_change(client: AsyncClient, occasion: str, revision: StoreRevision) -> str | None:
     """Snapshot ``revision`` locally, for example on promotion. Return the snapshot's name, or None on failure."""
     name = f"{occasion}-at-r{revision}"
     assert _ROLE_SNAPSHOT_NAME.fullmatch(name)
@@ -55,7 +56,7 @@ class SnapshotReplicator:
         self._reader, self._target = reader, target
         self._handled: dict[str, SnapshotEntry] = {}  # the source's entries at the time they were handled
 
-    async def replicate(self, listed: list[SnapshotEntry], reached: int) -> None:
+    async def replicate(self, listed: list[SnapshotEntry], reached: StoreRevision) -> None:
         """Replicate the ``listed`` source snapshots up to ``reached``, the source revision that the standby matches."""
         target, revisions = self._target, {one.name: one.revision for one in listed}
         for name, revision in target.status.copied.snapshots.items():
@@ -77,14 +78,14 @@ class SnapshotReplicator:
                 await self._create_snapshot(one, present.get(one.name))
             self._handled[one.name] = one
 
-    async def _record_snapshot_state(self, name: str, revision: int | None) -> None:
+    async def _record_snapshot_state(self, name: str, revision: StoreRevision | None) -> None:
         """Record on the standby that a snapshot is replicated or, with ``revision`` None, deleted."""
         copied = self._target.status.copied
         snapshots = {key: value for key, value in (copied.snapshots | {name: revision}).items() if value is not None}
         if snapshots != copied.snapshots:
             await self._target.commit(self._target.marker, copied=copied.model_copy(update={"snapshots": snapshots}))
 
-    async def _create_snapshot(self, entry: SnapshotEntry, present: int | None) -> None:
+    async def _create_snapshot(self, entry: SnapshotEntry, present: StoreRevision | None) -> None:
         """Create a source snapshot on the standby. If it exists there (at revision ``present``), update its expiry."""
         target, marker = self._target, self._target.marker
         left_s = None if entry.expires_ms is None else max(1.0, entry.expires_ms / 1000 - time.time())
@@ -100,7 +101,7 @@ class SnapshotReplicator:
         if target.status.is_hidden:
             await undo_unpublished_changes(target, marker)
 
-    async def _try_create_locked(self, name: str, revision: int, expires_s: float | None) -> bool:
+    async def _try_create_locked(self, name: str, revision: StoreRevision, expires_s: float | None) -> bool:
         try:
             await self._target.client.snapshot_create(name, revision=revision, expires_s=expires_s, locked=True)
         except (InvalidRequest, UpgradeUnfinished) as error:
@@ -109,7 +110,7 @@ class SnapshotReplicator:
             return False
         return True
 
-    async def _rewind_standby_invisibly(self, revision: int) -> None:
+    async def _rewind_standby_invisibly(self, revision: StoreRevision) -> None:
         """Revert the standby to an earlier source revision, unseen by readers, so that it can be snapshotted."""
         source, target = self._reader.source, self._target
         async with pinned_revision(source, revision):

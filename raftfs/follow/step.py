@@ -22,6 +22,7 @@ from raftfs.follow.target import Standby
 from raftfs.models import Author, Change
 from raftfs.models.replication import Marker
 from raftfs.models.transactions import RevertOperation, WriteOperation
+from raftfs.revisions import StoreRevision
 
 _FETCH_GROUP_ITEMS: Final = 250  # queued changes whose contents are fetched together
 _FETCH_GROUP_BYTES: Final = 1024**3  # also the commit interval of a step that is split anyway
@@ -36,7 +37,7 @@ class ReplicationStep:
     readers. ``goal``: that revision, at which the next replicator completes an interrupted step. ``newest_ms``: the
     latest modification time written. ``failures``: all skipped files of the standby; ``skipped`` counts this step's."""
 
-    def __init__(self, reader: SourceReader, target: Standby, goal: int | None) -> None:
+    def __init__(self, reader: SourceReader, target: Standby, goal: StoreRevision | None) -> None:
         self._reader, self._target, self._goal = reader, target, goal
         self.initial_tree = target.newest_tree
         self._locked = LockedDirectories(self.initial_tree)

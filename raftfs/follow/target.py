@@ -12,6 +12,7 @@ from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.errors import NoSuchRoute, NotFound, PreconditionFailed, UpgradeUnfinished
 from raftfs.follow.failures import SkippedFileList
 from raftfs.models.replication import Copied, FailedPath, FollowStatus, Marker, MarkerChange
+from raftfs.revisions import StoreRevision
 
 
 async def read_status(client: AsyncClient) -> FollowStatus:
@@ -62,7 +63,7 @@ class Standby:
     def copy_marker_with(self, **changes: object) -> Marker:
         return self.marker.model_copy(update=changes)
 
-    def marker_for_revision(self, revision: int, time_ms: int | None, timeline: str | None) -> Marker:
+    def marker_for_revision(self, revision: StoreRevision, time_ms: int | None, timeline: str | None) -> Marker:
         """Return a copy of the marker which says that the standby has fully replicated this source revision."""
         return self.copy_marker_with(revision=revision, time_ms=time_ms, timeline=timeline, goal=None)
 

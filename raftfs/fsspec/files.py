@@ -20,6 +20,7 @@ from raftfs.client.api.open_files import AsyncWriter, encoding_for_append, parse
 from raftfs.client.time_parsing import Moment
 from raftfs.fsspec.transaction import SpooledFile
 from raftfs.models import Entry
+from raftfs.revisions import StoreRevision
 
 
 class DiscardOnErrorMixin:
@@ -46,7 +47,7 @@ class RaftfsFile(DiscardOnErrorMixin, AbstractBufferedFile):
         cache_type: str = "readahead",
         cache_options: dict[str, Any] | None = None,
         size: int | None = None,
-        revision: int | None = None,
+        revision: StoreRevision | None = None,
         at: Moment | None = None,
         **options: Any,
     ) -> None:

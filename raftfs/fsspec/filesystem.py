@@ -46,6 +46,7 @@ from raftfs.fsspec.files import CompressedFile, RaftfsFile, TextFile
 from raftfs.fsspec.patterns import LiteralPathFileSystem
 from raftfs.fsspec.transaction import RaftfsTransaction, SpooledFile
 from raftfs.models import Entry
+from raftfs.revisions import StoreRevision
 
 SCHEME: Final = "raftfs://"
 PORT_DEFAULT: Final = 7400
@@ -111,7 +112,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         *,
         host: str | None = None,
         at: Moment | None = None,
-        revision: int | None = None,
+        revision: StoreRevision | None = None,
         **options: Any,
     ) -> None:
         settings = {name: options.pop(name) for name in _CLIENT_OPTIONS & options.keys()}
@@ -193,7 +194,9 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
 
     # Point-in-time reads
 
-    async def find_revision(self, revision: int | None = None, at: Moment | None = None) -> int | None:
+    async def find_revision(
+        self, revision: StoreRevision | None = None, at: Moment | None = None
+    ) -> StoreRevision | None:
         """Return the revision at which a call with these arguments reads, or None for the current state. Without
         arguments, the filesystem's own options apply."""
         _reject_both_revision_and_time(revision, at)
@@ -206,7 +209,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             self._revision = found if self._revision is None else self._revision  # a concurrent call may be first
         return self._revision
 
-    async def _revision_of_time_or_snapshot(self, at: Moment) -> int:
+    async def _revision_of_time_or_snapshot(self, at: Moment) -> StoreRevision:
         if isinstance(at, datetime) or parses_as_time(at):
             return await self.client.revision_at(at)
         for snapshot in await self.client.snapshot_list():
@@ -237,7 +240,9 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
 
     # Metadata and listings
 
-    async def _info(self, path: str, revision: int | None = None, at: Moment | None = None, **_: Any) -> dict[str, Any]:
+    async def _info(
+        self, path: str, revision: StoreRevision | None = None, at: Moment | None = None, **_: Any
+    ) -> dict[str, Any]:
         revision = await self.find_revision(revision, at)
         with _invalid_path_as_not_found():
             return _entry_to_info(await self.client.stat(self._strip_protocol(path), revision=revision))
@@ -260,7 +265,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         return found
 
     async def _ls(
-        self, path: str, detail: bool = True, revision: int | None = None, at: Moment | None = None, **_: Any
+        self, path: str, detail: bool = True, revision: StoreRevision | None = None, at: Moment | None = None, **_: Any
     ) -> list[Any]:
         path, revision = self._strip_protocol(path), await self.find_revision(revision, at)
         try:
@@ -272,7 +277,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
 
     async def _walk(
         self, path: str, maxdepth: int | None = None, topdown: bool = True, on_error: Any = "omit",
-        revision: int | None = None, detail: bool = False, at: Moment | None = None, **_: Any,
+        revision: StoreRevision | None = None, detail: bool = False, at: Moment | None = None, **_: Any,
     ) -> AsyncIterator[Any]:  # fmt: skip
         """Walk the tree at one revision. Unlike in fsspec, only "not found" errors may be suppressed."""
         if maxdepth is not None and maxdepth < 1:
@@ -315,7 +320,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
 
     async def _find(
         self, path: str, maxdepth: int | None = None, withdirs: bool = False, detail: bool = False, prefix: str = "",
-        revision: int | None = None, matching: str | None = None, at: Moment | None = None, **_: Any,
+        revision: StoreRevision | None = None, matching: str | None = None, at: Moment | None = None, **_: Any,
     ) -> dict[str, Any] | list[str]:  # fmt: skip
         """Find entries as fsspec does, but at one revision and with few requests, regardless of the number of
         directories. Entries whose full paths do not match the pattern ``matching`` may be omitted."""
@@ -345,7 +350,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         return sum(sizes.values()) if total else sizes
 
     async def _iter_matching(
-        self, path: str, globs: Iterable[str | None], revision: int | None
+        self, path: str, globs: Iterable[str | None], revision: StoreRevision | None
     ) -> AsyncIterator[Entry]:
         """Yield the entries below ``path`` that match one of the patterns, all at the same revision."""
         for glob in globs:
@@ -357,7 +362,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     # Reading
 
     async def _cat_file(
-        self, path: str, start: int | None = None, end: int | None = None, revision: int | None = None,
+        self, path: str, start: int | None = None, end: int | None = None, revision: StoreRevision | None = None,
         at: Moment | None = None, **_: Any,
     ) -> bytes:  # fmt: skip
         """Return the bytes of a file. ``start`` and ``end`` are as in a slice: negative ones count from the end."""
@@ -376,8 +381,8 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             return b""
 
     async def _get_file(
-        self, rpath: str, lpath: str | IO[bytes], callback: Callback = DEFAULT_CALLBACK, revision: int | None = None,
-        at: Moment | None = None, **_: Any,
+        self, rpath: str, lpath: str | IO[bytes], callback: Callback = DEFAULT_CALLBACK,
+        revision: StoreRevision | None = None, at: Moment | None = None, **_: Any,
     ) -> None:  # fmt: skip
         path, revision = self._strip_protocol(rpath), await self.find_revision(revision, at)
         if isinstance(lpath, (str, os.PathLike)):
@@ -522,7 +527,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         return RaftfsFile(self, path, mode, block_size, autocommit, **options)
 
     async def open_async(
-        self, path: str, mode: str = "rb", revision: int | None = None, at: Moment | None = None, **_: Any
+        self, path: str, mode: str = "rb", revision: StoreRevision | None = None, at: Moment | None = None, **_: Any
     ) -> AsyncReader | AsyncWriter | SpooledFile:
         """Open a file for reading or writing bytes with ``await``."""
         kind = parse_mode(mode)
@@ -557,7 +562,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         return datetime.fromtimestamp(self.info(path)["mtime"], UTC)
 
 
-def _reject_both_revision_and_time(revision: int | None, at: Moment | None) -> None:
+def _reject_both_revision_and_time(revision: StoreRevision | None, at: Moment | None) -> None:
     if revision is not None and at is not None:
         raise InvalidRequest("revision and at are mutually exclusive: pass only one of them", outcome="not_applied")
 

@@ -16,6 +16,7 @@ from pydantic import BaseModel, ConfigDict, Field, SerializerFunctionWrapHandler
 from raftfs import limits
 from raftfs.models.validation import wrong_fields as wrong_fields
 from raftfs.net.tokens import HOLD_PREFIX as HOLD_PREFIX
+from raftfs.revisions import FileRevision, StoreRevision
 from raftfs.wording import describe_duration, human_bytes
 
 Consistency = Literal["linearizable", "bounded", "stale"]
@@ -25,6 +26,8 @@ Role = Literal["leader", "follower", "learner"]
 
 REVISION_MAX: Final = limits.REVISIONS_MAX
 _Revision = Annotated[int, Field(ge=0, le=REVISION_MAX)]
+_FileRevision = Annotated[FileRevision, Field(ge=0, le=REVISION_MAX)]
+_StoreRevision = Annotated[StoreRevision, Field(ge=0, le=REVISION_MAX)]
 _Seconds = Annotated[float, Field(gt=0, le=limits.CLOCK_MS_MAX / 1000, allow_inf_nan=False)]
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
@@ -121,13 +124,13 @@ class Entry(_Response):
     name: str
     type: EntryType
     size: int
-    revision: int
+    revision: FileRevision
     created_ms: int
     modified_ms: int
     content_type: str | None = None
     metadata: dict[str, str] = Field(default_factory=dict)
     inode: int | None = None  # missing in responses of older servers
-    contents_revision: int = 0
+    contents_revision: FileRevision = FileRevision(0)
     object_lock: ObjectLock | None = None
     author: Author | None = None
 
@@ -174,7 +177,7 @@ class EntryList(_Response):
 
     entries: list[Entry]
     next: str | None
-    revision: int
+    revision: StoreRevision
     pruned: list[PrunedEntry] = Field(default_factory=list)
 
 
@@ -200,7 +203,7 @@ class ExportPage(_Response):
 
     entries: list[ExportEntry]
     next: str | None
-    revision: int
+    revision: StoreRevision
     pruned: list[PrunedEntry] = Field(default_factory=list)
 
 
@@ -566,7 +569,7 @@ class ShareRequest(_Request):
     public: bool = False
     expires_s: Annotated[float, Field(gt=0, le=limits.SHARE_S_MAX, allow_inf_nan=False)] | None = None
     password: str | None = Field(default=None, min_length=1, max_length=limits.SHARE_PASSWORD_CHARACTERS_MAX)
-    revision: _Revision | None = None
+    revision: _FileRevision | None = None
     listing: bool | None = None
 
     @model_validator(mode="after")
@@ -648,6 +651,7 @@ class LeaseList(_Response):
 
 
 _UInt63 = Annotated[int, Field(ge=0, lt=2**63)]
+_LockRevision = Annotated[StoreRevision, Field(ge=0, lt=2**63)]
 
 
 class LockRequest(_Request):
@@ -672,7 +676,7 @@ class LockRequest(_Request):
     start: _UInt63 = 0
     stop: _UInt63 = 2**63 - 1
     inode: _UInt63 | None = None
-    revision: _UInt63 | None = None
+    revision: _LockRevision | None = None
 
 
 class LockEntry(_Response):
@@ -712,7 +716,7 @@ class DelegationRequest(_Request):
     token: _UInt63
     number: _UInt63
     inode: _UInt63 | None = None
-    revision: _UInt63 | None = None
+    revision: _LockRevision | None = None
 
 
 class DelegatedLock(_Request):
@@ -823,7 +827,7 @@ class ClusterStatus(_Response):
     """
 
     cluster_id: str
-    revision: int
+    revision: StoreRevision
     term: int
     leader: LeaderRef | None
     members: list[Member]
@@ -939,11 +943,11 @@ class Version(Entry):
     - ``ended_by``: who replaced, moved or deleted it.
     """
 
-    since: int
-    until: int | None
+    since: StoreRevision
+    until: StoreRevision | None
     ended_ms: int | None
     removed: bool
-    at: int
+    at: StoreRevision
     moved_by: Author | None = None
     ended_by: Author | None = None
 
@@ -952,7 +956,7 @@ class Removal(_Response):
     """The deletion of the file at ``path``, which took effect at ``revision``."""
 
     path: str
-    revision: int
+    revision: StoreRevision
     removed_ms: int
     author: Author | None = None
 
@@ -964,9 +968,9 @@ class VersionList(_Response):
 
     versions: list[Version]
     removals: list[Removal] = Field(default_factory=list)
-    next: int | None
+    next: StoreRevision | None
     after: str | None = None
-    revision: int
+    revision: StoreRevision
 
 
 class Change(_Response):
@@ -990,7 +994,7 @@ class Change(_Response):
     replaced: bool = False
     type: EntryType | None = None
     size: int | None = None
-    revision: int | None = None
+    revision: FileRevision | None = None
     moved_out: bool = False
     author: Author | None = None
 
@@ -1001,7 +1005,7 @@ class Bookmark(_Response):
     the cluster uses data format 5.
     """
 
-    revision: int
+    revision: StoreRevision
     timeline: str | None = None
 
 
@@ -1010,7 +1014,7 @@ class WatchEvent(_Response):
     the file tree after these changes. Together with ``timeline``, it forms a bookmark from which a watch can resume.
     """
 
-    revision: int
+    revision: StoreRevision
     time_ms: int
     changes: list[Change]
     timeline: str | None = None
@@ -1031,7 +1035,7 @@ class UndeleteRequest(_Request):
 
     source: str = Field(alias="from")
     target: str | None = Field(default=None, alias="to")
-    revision: _Revision | None = None
+    revision: _StoreRevision | None = None
     replace: bool = False
     parents: bool = False
 
@@ -1050,7 +1054,7 @@ class ForgetRequest(_Request):
 
     path: str
     revisions: list[_Revision] = Field(min_length=1, max_length=limits.TRANSACTION_OPERATIONS_MAX)
-    if_match: _Revision | None = None
+    if_match: _FileRevision | None = None
     as_replicator: bool | None = None
     bypass_governance: bool | None = None
 
@@ -1064,7 +1068,7 @@ class Forgotten(_Response):
     versions: list[int]
     removals: list[int]
     detail: str
-    revision: int
+    revision: StoreRevision
 
 
 class SnapshotRequest(_Request):
@@ -1074,7 +1078,7 @@ class SnapshotRequest(_Request):
     """
 
     name: str
-    revision: _Revision | None = None
+    revision: _StoreRevision | None = None
     expires_s: _Seconds | None = None
     locked: bool | None = None
 
@@ -1085,7 +1089,7 @@ class SnapshotEntry(_Response):
     """
 
     name: str
-    revision: int
+    revision: StoreRevision
     created_ms: int
     expires_ms: int | None
     locked: bool = False
@@ -1167,7 +1171,7 @@ class MoveRequest(_Request):
     target: str = Field(alias="to")
     replace: bool = False
     parents: bool = False
-    if_match: _Revision | None = None
+    if_match: _FileRevision | None = None
 
 
 class CopyRequest(MoveRequest):

@@ -8,6 +8,7 @@ from pydantic import Field
 
 from raftfs import limits
 from raftfs.models import _Request, _Response
+from raftfs.revisions import StoreRevision
 
 _UInt62 = Annotated[int, Field(ge=0, le=limits.FOLLOWED_REVISIONS_MAX)]
 
@@ -53,7 +54,7 @@ class BackupReport(_Response):
     """
 
     destination: str
-    revision: int
+    revision: StoreRevision
     files: int
     bytes: int
     started_ms: int

@@ -6,7 +6,8 @@ from typing import Self
 
 from pydantic import Field, model_validator
 
-from raftfs.models import ObjectLock, RetentionMode, _Request, _Response, _Retention, _Revision
+from raftfs.models import ObjectLock, RetentionMode, _FileRevision, _Request, _Response, _Retention
+from raftfs.revisions import FileRevision, StoreRevision
 
 
 class ObjectLockConfigRequest(_Request):
@@ -52,7 +53,7 @@ class RetentionRequest(_Retention):
     """
 
     path: str
-    revision: _Revision | None = None
+    revision: _FileRevision | None = None
     bypass_governance: bool = False
 
 
@@ -64,7 +65,7 @@ class LegalHoldRequest(_Request):
 
     path: str
     legal_hold: bool
-    revision: _Revision | None = None
+    revision: _FileRevision | None = None
 
 
 class LockedVersion(_Response):
@@ -72,8 +73,8 @@ class LockedVersion(_Response):
     revision to request in order to read it."""
 
     path: str
-    revision: int
-    at: int
+    revision: FileRevision
+    at: StoreRevision
     size: int
     modified_ms: int
     object_lock: ObjectLock

@@ -8,8 +8,10 @@ from pydantic import Field
 
 from raftfs import limits
 from raftfs.models import Bookmark, _Request, _Response
+from raftfs.revisions import StoreRevision
 
 _UInt62 = Annotated[int, Field(ge=0, le=limits.FOLLOWED_REVISIONS_MAX)]
+_SourceRevision = Annotated[StoreRevision, Field(ge=0, le=limits.FOLLOWED_REVISIONS_MAX)]
 _TimestampMs = Annotated[int, Field(ge=0, le=limits.CLOCK_MS_MAX)]
 _Identifier = Annotated[str, Field(min_length=1, max_length=limits.SITE_NAME_BYTES_MAX)]
 
@@ -31,9 +33,9 @@ class Marker(_Response):
 
     source: _Identifier
     paths: list[str] = Field(min_length=1, max_length=limits.FOLLOWED_PATHS_MAX)
-    revision: _UInt62 | None = None
+    revision: _SourceRevision | None = None
     time_ms: _TimestampMs | None = None
-    goal: _UInt62 | None = None
+    goal: _SourceRevision | None = None
     turn: _UInt62 = 1
     is_returning: bool = False
     is_promoted: bool = False
@@ -149,8 +151,8 @@ class FollowStatus(_Response):
     cluster_id: str
     marker: Marker | None
     version: int
-    shown: int
-    newest: int
+    shown: StoreRevision
+    newest: StoreRevision
     is_hidden: bool
     is_read_only: bool
     copied: Copied

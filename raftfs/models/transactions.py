@@ -15,12 +15,14 @@ from raftfs.models import (
     MetadataPatch,
     MoveRequest,
     ObjectLockRequest,
+    _FileRevision,
     _Request,
     _Response,
-    _Revision,
+    _StoreRevision,
 )
 from raftfs.models.object_lock import ObjectLockConfigRequest
 from raftfs.models.replication import MarkerChange
+from raftfs.revisions import FileRevision, StoreRevision
 
 
 class Precondition(_Request):
@@ -30,7 +32,7 @@ class Precondition(_Request):
 
     path: str
     exists: bool = True
-    revision: _Revision | None = None
+    revision: _FileRevision | None = None
     type: EntryType | None = None
 
     @model_validator(mode="after")
@@ -65,7 +67,7 @@ class WriteOperation(_FileContent):
     path: str
     content_type: str | None = None
     metadata: dict[str, str] = Field(default_factory=dict)
-    if_match: _Revision | None = None
+    if_match: _FileRevision | None = None
     if_absent: bool = False
     parents: bool = False
     object_lock: ObjectLockRequest | None = None
@@ -87,8 +89,8 @@ class FilePart(_Request):
     path: str | None = None
     offset: int = Field(default=0, ge=0, le=FILE_BYTES_MAX)
     length: int | None = Field(default=None, ge=0, le=FILE_BYTES_MAX)
-    revision: _Revision | None = None
-    version: _Revision | None = None
+    revision: _StoreRevision | None = None
+    version: _FileRevision | None = None
     upload: str | None = None
     data: bytes | None = None
     text: str | None = None
@@ -117,7 +119,7 @@ class ComposeRequest(_Request):
     parts: list[FilePart] = Field(max_length=COMPOSE_PARTS_MAX)
     content_type: str | None = None
     metadata: dict[str, str] = Field(default_factory=dict)
-    if_match: _Revision | None = None
+    if_match: _FileRevision | None = None
     if_absent: bool = False
     parents: bool = False
     object_lock: ObjectLockRequest | None = None
@@ -137,7 +139,7 @@ class AppendOperation(_FileContent):
     op: Literal["append"] = "append"
     path: str
     offset: int | None = Field(default=None, ge=0, le=FILE_BYTES_MAX)
-    if_match: _Revision | None = None
+    if_match: _FileRevision | None = None
     create: bool = True
     content_type: str | None = None
     parents: bool = False
@@ -161,7 +163,7 @@ class RemoveOperation(_Request):
     path: str
     type: EntryType | None = None
     recursive: bool = False
-    if_match: _Revision | None = None
+    if_match: _FileRevision | None = None
 
 
 class RenameOperation(MoveRequest):
@@ -181,7 +183,7 @@ class MetadataOperation(MetadataPatch):
 
     op: Literal["metadata"] = "metadata"
     path: str
-    if_match: _Revision | None = None
+    if_match: _FileRevision | None = None
 
 
 class ObjectLockOperation(ObjectLockConfigRequest):
@@ -198,7 +200,7 @@ class RevertOperation(_Request):
 
     op: Literal["revert"] = "revert"
     path: str
-    revision: _Revision
+    revision: _StoreRevision
 
 
 Operation = Annotated[
@@ -237,7 +239,7 @@ class OperationResult(_Response):
 
     type: EntryType
     size: int
-    revision: int
+    revision: FileRevision
 
 
 class TransactionResult(_Response):
@@ -245,5 +247,5 @@ class TransactionResult(_Response):
     transaction.
     """
 
-    revision: int
+    revision: StoreRevision
     results: list[OperationResult]

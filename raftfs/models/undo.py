@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from pydantic import Field
 
-from raftfs.models import WatchEvent, _Request, _Response, _Revision
+from raftfs.models import WatchEvent, _Request, _Response, _StoreRevision
+from raftfs.revisions import StoreRevision
 
 
 class ChangeList(_Response):
@@ -12,8 +13,8 @@ class ChangeList(_Response):
     last one. A page can be empty without being the last. ``since`` is the revision from the request."""
 
     events: list[WatchEvent]
-    next: int | None
-    since: int
+    next: StoreRevision | None
+    since: StoreRevision
 
 
 class UndoRequest(_Request):
@@ -22,8 +23,8 @@ class UndoRequest(_Request):
     response; the other fields must stay the same."""
 
     author: str = Field(min_length=1)
-    since: _Revision
-    until: _Revision | None = None
+    since: _StoreRevision
+    until: _StoreRevision | None = None
     dry_run: bool = False
     cursor: str | None = None
 
@@ -56,6 +57,6 @@ class UndoResult(_Response):
 
     changes: list[UndoneChange]
     next: str | None
-    started: int
-    revision: int
+    started: StoreRevision
+    revision: StoreRevision
     snapshot: str | None

@@ -9,6 +9,8 @@ from typing import Final, Literal
 
 import msgspec
 
+from raftfs.revisions import FileRevision, StoreRevision
+
 MEDIA_TYPE: Final = "application/vnd.raftfs.keys+msgpack"
 
 
@@ -18,16 +20,16 @@ class KeyListingEntry(msgspec.Struct, array_like=True, gc=False):
     path: str
     type: Literal["file", "directory"]
     size: int
-    revision: int
+    revision: FileRevision
     modified_ms: int
     metadata: dict[str, str] = {}
-    contents_revision: int = 0  # missing in responses of older servers
+    contents_revision: FileRevision = FileRevision(0)  # missing in responses of older servers
 
 
 class KeyListingPage(msgspec.Struct):
     entries: list[KeyListingEntry]
     next: str | None
-    revision: int
+    revision: StoreRevision
 
 
 class _JsonEntry(KeyListingEntry, array_like=False):
@@ -37,7 +39,7 @@ class _JsonEntry(KeyListingEntry, array_like=False):
 class _JsonPage(msgspec.Struct):
     entries: list[_JsonEntry]
     next: str | None
-    revision: int
+    revision: StoreRevision
 
 
 def encode_page(page: KeyListingPage) -> bytes:

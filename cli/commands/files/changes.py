@@ -12,6 +12,7 @@ import typer
 from raftfs.amounts import parse_count, parse_size
 from raftfs.disk import text_files
 from raftfs.errors import InvalidRequest
+from raftfs.revisions import FileRevision
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.terminal import output
 
@@ -64,7 +65,7 @@ def meta(
     ] = None,
     content_type: Annotated[str | None, typer.Option(metavar="TYPE", help="Change the content type of a file.")] = None,
     if_match: Annotated[
-        int | None, typer.Option(metavar="REVISION", help="Fail unless PATH is at this revision.")
+        FileRevision | None, typer.Option(metavar="REVISION", help="Fail unless PATH is at this revision.")
     ] = None,
 ) -> None:
     """Show or change the metadata of a file or directory."""

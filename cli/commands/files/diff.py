@@ -16,6 +16,7 @@ import typer
 
 from raftfs import paths
 from raftfs.errors import ConfigError, InvalidRequest, NotFound
+from raftfs.revisions import StoreRevision
 from raftfs_cli.arguments import connection, revisions
 from raftfs_cli.arguments.completion import complete_store_path
 from raftfs_cli.commands.files.sync import SyncSide
@@ -100,7 +101,7 @@ async def _is_directory(client: AsyncClient, side: SyncSide) -> bool:
     return side.local.is_dir() if side.local is not None else await client.isdir(side.path)
 
 
-async def _is_or_was_directory(client: AsyncClient, path: str, revision: int | None) -> bool:
+async def _is_or_was_directory(client: AsyncClient, path: str, revision: StoreRevision | None) -> bool:
     """Return True if ``path`` is a directory or, if it is deleted, was one at ``revision``. Raises NotFound."""
     try:
         return (await client.stat(path)).type == "directory"
@@ -111,7 +112,7 @@ async def _is_or_was_directory(client: AsyncClient, path: str, revision: int | N
 
 
 async def _diff_files_and_return_equal(
-    client: AsyncClient, old: SyncSide, new: SyncSide, *, same_file: bool, revision: int | None
+    client: AsyncClient, old: SyncSide, new: SyncSide, *, same_file: bool, revision: StoreRevision | None
 ) -> bool:
     """Print the output of diff(1) for two files, and return True if they are equal."""
     program = shutil.which("diff")

@@ -10,6 +10,7 @@ import typer
 from raftfs import paths
 from raftfs.errors import NotFound, Pruned
 from raftfs.limits import PAGE_ENTRIES_MAX
+from raftfs.revisions import StoreRevision
 from raftfs_cli.arguments import connection, revisions, store_paths
 from raftfs_cli.arguments.amounts import parse_number_or_duration, parsing_option
 from raftfs_cli.commands.erasure_wait import wait_until_erased
@@ -32,10 +33,10 @@ def history(
     path: Annotated[str, store_paths.path_argument(help="A file or directory, which may have been deleted.")],
     limit: Annotated[int, typer.Option(min=1, max=PAGE_ENTRIES_MAX, help="Maximum number of versions.")] = 100,
     before: Annotated[
-        int | None, typer.Option(metavar="REVISION", help="Show only versions before this revision.")
+        StoreRevision | None, typer.Option(metavar="REVISION", help="Show only versions before this revision.")
     ] = None,
     forget: Annotated[
-        int | None, typer.Option(metavar="REVISION", help="Permanently delete the version at this revision.")
+        StoreRevision | None, typer.Option(metavar="REVISION", help="Permanently delete the version at this revision.")
     ] = None,
     as_replicator: Annotated[
         bool,
@@ -80,7 +81,9 @@ def history(
         output.say(f"to see older versions, add --before {found.next}")
 
 
-def _delete_version_permanently(path: str, revision: int, *, as_replicator: bool, bypass: bool, wait: bool) -> None:
+def _delete_version_permanently(
+    path: str, revision: StoreRevision, *, as_replicator: bool, bypass: bool, wait: bool
+) -> None:
     async def forget(client: AsyncClient) -> Forgotten:
         exact = await revisions.resolve_version(client, path, revision)
         return await client.forget(path, exact, as_replicator=as_replicator, bypass_governance=bypass)

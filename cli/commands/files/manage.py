@@ -11,6 +11,7 @@ import typer
 
 from raftfs import paths
 from raftfs.errors import InvalidRequest, IsADirectory, NotFound
+from raftfs.revisions import FileRevision
 from raftfs_cli.arguments import connection, store_paths, targets
 from raftfs_cli.arguments.completion import complete_store_path
 from raftfs_cli.commands.files import transfer
@@ -53,7 +54,7 @@ def rm(
     recursive: Recursive = False,
     force: Annotated[bool, typer.Option("--force", "-f", help="Ignore files that do not exist.")] = False,
     if_match: Annotated[
-        int | None, typer.Option(metavar="REVISION", help="Fail unless PATH is at this revision.")
+        FileRevision | None, typer.Option(metavar="REVISION", help="Fail unless PATH is at this revision.")
     ] = None,
 ) -> None:
     """Delete files, or directories with -r.

@@ -13,6 +13,7 @@ import typer
 from raftfs import limits, paths
 from raftfs.amounts import DAY_S, YEAR_S, parse_duration
 from raftfs.errors import InvalidRequest, IsADirectory, ObjectLocked, ObjectLockNotEnabled
+from raftfs.revisions import StoreRevision
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection, revisions, store_paths
 from raftfs_cli.arguments.amounts import parsing_option
@@ -33,7 +34,7 @@ Mode = Annotated[
     typer.Argument(metavar="MODE", help="governance (administrators can bypass it), compliance (nobody can) or none."),
 ]
 Revision = Annotated[
-    int | None,
+    StoreRevision | None,
     typer.Option(
         "--revision", metavar="REVISION", min=0, help="A revision from `raftfs history`. Default: the current version."
     ),
@@ -167,7 +168,7 @@ def release(path: File, revision: Revision = None) -> None:
     _set_legal_hold(paths.normalize(path), revision, on=False)
 
 
-def _set_legal_hold(path: str, revision: int | None, *, on: bool) -> None:
+def _set_legal_hold(path: str, revision: StoreRevision | None, *, on: bool) -> None:
     async def apply(client: AsyncClient) -> None:
         version = None if revision is None else await revisions.resolve_version(client, path, revision)
         await client.set_legal_hold(path, on, revision=version)

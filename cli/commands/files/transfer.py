@@ -13,6 +13,7 @@ import typer
 
 from raftfs import limits, paths
 from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, NotFound, Pruned, RaftfsError
+from raftfs.revisions import FileRevision
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection, store_paths, targets
 from raftfs_cli.arguments.completion import complete_store_path
@@ -47,7 +48,7 @@ def put(
     ack: AckOption = "quorum",
     if_absent: Annotated[bool, typer.Option("--if-absent", help="Fail if the file exists.")] = False,
     if_match: Annotated[
-        int | None, typer.Option(metavar="REVISION", help="Fail unless the existing file is at this revision.")
+        FileRevision | None, typer.Option(metavar="REVISION", help="Fail unless the existing file is at this revision.")
     ] = None,
     content_type: Annotated[
         str | None, typer.Option(help="Content type, such as text/plain. Default: guessed from the file name.")
@@ -178,7 +179,7 @@ def append(
         int | None, typer.Option(metavar="BYTES", min=0, help="Fail unless the file currently has this size.")
     ] = None,
     if_match: Annotated[
-        int | None, typer.Option(metavar="REVISION", help="Fail unless the file is at this revision.")
+        FileRevision | None, typer.Option(metavar="REVISION", help="Fail unless the file is at this revision.")
     ] = None,
     ack: AckOption = "quorum",
 ) -> None:

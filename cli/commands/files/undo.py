@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from raftfs.errors import InvalidRequest
+from raftfs.revisions import StoreRevision
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection, revisions
 from raftfs_cli.terminal import exit_codes, output
@@ -99,11 +100,11 @@ def undo(
     return _report(done, author, lines if counts.keys() & _PLANNED else [])
 
 
-async def _resolve_range(client: AsyncClient, since: str, until: str | None) -> tuple[int, int]:
-    async def resolve(option: str, text: str) -> int:
+async def _resolve_range(client: AsyncClient, since: str, until: str | None) -> tuple[StoreRevision, StoreRevision]:
+    async def resolve(option: str, text: str) -> StoreRevision:
         is_number = text.isascii() and text.isdecimal()
         try:
-            return int(text) if is_number else await revisions.resolve_revision(client, None, text) or 0
+            return StoreRevision(int(text) if is_number else await revisions.resolve_revision(client, None, text) or 0)
         except InvalidRequest as error:
             error.detail = error.detail.replace("--at", option, 1)
             raise

@@ -14,6 +14,7 @@ from raftfs import paths
 from raftfs.amounts import accept_minutes, parse_duration
 from raftfs.disk.user_state import locked_state_file
 from raftfs.errors import Diverged, InvalidRequest, Pruned
+from raftfs.revisions import StoreRevision
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.amounts import parsing_option
 from raftfs_cli.terminal import output
@@ -33,7 +34,7 @@ _SAVE_INTERVAL_S: Final = 60.0  # how often the position is saved while there ar
 def watch(
     path: Annotated[str, store_paths.path_argument(help="A file, or a directory to watch recursively.")] = "/",
     since: Annotated[
-        int | None, typer.Option(metavar="REVISION", min=0, help="Start after this revision. Default: now.")
+        StoreRevision | None, typer.Option(metavar="REVISION", min=0, help="Start after this revision. Default: now.")
     ] = None,
     count: Annotated[int | None, typer.Option(metavar="N", min=1, help="Exit after N events. Default: never.")] = None,
     exec_: Annotated[
@@ -95,7 +96,7 @@ def watch(
 
 
 async def _run_exec_or_webhook(
-    client: AsyncClient, path: str, action: str, since: int | None, count: int | None, secret: Path | None,
+    client: AsyncClient, path: str, action: str, since: StoreRevision | None, count: int | None, secret: Path | None,
     settle_s: float | None, *, retry: bool,
 ) -> None:  # fmt: skip
     """Watch ``path`` and run the shell command ``action`` per change. With ``secret``, ``action`` is a webhook URL."""
@@ -125,7 +126,7 @@ async def _run_exec_or_webhook(
         await _consume_events(client, path, start, count, position, runner.handle, runner.retry_due_jobs)
 
 
-async def _print_events(client: AsyncClient, path: str, since: int | None, count: int | None) -> None:
+async def _print_events(client: AsyncClient, path: str, since: StoreRevision | None, count: int | None) -> None:
     async with aclosing(cast("AsyncGenerator[WatchEvent, None]", client.watch(path, since=since))) as events:
         seen = 0
         async for event in events:
@@ -143,7 +144,7 @@ def _change_line(event: WatchEvent, change: Change) -> str:
 
 
 async def _consume_events(
-    client: AsyncClient, path: str, start: int | Bookmark, count: int | None, position: WatchPosition,
+    client: AsyncClient, path: str, start: StoreRevision | Bookmark, count: int | None, position: WatchPosition,
     handle: Callable[[WatchEvent], Awaitable[None]], on_tick: Callable[[], Awaitable[None]] | None = None,
 ) -> None:  # fmt: skip
     """Call ``handle`` for each event after ``start``, and save the position. ``on_tick`` is called before each event,
@@ -171,7 +172,9 @@ async def _consume_events(
                 await on_tick()
 
 
-async def _start_position(client: AsyncClient, since: int | None, position: WatchPosition) -> int | Bookmark:
+async def _start_position(
+    client: AsyncClient, since: StoreRevision | None, position: WatchPosition
+) -> StoreRevision | Bookmark:
     if since is not None:
         return since
     if (stored := position.load()) is None:

@@ -9,6 +9,7 @@ import msgspec
 
 from raftfs.disk import fsync
 from raftfs.errors import ConfigError
+from raftfs.revisions import StoreRevision
 from raftfs.wording import describe_decode_error
 
 if TYPE_CHECKING:
@@ -19,7 +20,7 @@ class _StoredPosition(msgspec.Struct, frozen=True, array_like=True):
     """The on-disk position: all events up to ``revision`` on ``timeline`` are handled, as are the first ``handled``
     changes of the next event, which is on ``next_timeline``. Older releases stored only the first two fields."""
 
-    revision: int
+    revision: StoreRevision
     handled: int = 0
     timeline: str | None = None
     next_timeline: str | None = None

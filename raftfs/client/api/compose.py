@@ -21,6 +21,7 @@ from raftfs.models import Entry, ObjectLockRequest
 from raftfs.models.transactions import ComposeRequest, FilePart
 from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
+from raftfs.revisions import FileRevision, StoreRevision
 
 
 @dataclass(frozen=True)
@@ -32,10 +33,10 @@ class Slice:
     """The offset of the first byte."""
     length: int | None = None
     """The number of bytes. None means up to the end of the file."""
-    revision: int | None = None
+    revision: StoreRevision | None = None
     """The revision of the store at which the file is read. None means the version that is current when ``compose``
     commits. Do not pass ``entry.revision``: if the file was renamed, its path held another file at that revision."""
-    version: int | None = None
+    version: FileRevision | None = None
     """The ``entry.revision`` that the file must have. If the slice selects another version, Conflict is raised."""
 
 
@@ -68,7 +69,7 @@ class ComposeMixin(BaseClientMixin):
         parts: Iterable[Part],
         *,
         if_absent: bool = False,
-        if_match: int | None = None,
+        if_match: FileRevision | None = None,
         content_type: str | None = None,
         metadata: Mapping[str, str] | None = None,
         parents: bool = False,

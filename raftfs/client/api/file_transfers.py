@@ -24,6 +24,7 @@ from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.disk.file_attributes import metadata_for_mode
 from raftfs.errors import Forbidden, RaftfsError, Unauthorized
 from raftfs.models import Consistency, Entry
+from raftfs.revisions import FileRevision, StoreRevision
 
 if TYPE_CHECKING:
     from raftfs.client.export_pages import TreeEntry
@@ -83,7 +84,8 @@ class FileTransferMixin(StoreCalls):
     async def send_files(
         self, files: list[LocalFile], empty: list[str], report: ProgressCallback | None, concurrency: int, ack: Ack,
         on_error: OnError | None, keep: transfer.MetadataFromStat = lambda found: metadata_for_mode(found.st_mode), *,
-        conditions: Mapping[str, Mapping[str, Any]] | None = None, on_sent: Callable[[str, int], object] | None = None,
+        conditions: Mapping[str, Mapping[str, Any]] | None = None,
+        on_sent: Callable[[str, FileRevision], object] | None = None,
     ) -> dict[str, int]:  # fmt: skip
         """Upload files of a local tree and create its empty directories. Returns the size of each uploaded file, keyed
         by its path in the store.
@@ -173,7 +175,7 @@ class FileTransferMixin(StoreCalls):
 
     async def fetch_files(
         self, top: str, sizes: dict[str, int], place: Callable[[str], Path], tally: Tally, concurrency: int,
-        *, revision: int | None, consistency: Consistency = "linearizable", together: bool = True,
+        *, revision: StoreRevision | None, consistency: Consistency = "linearizable", together: bool = True,
         changed_ns: Mapping[str, int] | None = None, omissions: Omissions | None = None,
     ) -> None:  # fmt: skip
         """Download selected files below the directory ``top``, at a single revision.

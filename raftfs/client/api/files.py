@@ -32,6 +32,7 @@ from raftfs.errors import AlreadyExists, IsADirectory, NotADirectory, NotFound, 
 from raftfs.models import Consistency, CopyRequest, Entry, ObjectLockRequest
 from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
+from raftfs.revisions import FileRevision, StoreRevision
 
 _PARENTS_HINT: Final = "pass parents=True to create it"
 _LIST_HINT: Final = "use list to see its contents"
@@ -47,7 +48,7 @@ class FileOperationsMixin(ListingMixin):
         stop: int | None = None,
         consistency: Consistency = "linearizable",
         max_staleness: float | None = None,
-        revision: int | None = None,
+        revision: StoreRevision | None = None,
         at: Moment | None = None,
         timeout: float | None = None,
     ) -> bytes:
@@ -80,7 +81,7 @@ class FileOperationsMixin(ListingMixin):
         encoding: str = "utf-8",
         errors: str = "strict",
         consistency: Consistency = "linearizable",
-        revision: int | None = None,
+        revision: StoreRevision | None = None,
         at: Moment | None = None,
         timeout: float | None = None,
     ) -> str:
@@ -95,7 +96,7 @@ class FileOperationsMixin(ListingMixin):
         data: Source,
         *,
         if_absent: bool = False,
-        if_match: int | None = None,
+        if_match: FileRevision | None = None,
         content_type: str | None = None,
         metadata: Mapping[str, str] | None = None,
         parents: bool = False,
@@ -137,7 +138,7 @@ class FileOperationsMixin(ListingMixin):
         encoding: str = "utf-8",
         errors: str = "strict",
         if_absent: bool = False,
-        if_match: int | None = None,
+        if_match: FileRevision | None = None,
         content_type: str | None = None,
         metadata: Mapping[str, str] | None = None,
         parents: bool = False,
@@ -198,7 +199,7 @@ class FileOperationsMixin(ListingMixin):
         data: Source,
         *,
         offset: int | None = None,
-        if_match: int | None = None,
+        if_match: FileRevision | None = None,
         content_type: str | None = None,
         parents: bool = False,
         ack: Ack = "quorum",
@@ -247,8 +248,8 @@ class FileOperationsMixin(ListingMixin):
             await self._send_delete(encoding.directory_url_path(path), timeout, headers=headers)
 
     async def remove(
-        self, path: StorePath, *, recursive: bool = False, if_match: int | None = None, lease: HeldLease | None = None,
-        timeout: float | None = None,
+        self, path: StorePath, *, recursive: bool = False, if_match: FileRevision | None = None,
+        lease: HeldLease | None = None, timeout: float | None = None,
     ) -> None:  # fmt: skip
         """Delete a file or, with ``recursive``, a directory and its contents. The deletion is atomic.
 
@@ -272,7 +273,7 @@ class FileOperationsMixin(ListingMixin):
         *,
         replace: bool = False,
         parents: bool = False,
-        if_match: int | None = None,
+        if_match: FileRevision | None = None,
         lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Entry:
@@ -295,7 +296,7 @@ class FileOperationsMixin(ListingMixin):
         *,
         replace: bool = False,
         parents: bool = False,
-        if_match: int | None = None,
+        if_match: FileRevision | None = None,
         object_lock: ObjectLockRequest | None = None,
         lease: HeldLease | None = None,
         timeout: float | None = None,
@@ -326,7 +327,7 @@ class FileOperationsMixin(ListingMixin):
         metadata: Mapping[str, str | None] | None = None,
         *,
         content_type: str | None = None,
-        if_match: int | None = None,
+        if_match: FileRevision | None = None,
         lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Entry:
@@ -405,7 +406,7 @@ class FileOperationsMixin(ListingMixin):
 
         return Opening(open_file)
 
-    async def open_reader(self, path: StorePath, *, revision: int | None = None) -> AsyncReader:
+    async def open_reader(self, path: StorePath, *, revision: StoreRevision | None = None) -> AsyncReader:
         """Open the current version of a file, or the version at ``revision``, for reading bytes. Raises the same errors
         as ``open``."""
         query = {} if revision is None else {"revision": str(revision)}

@@ -29,6 +29,7 @@ from raftfs.models import (
 )
 from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
+from raftfs.revisions import FileRevision, StoreRevision
 
 
 class HistoryMixin(ListingMixin):
@@ -37,7 +38,7 @@ class HistoryMixin(ListingMixin):
         path: StorePath,
         *,
         limit: int = limits.PAGE_ENTRIES_DEFAULT,
-        before: int | None = None,
+        before: StoreRevision | None = None,
         timeout: float | None = None,
     ) -> VersionList:
         """Return the versions of a path, newest first, even if the path has been deleted. The ``at`` field of each item
@@ -54,7 +55,7 @@ class HistoryMixin(ListingMixin):
         path: StorePath = "/",
         *,
         limit: int = limits.PAGE_ENTRIES_DEFAULT,
-        before: int | None = None,
+        before: StoreRevision | None = None,
         timeout: float | None = None,
     ) -> VersionList:
         """List the deleted files and directories below a directory (the trash), newest first. For each item in
@@ -74,7 +75,7 @@ class HistoryMixin(ListingMixin):
         path: StorePath,
         target: StorePath | None = None,
         *,
-        revision: int | None = None,
+        revision: StoreRevision | None = None,
         at: Moment | None = None,
         replace: bool = False,
         parents: bool = False,
@@ -109,7 +110,7 @@ class HistoryMixin(ListingMixin):
         path: StorePath,
         revisions: int | Iterable[int],
         *,
-        if_match: int | None = None,
+        if_match: FileRevision | None = None,
         as_replicator: bool = False,
         bypass_governance: bool = False,
         lease: HeldLease | None = None,
@@ -150,7 +151,7 @@ class HistoryMixin(ListingMixin):
         self,
         name: str,
         *,
-        revision: int | None = None,
+        revision: StoreRevision | None = None,
         at: Moment | None = None,
         expires_s: float | None = None,
         locked: bool = False,

@@ -23,6 +23,7 @@ from raftfs.models import Consistency, Entry, EntryList, EntryType, ExportPage
 from raftfs.net.headers import WANTS_AUTHORS
 from raftfs.outgoing.sessions import NodeResponse, response_url
 from raftfs.paths import StorePath
+from raftfs.revisions import StoreRevision
 
 if TYPE_CHECKING:
     from raftfs.client.export_pages import TreePage
@@ -33,11 +34,11 @@ _WILDCARD: Final = re.compile(r"[*?[]")
 
 
 class ListingMixin(BaseClientMixin):
-    async def revision(self, *, timeout: float | None = None) -> int:
+    async def revision(self, *, timeout: float | None = None) -> StoreRevision:
         """Return the current revision of the store."""
         return (await self.list_page(paths.ROOT, limit=1, timeout=timeout)).revision
 
-    async def revision_at(self, moment: Moment, *, timeout: float | None = None) -> int:
+    async def revision_at(self, moment: Moment, *, timeout: float | None = None) -> StoreRevision:
         """Return the revision of the store at a given time: a ``datetime`` (local time if it is naive), or a string
         such as ``2h``, ``1h30m``, ``2 hours ago``, ``yesterday 14:00``, ``14:30`` or ``2026-12-01``.
 
@@ -53,8 +54,8 @@ class ListingMixin(BaseClientMixin):
         return await self._fetch_json(request, EntryList)
 
     async def _resolve_revision(
-        self, revision: int | None, at: Moment | None, timeout: float | None = None
-    ) -> int | None:
+        self, revision: StoreRevision | None, at: Moment | None, timeout: float | None = None
+    ) -> StoreRevision | None:
         if at is None:
             return revision
         if revision is not None:
@@ -67,7 +68,7 @@ class ListingMixin(BaseClientMixin):
         *,
         consistency: Consistency = "linearizable",
         max_staleness: float | None = None,
-        revision: int | None = None,
+        revision: StoreRevision | None = None,
         at: Moment | None = None,
         author: bool = False,
         timeout: float | None = None,
@@ -148,7 +149,7 @@ class ListingMixin(BaseClientMixin):
         glob: str | None = None,
         consistency: Consistency = "linearizable",
         max_staleness: float | None = None,
-        revision: int | None = None,
+        revision: StoreRevision | None = None,
         at: Moment | None = None,
         timeout: float | None = None,
         skip_pruned: bool = False,
@@ -183,7 +184,7 @@ class ListingMixin(BaseClientMixin):
         page_size: int = limits.PAGE_ENTRIES_DEFAULT,
         consistency: Consistency = "linearizable",
         max_staleness: float | None = None,
-        revision: int | None = None,
+        revision: StoreRevision | None = None,
         at: Moment | None = None,
         timeout: float | None = None,
     ) -> AsyncIterator[builtins.list[Entry]]:
@@ -208,7 +209,7 @@ class ListingMixin(BaseClientMixin):
         pattern: str,
         *,
         consistency: Consistency = "linearizable",
-        revision: int | None = None,
+        revision: StoreRevision | None = None,
         at: Moment | None = None,
         timeout: float | None = None,
     ) -> AsyncIterator[builtins.list[Entry]]:
@@ -248,7 +249,7 @@ class ListingMixin(BaseClientMixin):
         path: StorePath = "/",
         *,
         consistency: Consistency = "linearizable",
-        revision: int | None = None,
+        revision: StoreRevision | None = None,
         at: Moment | None = None,
     ) -> AsyncIterator[builtins.list[tuple[str, builtins.list[str], builtins.list[str]]]]:
         """Walk a directory tree top-down at a single revision, like ``os.walk``. Each step yields the path of a
@@ -275,7 +276,7 @@ class ListingMixin(BaseClientMixin):
         path: StorePath = "/",
         *,
         cursor: str | None = None,
-        revision: int | None = None,
+        revision: StoreRevision | None = None,
         data_since: int | None = None,
         limit: int = limits.EXPORT_PAGE_ENTRIES_DEFAULT,
         timeout: float | None = None,
@@ -295,7 +296,7 @@ class ListingMixin(BaseClientMixin):
         self,
         path: StorePath = "/",
         *,
-        revision: int | None = None,
+        revision: StoreRevision | None = None,
         data_since: int | None = None,
         limit: int = limits.EXPORT_PAGE_ENTRIES_DEFAULT,
         consistency: Consistency = "linearizable",
@@ -352,7 +353,11 @@ async def _send_page_request(send: Callable[[Request], Awaitable[T]], request: R
 
 
 def _build_export_request(
-    path: StorePath, timeout_s: float | None, consistency: Consistency, revision: int | None, **more: str | int | None
+    path: StorePath,
+    timeout_s: float | None,
+    consistency: Consistency,
+    revision: StoreRevision | None,
+    **more: str | int | None,
 ) -> Request:
     """Build the request for one page of an export. ``more``: extra query parameters, omitted if they are None."""
     query = encoding.read_query_params(consistency, None, revision) | {"path": paths.normalize(path)}

@@ -24,6 +24,7 @@ from raftfs.models.object_lock import (
 )
 from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
+from raftfs.revisions import FileRevision
 
 _SINCE_FORMAT: Final = 5
 
@@ -83,7 +84,7 @@ class ObjectLockMixin(BaseClientMixin):
         mode: RetentionMode | None,
         retain_until_ms: int | None = None,
         *,
-        revision: int | None = None,
+        revision: FileRevision | None = None,
         bypass_governance: bool = False,
         timeout: float | None = None,
     ) -> None:
@@ -103,7 +104,7 @@ class ObjectLockMixin(BaseClientMixin):
         await self._change_lock("/v1/retention", body, timeout)
 
     async def set_legal_hold(
-        self, path: StorePath, on: bool, *, revision: int | None = None, timeout: float | None = None
+        self, path: StorePath, on: bool, *, revision: FileRevision | None = None, timeout: float | None = None
     ) -> None:
         """Place or remove the legal hold on a version of a file. A version cannot be permanently deleted while it has a
         legal hold. Removing one requires the admin role for the directory in which object lock is enabled.

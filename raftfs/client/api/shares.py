@@ -14,6 +14,7 @@ from raftfs.models import ShareEntry, ShareList, ShareRequest
 from raftfs.models.validation import build_model
 from raftfs.net.tokens import make_share_secret, share_digest, share_name
 from raftfs.paths import StorePath
+from raftfs.revisions import FileRevision
 
 _SHARE_LINK_PREFIX = "/s/"
 
@@ -21,7 +22,7 @@ _SHARE_LINK_PREFIX = "/s/"
 class ShareLinkMixin(ClusterAdminMixin):
     async def share(
         self, path: StorePath, *, expires_s: float | None = None, password: str | None = None, public: bool = False,
-        listing: bool = True, revision: int | None = None, timeout: float | None = None,
+        listing: bool = True, revision: FileRevision | None = None, timeout: float | None = None,
     ) -> str:  # fmt: skip
         """Create and return a share link, which lets anyone who has it read a file or a directory tree. Save the link:
         the servers store only its SHA-256 hash, so it cannot be shown again.
@@ -43,7 +44,7 @@ class ShareLinkMixin(ClusterAdminMixin):
 
     async def _create_share(
         self, path: StorePath, expires_s: float | None, password: str | None, public: bool, listing: bool,
-        revision: int | None = None, timeout: float | None = None,
+        revision: FileRevision | None = None, timeout: float | None = None,
     ) -> tuple[str, ShareEntry]:  # fmt: skip
         """Create a share as ``share`` does, and return both its URL and its entry."""
         normal, endpoint = paths.normalize(path), self.options.endpoints[0]

@@ -44,6 +44,7 @@ from raftfs.models.transactions import (
 )
 from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
+from raftfs.revisions import FileRevision
 
 P = ParamSpec("P")
 
@@ -74,7 +75,7 @@ class Transaction:
         return f"<Transaction of {len(self.operations)} changes, {state}>"
 
     def require(
-        self, path: str, *, revision: int | None = None, exists: bool = True, type: EntryType | None = None
+        self, path: str, *, revision: FileRevision | None = None, exists: bool = True, type: EntryType | None = None
     ) -> None:
         """Add a precondition: ``path`` must exist before the transaction, with the given ``revision`` and ``type`` if
         specified. With ``exists=False``, it must not exist. If a precondition fails, nothing is changed and the block
@@ -88,7 +89,7 @@ class Transaction:
         data: Bytes | IO[bytes],
         *,
         if_absent: bool = False,
-        if_match: int | None = None,
+        if_match: FileRevision | None = None,
         content_type: str | None = None,
         metadata: Mapping[str, str] | None = None,
         parents: bool = False,
@@ -107,7 +108,7 @@ class Transaction:
         remote: str,
         *,
         if_absent: bool = False,
-        if_match: int | None = None,
+        if_match: FileRevision | None = None,
         content_type: str | None = None,
         metadata: Mapping[str, str] | None = None,
         parents: bool = False,
@@ -136,7 +137,7 @@ class Transaction:
         data: Bytes,
         *,
         offset: int | None = None,
-        if_match: int | None = None,
+        if_match: FileRevision | None = None,
         create: bool = True,
         parents: bool = False,
     ) -> None:
@@ -164,14 +165,20 @@ class Transaction:
         self.authors |= dict.fromkeys(added, author)
         return 0 if author is None else len(added) * len(author.model_dump_json().encode())
 
-    def remove(self, path: str, *, recursive: bool = False, if_match: int | None = None) -> None:
+    def remove(self, path: str, *, recursive: bool = False, if_match: FileRevision | None = None) -> None:
         """Delete a file or, with ``recursive``, a directory and its contents."""
         self._add_operation(
             RemoveOperation, path=path, type=None if recursive else "file", recursive=recursive, if_match=if_match
         )
 
     def rename(
-        self, source: str, target: str, *, replace: bool = False, parents: bool = False, if_match: int | None = None
+        self,
+        source: str,
+        target: str,
+        *,
+        replace: bool = False,
+        parents: bool = False,
+        if_match: FileRevision | None = None,
     ) -> None:
         """Rename a file or directory, with the arguments of the client's ``rename``."""
         self._add_operation(
@@ -179,8 +186,8 @@ class Transaction:
         )
 
     def copy(
-        self, source: str, target: str, *, replace: bool = False, parents: bool = False, if_match: int | None = None,
-        object_lock: ObjectLockRequest | None = None,
+        self, source: str, target: str, *, replace: bool = False, parents: bool = False,
+        if_match: FileRevision | None = None, object_lock: ObjectLockRequest | None = None,
     ) -> None:  # fmt: skip
         """Copy a file or directory, with the arguments of the client's ``copy``. No file contents are transferred."""
         self._add_operation(
@@ -194,7 +201,7 @@ class Transaction:
         parts: Iterable[StorePath | Slice | Held | Bytes],
         *,
         if_absent: bool = False,
-        if_match: int | None = None,
+        if_match: FileRevision | None = None,
         content_type: str | None = None,
         metadata: Mapping[str, str] | None = None,
         parents: bool = False,
@@ -214,7 +221,7 @@ class Transaction:
         metadata: Mapping[str, str | None] | None = None,
         *,
         content_type: str | None = None,
-        if_match: int | None = None,
+        if_match: FileRevision | None = None,
     ) -> None:
         """Update metadata. A key with the value None is removed; keys that are not in ``metadata`` are left
         unchanged."""

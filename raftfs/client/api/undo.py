@@ -9,6 +9,7 @@ from raftfs.client.time_parsing import Moment
 from raftfs.errors import NoSuchRoute, RaftfsError, UpgradeUnfinished
 from raftfs.models.undo import ChangeList, UndoneChange, UndoRequest, UndoResult
 from raftfs.models.validation import build_model
+from raftfs.revisions import StoreRevision
 
 _OLD_RELEASE = "the server runs a release that cannot list or undo an author's changes: upgrade it"
 
@@ -18,8 +19,8 @@ class UndoMixin(ListingMixin):
         self,
         author: str,
         *,
-        since: int | Moment,
-        until: int | Moment | None = None,
+        since: StoreRevision | Moment,
+        until: StoreRevision | Moment | None = None,
         limit: int = limits.PAGE_ENTRIES_DEFAULT,
         timeout: float | None = None,
     ) -> ChangeList:
@@ -43,8 +44,8 @@ class UndoMixin(ListingMixin):
         self,
         author: str,
         *,
-        since: int | Moment,
-        until: int | Moment | None = None,
+        since: StoreRevision | Moment,
+        until: StoreRevision | Moment | None = None,
         dry_run: bool = False,
         timeout: float | None = None,
     ) -> UndoResult:
@@ -74,5 +75,5 @@ class UndoMixin(ListingMixin):
                 return page.model_copy(update={"changes": [*changes.values()]})
             body.cursor = page.next
 
-    async def _revision_of(self, point: int | Moment, timeout: float | None) -> int:
+    async def _revision_of(self, point: StoreRevision | Moment, timeout: float | None) -> StoreRevision:
         return point if isinstance(point, int) else await self.revision_at(point, timeout=timeout)

@@ -15,6 +15,7 @@ from raftfs.errors import InvalidRequest
 from raftfs.models import Consistency, Entry
 from raftfs.models.transactions import ComposeRequest, wrong_version_error
 from raftfs.outgoing.sessions import NodeResponse, response_url
+from raftfs.revisions import StoreRevision
 
 if TYPE_CHECKING:
     from raftfs.client.api.base import BaseClientMixin
@@ -26,13 +27,13 @@ class LocatedEntry(NamedTuple):
     """An entry, and a revision of the store at which it can be read at its path."""
 
     entry: Entry
-    at: int
+    at: StoreRevision
 
 
 async def locate(
     client: BaseClientMixin,
     path: str,
-    revision: int | None = None,
+    revision: StoreRevision | None = None,
     consistency: Consistency = "linearizable",
     max_staleness: float | None = None,
 ) -> LocatedEntry:
@@ -44,7 +45,7 @@ async def locate(
         entry = responses.parse_entry(path, response.headers, url)
         if revision is not None:
             return LocatedEntry(entry, revision)
-        return LocatedEntry(entry, responses.parse_int_header(response.headers, "Raftfs-Revision", url))
+        return LocatedEntry(entry, responses.parse_store_revision(response.headers, url))
 
     query = encoding.read_query_params(consistency, max_staleness, revision)
     return await client._transport.send(Request("HEAD", encoding.file_url_path(path), query=query), consume)
@@ -60,7 +61,7 @@ async def send_compositions(
     except InvalidRequest:  # releases before 0.2.1 reject the field; any other error will recur below
         if all(part.version is None for one in compositions for part in one.parts):
             raise
-    located: dict[tuple[str, int | None], LocatedEntry] = {}
+    located: dict[tuple[str, StoreRevision | None], LocatedEntry] = {}
     for composition in compositions:
         parts = []
         for part in composition.parts:

@@ -17,6 +17,7 @@ from raftfs.errors import BadAnswer, Diverged, NoSuchRoute, UpgradeUnfinished
 from raftfs.models import Bookmark, WatchEvent
 from raftfs.outgoing.sessions import NodeResponse
 from raftfs.paths import StorePath
+from raftfs.revisions import StoreRevision
 
 _CONNECTION_ERRORS = (aiohttp.ClientError, OSError, TimeoutError)
 
@@ -45,7 +46,7 @@ class WatchMixin(ListingMixin):
             raise Diverged.at(after.revision, revision)
         return Bookmark(revision=revision)
 
-    async def _bookmark_at(self, revision: int, after: Bookmark | None = None) -> Bookmark:
+    async def _bookmark_at(self, revision: StoreRevision, after: Bookmark | None = None) -> Bookmark:
         """Return the bookmark of a past revision. Raises Diverged if the store's history lacks it or ``after``."""
         try:
             query = {"at": str(revision), **_watch_start_query_params(after)}
@@ -57,7 +58,7 @@ class WatchMixin(ListingMixin):
 
     @flatten_batches
     async def watch(
-        self, path: StorePath = "/", *, since: int | Bookmark | None = None
+        self, path: StorePath = "/", *, since: StoreRevision | Bookmark | None = None
     ) -> AsyncIterator[list[WatchEvent]]:
         """Watch a path and everything below it. Yields each change exactly once and in order, as it happens. The
         iterator never ends.
@@ -78,7 +79,7 @@ class WatchMixin(ListingMixin):
                     yield events
 
     async def _watch_with_bookmarks(
-        self, path: StorePath, since: int | Bookmark | None = None, *, progress: bool = False
+        self, path: StorePath, since: StoreRevision | Bookmark | None = None, *, progress: bool = False
     ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
         """Yield (bookmark, events), where ``events`` are all changes between the previous bookmark and this one.
 
@@ -94,15 +95,15 @@ class WatchMixin(ListingMixin):
             await asyncio.sleep(limits.CLIENT_RETRY_DELAY_S_MIN)
 
     async def _watch_with_revisions(
-        self, path: StorePath, since: int | None = None, *, progress: bool = False
-    ) -> AsyncGenerator[tuple[int, list[WatchEvent]], None]:
+        self, path: StorePath, since: StoreRevision | None = None, *, progress: bool = False
+    ) -> AsyncGenerator[tuple[StoreRevision, list[WatchEvent]], None]:
         """Like ``_watch_with_bookmarks``, but yield revisions, for callers that do not save their position."""
         async with aclosing(self._watch_with_bookmarks(path, since, progress=progress)) as steps:
             async for position, events in steps:
                 yield position.revision, events
 
     async def _watch_until_disconnect(
-        self, path: StorePath, since: int | Bookmark | None, *, progress: bool = False
+        self, path: StorePath, since: StoreRevision | Bookmark | None, *, progress: bool = False
     ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
         flags = encoding.flag_query_params(progress=progress)
         query = {"prefix": paths.normalize(path), **flags, **_watch_start_query_params(since)}
@@ -125,7 +126,7 @@ class WatchMixin(ListingMixin):
             response.close()
 
 
-def _watch_start_query_params(since: int | Bookmark | None) -> dict[str, str]:
+def _watch_start_query_params(since: StoreRevision | Bookmark | None) -> dict[str, str]:
     if not isinstance(since, Bookmark):
         return {} if since is None else {"since": str(since)}
     return {"since": str(since.revision)} | ({} if since.timeline is None else {"timeline": since.timeline})

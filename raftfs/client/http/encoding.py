@@ -13,6 +13,7 @@ from urllib.parse import quote
 from raftfs import paths
 from raftfs.errors import InvalidRequest
 from raftfs.paths import StorePath
+from raftfs.revisions import FileRevision, StoreRevision
 
 if TYPE_CHECKING:
     from mimetypes import MimeTypes
@@ -49,7 +50,9 @@ def quote_path(path: StorePath) -> str:
     return quote(paths.normalize(path), safe="/")
 
 
-def read_query_params(consistency: Consistency, max_staleness: float | None, revision: int | None) -> dict[str, str]:
+def read_query_params(
+    consistency: Consistency, max_staleness: float | None, revision: StoreRevision | None
+) -> dict[str, str]:
     if consistency not in _CONSISTENCIES:
         raise InvalidRequest(f"consistency must be one of {', '.join(_CONSISTENCIES)}, not {consistency!r}")
     query: dict[str, str] = {}
@@ -83,7 +86,7 @@ def object_lock_query_params(lock: ObjectLockRequest | None) -> dict[str, str]:
 
 
 def condition_headers(
-    if_match: int | None, if_absent: bool = False, lease: FencingLease | None = None
+    if_match: FileRevision | None, if_absent: bool = False, lease: FencingLease | None = None
 ) -> dict[str, str]:
     """Return the headers for a write's preconditions. Raises LeaseLost if the lease is known to be lost."""
     if lease is not None:

@@ -19,6 +19,7 @@ from raftfs.models import Author, Entry, ObjectLock, Problem, wrong_fields
 from raftfs.models.validation import error_reason
 from raftfs.net.headers import AUTHOR, ENTRY_HEADERS, OBJECT_LOCK_HEADERS
 from raftfs.outgoing.sessions import NodeResponse, read_body, response_url
+from raftfs.revisions import StoreRevision
 
 Model = TypeVar("Model", bound=BaseModel)
 
@@ -142,6 +143,11 @@ def parse_int_header(headers: Mapping[str, str], name: str, url: str) -> int:
     if not value.isascii() or not value.isdecimal():
         raise BadAnswer(f"the response from {url} has no valid {name} ({value!r})")
     return int(value)
+
+
+def parse_store_revision(headers: Mapping[str, str], url: str) -> StoreRevision:
+    """Return the revision of the store at which a request was served. Raises BadAnswer."""
+    return StoreRevision(parse_int_header(headers, "Raftfs-Revision", url))
 
 
 def parse_etag(headers: Mapping[str, str], url: str) -> str:

@@ -46,6 +46,7 @@ from raftfs.errors import (
     PreconditionFailed,
     RaftfsError,
 )
+from raftfs.revisions import StoreRevision
 
 if TYPE_CHECKING:
     from raftfs.client.export_pages import TreeEntry
@@ -64,7 +65,7 @@ class SyncOptions(NamedTuple):
     progress: bool | ProgressCallback | None
     concurrency: int
     excluded: ExcludeRules = ExcludeRules()
-    revision: int | None = None  # of the source; None for the current revision
+    revision: StoreRevision | None = None  # of the source; None for the current revision
     max_delete: float | None = None  # percentage of the target's files
 
 
@@ -177,14 +178,14 @@ def plan_from_path_differences(
 
 
 async def list_remote_tree(
-    client: StoreCalls, top: str, *, missing_ok: bool = False, revision: int | None = None,
+    client: StoreCalls, top: str, *, missing_ok: bool = False, revision: StoreRevision | None = None,
     excluded: ExcludeRules | None = None, omissions: Omissions | None = None,
-) -> tuple[RemoteEntries, int]:  # fmt: skip
+) -> tuple[RemoteEntries, StoreRevision]:  # fmt: skip
     """Return the non-excluded entries below ``top`` and the listing's revision. Raises NotADirectory, NotFound, and
     Pruned for a pruned file unless there are ``omissions`` to add it to."""
     found: RemoteEntries = {}
     pruned_files: list[str] = []
-    listed_revision = 0
+    listed_revision = StoreRevision(0)
     try:
         async with aclosing(client.export_pages(top, revision=revision, skip_pruned=omissions is not None)) as pages:
             async for page in pages:
@@ -199,7 +200,7 @@ async def list_remote_tree(
     except NotFound:
         if not missing_ok:
             raise
-        return {}, 0
+        return {}, StoreRevision(0)
     if (itself := found.pop("", None)) is not None and itself.type == "file":
         raise NotADirectory(f"{top} is a file", outcome="not_applied")
     hidden = (
@@ -452,7 +453,7 @@ def _plan_symlink_replacement(
 
 async def _download_files(
     client: FileTransferMixin, top: str, files: RemoteEntries, to_local: Callable[[str], Path], tally: Tally,
-    concurrency: int, revision: int, omissions: Omissions, *, together: bool,
+    concurrency: int, revision: StoreRevision, omissions: Omissions, *, together: bool,
 ) -> None:  # fmt: skip
     """Download the large files one at a time, each in concurrent chunks, and then all other files."""
     sizes = {entry.path: entry.size for entry in files.values()}

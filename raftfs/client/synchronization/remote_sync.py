@@ -36,6 +36,7 @@ from raftfs.client.synchronization.local_sync import (
 from raftfs.disk.file_attributes import MTIME, TIMES, time_text, undo_inherited
 from raftfs.errors import Conflict, RaftfsError
 from raftfs.models import LeaderStatus
+from raftfs.revisions import StoreRevision
 
 if TYPE_CHECKING:
     from raftfs.client.export_pages import TreeEntry
@@ -44,7 +45,7 @@ if TYPE_CHECKING:
 class _RemoteFileRangeBody(SeekableBody):
     """An upload body that reads a byte range of a file from another store, at a fixed revision."""
 
-    def __init__(self, client: StoreCalls, path: str, revision: int, start: int, size: int) -> None:
+    def __init__(self, client: StoreCalls, path: str, revision: StoreRevision, start: int, size: int) -> None:
         self._client, self._path, self._revision, self._start, self.size = client, path, revision, start, size
 
     async def iter_data_from_offset(self, start: int) -> AsyncIterator[bytes]:
@@ -67,7 +68,9 @@ async def sync_remote(
         return await _RemoteSyncRun(client, source, other, target, options, omissions).run()
 
 
-async def diff_since_revision(client: StoreCalls, path: str, revision: int, omissions: Omissions) -> SyncSummary:
+async def diff_since_revision(
+    client: StoreCalls, path: str, revision: StoreRevision, omissions: Omissions
+) -> SyncSummary:
     """Return the entries added, changed or removed below ``path`` since a revision. ``path`` need not exist."""
     options = SyncOptions(
         delete=True, update=False, dry_run=True, progress=None, concurrency=limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT
@@ -123,8 +126,8 @@ class _RemoteSyncRun:
         self._omissions = omissions
         self._source_entries: RemoteEntries = {}  # as of _revision
         self._target_entries: RemoteEntries = {}  # as of _target_revision
-        self._revision = 0
-        self._target_revision = 0
+        self._revision = StoreRevision(0)
+        self._target_revision = StoreRevision(0)
 
     async def run(self) -> SyncSummary:
         is_compared, options = self._since is not None, self._options

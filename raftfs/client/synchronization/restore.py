@@ -24,6 +24,7 @@ from raftfs.client.synchronization.tree_comparison import RemoteTree, is_same_en
 from raftfs.disk.file_attributes import S3_VERSIONING, S3_VERSIONING_TOGGLES
 from raftfs.models import SnapshotEntry
 from raftfs.models.transactions import MetadataOperation, MkdirOperation, RemoveOperation, RevertOperation
+from raftfs.revisions import StoreRevision
 
 _Step = RemoveOperation | RevertOperation | MkdirOperation | MetadataOperation
 
@@ -48,7 +49,7 @@ class _EntryPair(NamedTuple):
 class _Plan:
     """The operations of a restore. Those that free quota run first, so usage never exceeds that of both revisions."""
 
-    revision: int
+    revision: StoreRevision
     removals: list[RemoveOperation] = field(default_factory=list)  # parents before their children
     shrinking: list[_Step] = field(default_factory=list)
     growing: list[_Step] = field(default_factory=list)
@@ -84,7 +85,7 @@ class _Plan:
             self.growing.append(MetadataOperation(path=path, metadata={**wanted.metadata}))
 
 
-async def restore(client: StoreCalls, path: str, revision: int, *, dry_run: bool) -> RestoreSummary:
+async def restore(client: StoreCalls, path: str, revision: StoreRevision, *, dry_run: bool) -> RestoreSummary:
     with _advice_if_pruned():
         top = await RemoteTree(client, revision, pruned=[]).entry(path)
     if top is None:
@@ -149,7 +150,7 @@ async def _snapshot_for_undo(client: StoreCalls) -> SnapshotEntry | None:
         ) from None
 
 
-async def _compare(client: StoreCalls, path: str, revision: int, current_revision: int) -> _Plan:
+async def _compare(client: StoreCalls, path: str, revision: StoreRevision, current_revision: StoreRevision) -> _Plan:
     pruned: list[PrunedTreeEntry] = []
     trees = RemoteTree(client, revision, pruned=pruned), RemoteTree(client, current_revision)
     async with aclosing(_pair_entries(*trees, path)) as pairs:
@@ -212,7 +213,7 @@ def _leave_out_unknown_states(
 
 
 def _find_renamed_pruned_files(
-    differences: list[_EntryPair], pruned_files: dict[str, int | None], revision: int
+    differences: list[_EntryPair], pruned_files: dict[str, int | None], revision: StoreRevision
 ) -> dict[str, str]:
     """Return the current paths of pruned files that have been renamed, such as a rotated log, each with an explanation.
     They look like new files, but removing or replacing one would leave no version of it in the tree."""

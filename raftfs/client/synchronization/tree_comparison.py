@@ -10,6 +10,7 @@ from raftfs import limits, paths
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.export_pages import PrunedTreeEntry, TreeEntry
 from raftfs.errors import NotFound
+from raftfs.revisions import StoreRevision
 
 
 class RemoteTree(NamedTuple):
@@ -17,7 +18,7 @@ class RemoteTree(NamedTuple):
     A pruned entry raises Pruned, unless there is a list ``pruned`` to add it to."""
 
     client: StoreCalls
-    revision: int
+    revision: StoreRevision
     data_since: int | None = None
     pruned: list[PrunedTreeEntry] | None = None
 
@@ -55,7 +56,7 @@ class EntryDiff(NamedTuple):
 
     new: TreeEntry | None
     old: TreeEntry | None
-    revision: int
+    revision: StoreRevision
 
 
 def is_same_entry(new: TreeEntry, old: TreeEntry) -> bool:

@@ -22,6 +22,7 @@ from raftfs.follow.bucket.marker import StoredMarkerRecord
 from raftfs.follow.bucket.object_headers import Headers, stored_digest
 from raftfs.follow.bucket.requests import Bucket, ProviderError, provider_error
 from raftfs.follow.contents import SourceReader
+from raftfs.revisions import StoreRevision
 
 log = logging.getLogger(__name__)
 
@@ -44,7 +45,7 @@ class ObjectToWrite(NamedTuple):
     """A version of a source file to be written. ``put_args`` holds the object's key and the write conditions."""
 
     entry: TreeEntry
-    revision: int
+    revision: StoreRevision
     put_args: Headers
 
 

@@ -22,6 +22,7 @@ from raftfs.follow.bucket.object_headers import Headers, content_digest, headers
 from raftfs.follow.bucket.requests import Bucket, ProviderError, provider_error
 from raftfs.follow.bucket.verification import contents_match
 from raftfs.follow.contents import SourceReader
+from raftfs.revisions import StoreRevision
 
 _KEY_BYTES_MAX: Final = 1024
 _COPY_BYTES_MAX: Final = 1024**3  # per request
@@ -68,7 +69,14 @@ class ObjectWriter:
         return None
 
     async def write(
-        self, new: TreeEntry, revision: int, old_path: str, *, is_new: bool, verify: bool, after: ProviderError | None
+        self,
+        new: TreeEntry,
+        revision: StoreRevision,
+        old_path: str,
+        *,
+        is_new: bool,
+        verify: bool,
+        after: ProviderError | None,
     ) -> None:
         """Write a file's object unless it is up to date. Raises ProviderError if that fails or its metadata is lost.
         ``old_path``: the file's path at the marker's revision. ``is_new``: the object probably does not exist.

@@ -44,6 +44,7 @@ from raftfs.follow.retry_loop import (
 )
 from raftfs.models import Change, WatchEvent
 from raftfs.paths import StorePath
+from raftfs.revisions import StoreRevision
 
 log = logging.getLogger(__name__)
 
@@ -83,7 +84,7 @@ async def follow_to_bucket(
             return stored.record if await is_caught_up(stored.record, until) else None
         return None
 
-    async def is_caught_up(record: MarkerRecord, revision: int) -> bool:
+    async def is_caught_up(record: MarkerRecord, revision: StoreRevision) -> bool:
         return await has_caught_up(source, await enrollment.verify(record.marker), revision)
 
     try:
@@ -108,7 +109,7 @@ class _BucketReplicator:
     def record(self) -> MarkerRecord:
         return self._stored.record
 
-    async def run(self, lease: HeldLease, until: int | None) -> None:
+    async def run(self, lease: HeldLease, until: StoreRevision | None) -> None:
         """Replicate until the bucket is promoted or has reached the source revision ``until``."""
         source, url = self._reader.source, self._bucket.url
         await self._bucket.wait_for_abandoned_requests()
@@ -124,7 +125,7 @@ class _BucketReplicator:
                 "the source was rolled back, but the bucket had not received any of the lost changes"
             ) from None
 
-    async def _catch_up_and_stream_changes(self, until: int | None) -> None:
+    async def _catch_up_and_stream_changes(self, until: StoreRevision | None) -> None:
         source, url = self._reader.source, self._bucket.url
         async with periodic_lag_reports(
             source, None, url, lambda: self.record.marker, lambda: self.record.failures().entries
@@ -171,7 +172,7 @@ class _BucketReplicator:
         self.accepts_loss = False
         log.info("the bucket has caught up to revision %d of the source", goal)
 
-    async def _apply_changes(self, changes: Sequence[Change], revision: int, *, verify: bool = False) -> None:
+    async def _apply_changes(self, changes: Sequence[Change], revision: StoreRevision, *, verify: bool = False) -> None:
         reader, record = self._reader, self.record
         source = RemoteTree(reader.source, revision, record.marker.revision or 0)
         await MirrorPass(source, self._bucket, self._objects, self._stored, changes, reader.jobs, verify=verify).run()
@@ -196,13 +197,13 @@ class _BucketReplicator:
             lambda key: bool(failures.find_at_or_above(path_for_object_key(self._bucket, key)))
         )
 
-    async def _save_marker(self, revision: int, time_ms: int, timeline: str | None) -> None:
+    async def _save_marker(self, revision: StoreRevision, time_ms: int, timeline: str | None) -> None:
         await self._abort_unneeded_uploads()
         await self._stored.save(revision=revision, time_ms=time_ms, timeline=timeline, goal=None)
 
-    async def _stream_source_changes(self, until: int | None) -> None:
+    async def _stream_source_changes(self, until: StoreRevision | None) -> None:
         marker, saved_s, checked_s = self.record.marker, time.monotonic(), time.monotonic()
-        reached = marker.revision or 0
+        reached = marker.revision or StoreRevision(0)
         ahead = feed.events_after(self._reader.source, reached, marker.time_ms, marker.timeline)
         async with aclosing(feed.read_ahead(ahead)) as stream:
             async for events in stream:

@@ -11,6 +11,7 @@ from typing import Final, Literal, NamedTuple
 from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.models import Author, Entry, WatchEvent
+from raftfs.revisions import StoreRevision
 from raftfs.s3.protocol import attributes
 
 _SUBTREE_CHANGES: Final = ("removed", "renamed", "copied", "restored")
@@ -66,7 +67,7 @@ def changed_paths(event: WatchEvent) -> list[ChangedPath]:
 
 
 async def object_changes(
-    store: AsyncClient, changed: ChangedPath, before: int, after: int
+    store: AsyncClient, changed: ChangedPath, before: StoreRevision, after: StoreRevision
 ) -> AsyncIterator[ObjectChange]:
     """Yield the sorted object changes at a path between two revisions. May raise Pruned for a directory."""
     if changed.kind in ("gone", "fleeting"):
@@ -84,7 +85,9 @@ async def object_changes(
             yield change
 
 
-async def _objects_at_revision(store: AsyncClient, changed: ChangedPath, revision: int) -> AsyncIterator[Entry]:
+async def _objects_at_revision(
+    store: AsyncClient, changed: ChangedPath, revision: StoreRevision
+) -> AsyncIterator[Entry]:
     """Yield the objects in a directory at a past revision, sorted by ``sort_key``."""
     try:
         top = await store.stat(changed.path.removesuffix("/") or "/", revision=revision)

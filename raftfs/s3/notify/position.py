@@ -19,6 +19,7 @@ from raftfs.client.http.request import Request
 from raftfs.client.synchronization.remote_sync import fetch_cluster_id
 from raftfs.models import Bookmark
 from raftfs.models.replication import FollowStatus
+from raftfs.revisions import FileRevision, StoreRevision
 
 log = logging.getLogger(__name__)
 
@@ -32,7 +33,7 @@ class DeliveryPosition(msgspec.Struct, frozen=True, omit_defaults=True):
     to standby clusters and restored from backups."""
 
     cluster: str
-    revision: int
+    revision: StoreRevision
     after: str = ""
     timeline: str | None = None
 
@@ -46,7 +47,9 @@ class DeliveryPositionFile:
 
     def __init__(self, store: AsyncClient, name: str) -> None:
         self._store, self._path = store, f"{STATE_DIRECTORY}/{name}.json"
-        self._read_only_revision = 0  # the store rejected a write at this revision; earlier changes are skipped
+        self._read_only_revision = StoreRevision(
+            0
+        )  # the store rejected a write at this revision; earlier changes are skipped
         self._write_was_rejected = False  # since the last successful ``load_or_create``
 
     async def load_or_create(self) -> DeliveryPosition:
@@ -91,7 +94,7 @@ class DeliveryPositionFile:
                 return await self._store._bookmark_at(max(status.shown, self._read_only_revision))
         return now
 
-    async def _read(self) -> tuple[DeliveryPosition | None, int | None]:
+    async def _read(self) -> tuple[DeliveryPosition | None, FileRevision | None]:
         """Return the stored position (None if missing or malformed) and the file's revision (None if missing)."""
         try:
             version = (await self._store.stat(self._path)).revision
@@ -104,7 +107,7 @@ class DeliveryPositionFile:
             return None, version
 
     async def _write(
-        self, position: DeliveryPosition, *, lease: HeldLease | None = None, version: int | None = None
+        self, position: DeliveryPosition, *, lease: HeldLease | None = None, version: FileRevision | None = None
     ) -> None:
         """Write the file under a lease or, without one, only if its revision is still ``version`` (None: absent)."""
         try:

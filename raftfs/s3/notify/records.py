@@ -13,6 +13,7 @@ import msgspec
 from raftfs import errors, limits
 from raftfs.client import AsyncClient
 from raftfs.models import WatchEvent
+from raftfs.revisions import StoreRevision
 from raftfs.s3 import bucket_settings
 from raftfs.s3.bucket_settings import BucketSettings
 from raftfs.s3.notify import rules
@@ -87,14 +88,14 @@ class WebhookMessageBuilder:
                     error.detail,
                 )
 
-    async def _cached_bucket_config(self, name: str, revision: int) -> _BucketConfig:
+    async def _cached_bucket_config(self, name: str, revision: StoreRevision) -> _BucketConfig:
         if name not in self._bucket_cache:
             if len(self._bucket_cache) >= limits.S3_NOTIFY_BUCKETS_MAX:
                 self._bucket_cache.clear()
             self._bucket_cache[name] = await self._read_bucket_config(name, revision)
         return self._bucket_cache[name]
 
-    async def _read_bucket_config(self, name: str, revision: int) -> _BucketConfig:
+    async def _read_bucket_config(self, name: str, revision: StoreRevision) -> _BucketConfig:
         """Return a bucket's configuration at a revision, or its current one if that revision has been pruned."""
         try:
             try:
@@ -148,7 +149,9 @@ class WebhookMessageBuilder:
             for rule in matching if rule.matches_event(kind)
         ]  # fmt: skip
 
-    async def _delete_marker_id(self, path: str, settings: BucketSettings, before: int, after: int) -> str | None:
+    async def _delete_marker_id(
+        self, path: str, settings: BucketSettings, before: StoreRevision, after: StoreRevision
+    ) -> str | None:
         """Return the id of the delete marker left by a removal between two revisions, if any."""
         if not settings.versioning or path.endswith("/"):
             return None

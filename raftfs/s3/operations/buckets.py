@@ -13,6 +13,7 @@ from raftfs.disk.file_attributes import S3_VERSIONING
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.models import Entry
+from raftfs.revisions import FileRevision
 from raftfs.s3 import bucket_settings, cors
 from raftfs.s3.call import OWNER_ELEMENT, PUBLIC_READ, S3Call, xml_response
 from raftfs.s3.notify import rules as notifications
@@ -179,7 +180,7 @@ async def put_versioning(call: S3Call) -> Response:
 
 
 async def _set_metadata_and_respond(
-    call: S3Call, metadata: Mapping[str, str | None], status: int, *, if_match: int | None = None
+    call: S3Call, metadata: Mapping[str, str | None], status: int, *, if_match: FileRevision | None = None
 ) -> Response:
     await stat_bucket(call)
     try:

@@ -16,6 +16,7 @@ from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.limits import REVISIONS_MAX, TRANSACTION_OPERATIONS_MAX
 from raftfs.models.transactions import RemoveOperation, TransactionRequest, WriteOperation
+from raftfs.revisions import FileRevision
 from raftfs.s3.bucket_settings import NULL_ID, BucketSettings
 from raftfs.s3.call import S3Call, object_path, translate_write_errors, xml_response
 from raftfs.s3.conditions import DeleteCondition, write_conditionally
@@ -112,7 +113,7 @@ async def _purge_versions(call: S3Call, items: Sequence[_DeleteItem]) -> dict[st
 
 
 async def _forget_unless_locked(
-    call: S3Call, path: str, ids: dict[int, str], current: int | None, outcomes: dict[str, bool | S3Error]
+    call: S3Call, path: str, ids: dict[int, str], current: FileRevision | None, outcomes: dict[str, bool | S3Error]
 ) -> None:
     """Delete the revisions in ``ids``, and add the outcome for each version id to ``outcomes``."""
     revisions = sorted(ids)  # newest last, so that no other version briefly becomes current
@@ -136,7 +137,7 @@ async def _forget_unless_locked(
 
 async def _find_revisions_to_purge(
     call: S3Call, path: str, items: Sequence[_DeleteItem]
-) -> tuple[dict[int, str], int | None]:
+) -> tuple[dict[int, str], FileRevision | None]:
     """Like ``_find_revisions_of_versions``. The id "null" names every version that was written while versioning was
     not enabled, so with outdated settings it would also name versions that have ids of their own."""
     if not any(item.version == NULL_ID for item in items):
@@ -151,7 +152,7 @@ async def _find_revisions_to_purge(
 
 async def _find_revisions_of_versions(
     call: S3Call, path: str, items: Sequence[_DeleteItem], settings: BucketSettings
-) -> tuple[dict[int, str], int | None]:
+) -> tuple[dict[int, str], FileRevision | None]:
     """Return a map from each store revision of ``items`` to its version id (a metadata change adds a revision), and
     the revision of the current version if that is among them, otherwise None."""
     versions = [item.version for item in items if item.version is not None]
@@ -175,20 +176,20 @@ async def _find_revisions_of_versions(
         else:
             continue
         if one.is_current:
-            current = one.revision
+            current = FileRevision(one.revision)
     return found, current
 
 
 async def _delete_conditionally(call: S3Call, key: str, condition: DeleteCondition) -> _DeletionResult:
     """Delete an object like ``_delete_key``, provided that it meets ``condition``."""
 
-    async def check() -> int | None:
+    async def check() -> FileRevision | None:
         return await _resolve_delete_condition(call, key, condition)
 
     return await write_conditionally(await check(), check, lambda revision: _delete_key(call, key, revision))
 
 
-async def _delete_key(call: S3Call, key: str, if_match: int | None = None) -> _DeletionResult:
+async def _delete_key(call: S3Call, key: str, if_match: FileRevision | None = None) -> _DeletionResult:
     """Delete an object. A missing object is not an error. ``if_match`` is the required revision; 0 means that the
     object was already found missing."""
     if if_match == 0:
@@ -223,7 +224,7 @@ async def _ignoring_missing_object(call: S3Call, key: str) -> AsyncIterator[None
             pass
 
 
-async def _create_delete_marker(call: S3Call, path: str, if_match: int | None) -> int | None:
+async def _create_delete_marker(call: S3Call, path: str, if_match: FileRevision | None) -> int | None:
     """Remove a file and return the revision of the removal, or None if no delete marker can be created. S3 creates one
     for every DELETE, so a missing file is created and removed in one transaction."""
     remove = RemoveOperation(path=path, type="file", if_match=if_match)
@@ -243,7 +244,7 @@ async def _create_delete_marker(call: S3Call, path: str, if_match: int | None) -
                 raise
 
 
-async def _delete_directory_key(call: S3Call, path: str, if_match: int | None = None) -> None:
+async def _delete_directory_key(call: S3Call, path: str, if_match: FileRevision | None = None) -> None:
     """Delete a key that ends with a slash. A non-empty directory stays, but loses the metadata that made it a key."""
     remove = RemoveOperation(path=path, type="directory", if_match=if_match)
     try:
@@ -330,7 +331,7 @@ async def _check_version_preconditions(call: S3Call, item: _DeleteItem) -> None:
         item.condition.check(await stat_version(call, object_path(call.bucket, item.key), item.version))
 
 
-async def _resolve_delete_condition(call: S3Call, key: str, condition: DeleteCondition) -> int | None:
+async def _resolve_delete_condition(call: S3Call, key: str, condition: DeleteCondition) -> FileRevision | None:
     """Check the preconditions and return the object's revision, for the store to check atomically with the delete.
     Return None without preconditions, and 0 for a missing object, which satisfies any size or time condition."""
     if condition == DeleteCondition():
@@ -346,7 +347,7 @@ async def _resolve_delete_condition(call: S3Call, key: str, condition: DeleteCon
         raise to_s3_error(error) from None
     if condition.etag is not None:
         raise await call.not_found_error()
-    return 0
+    return FileRevision(0)
 
 
 def _parent_directory(call: S3Call, key: str) -> str:

@@ -12,6 +12,7 @@ from typing import Final
 from raftfs import errors, paths
 from raftfs.errors import RaftfsError
 from raftfs.net.tokens import public_share_name
+from raftfs.revisions import FileRevision
 from raftfs.s3.call import PUBLIC_READ, S3Call
 from raftfs.s3.protocol.errors import S3Error, not_implemented_error, to_s3_error
 
@@ -61,7 +62,7 @@ async def _has_file_directory_conflict(call: S3Call) -> bool:
         return False
 
 
-async def make_public(call: S3Call, path: str, revision: int | None = None) -> None:
+async def make_public(call: S3Call, path: str, revision: FileRevision | None = None) -> None:
     """Allow anonymous reads of a path. With ``revision``, only until the contents at that revision are replaced."""
     if revision is None and await is_public_path(call, path):
         return

@@ -11,6 +11,7 @@ from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.models import Entry, Removal, Version, VersionList
 from raftfs.net.key_listing import KeyListingEntry
+from raftfs.revisions import StoreRevision
 from raftfs.s3.bucket_settings import NULL_ID, BucketSettings
 from raftfs.s3.call import OWNER_ELEMENT, S3Call, directory_for_key_prefix, xml_response
 from raftfs.s3.operations.listing import KEYS_MAX, MAX_CHAR, KeyEncoder, list_page, object_listing_xml
@@ -32,7 +33,7 @@ class _Cursor(NamedTuple):
     that is None. ``had_null`` is True if the key's "null" version was already listed."""
 
     key: str
-    start_revision: int | None = None
+    start_revision: StoreRevision | None = None
     had_null: bool = False
 
     @property
@@ -113,7 +114,7 @@ async def _parse_cursor(call: S3Call, settings: BucketSettings, key: str) -> _Cu
     if not marker or (marker == NULL_ID and key.endswith("/")):
         return _Cursor(key)
     if (match := _MARKER_PATTERN.fullmatch(marker)) is not None:
-        return _Cursor(key, parse_version_id(match[1]), match[2] is not None)
+        return _Cursor(key, StoreRevision(parse_version_id(match[1])), match[2] is not None)
     if marker != NULL_ID:
         parse_version_id(marker)
         return _Cursor(key)
@@ -192,7 +193,7 @@ def object_key_of(call: S3Call, item: Version | Removal) -> str:
     return item.path[len(call.bucket_path) + 1 :] + ("/" if is_directory else "")
 
 
-async def _read_history_page(call: S3Call, prefix: str, after: str, before: int | None) -> VersionList:
+async def _read_history_page(call: S3Call, prefix: str, after: str, before: StoreRevision | None) -> VersionList:
     """Read a page of the store's history for keys with ``prefix``: first the versions of the key ``after`` that precede
     the revision ``before``, then the following keys."""
     directory, slash, name = prefix.rpartition("/")

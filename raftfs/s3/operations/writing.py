@@ -26,6 +26,7 @@ from raftfs.models.transactions import (
 )
 from raftfs.net.memory_budget import MemoryBudget
 from raftfs.net.tokens import make_upload_name
+from raftfs.revisions import FileRevision
 from raftfs.s3.body import VerifiedBody
 from raftfs.s3.call import S3Call, translate_write_errors
 from raftfs.s3.conditions import WriteCondition, write_condition, write_conditionally
@@ -44,7 +45,7 @@ class BufferedObject(NamedTuple):
 
 
 class WriteResult(NamedTuple):
-    revision: int
+    revision: FileRevision
     sums: Checksums
     size: int
     metadata: Mapping[str, str]
@@ -81,7 +82,7 @@ async def put_buffered(
     """Store an object. ``pending`` is its unconditional write, if the fast path has already sent it."""
     data, content_type, metadata, sums = new
 
-    async def write(condition: WriteCondition) -> int:
+    async def write(condition: WriteCondition) -> FileRevision:
         with translate_write_errors(call.key):
             try:
                 if pending is not None:
@@ -122,7 +123,7 @@ async def write_object_from_stream(
         content = {"upload": name, "size": size} if size else {"data": b""}
         metadata = {**metadata, **attributes.checksums_to_metadata(sums, size)}
 
-        async def write(condition: WriteCondition) -> int:
+        async def write(condition: WriteCondition) -> FileRevision:
             operation = WriteOperation(
                 path=call.path, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
                 if_match=condition.if_match, parents=True, object_lock=call.requested_lock, **content,
@@ -137,10 +138,10 @@ async def write_object_from_stream(
         raise
 
 
-async def compose(call: S3Call, operation: ComposeOperation, condition: WriteCondition) -> int:
+async def compose(call: S3Call, operation: ComposeOperation, condition: WriteCondition) -> FileRevision:
     """Create an object from parts of other files and uploads, and return its revision."""
 
-    async def write(condition: WriteCondition) -> int:
+    async def write(condition: WriteCondition) -> FileRevision:
         guarded = operation.model_copy(update=condition._asdict())
         return (await commit_operations(call, [guarded])).results[-1].revision
 
@@ -155,7 +156,7 @@ def directory_with_content_error(call: S3Call) -> S3Error:
 
 async def create_directory_key(
     call: S3Call, content_type: str, metadata: Mapping[str, str], condition: WriteCondition
-) -> int:
+) -> FileRevision:
     """Create the directory for a key that ends with a slash, and return its revision. The directory gets metadata so
     that ``remove_empty_directories`` leaves it alone."""
     new = {**metadata, attributes.DIRECTORY_FLAG: "true", attributes.CONTENT_TYPE_KEY: content_type}

@@ -9,6 +9,7 @@ from typing import Final
 import msgspec
 
 from raftfs.http.http11 import encode_response, encode_response_head
+from raftfs.revisions import FileRevision
 from raftfs.server.api.files.writing import entry_response
 from raftfs.server.api.protocol.entry_fields import entry_json
 from raftfs.server.state import Code, Result, Stat
@@ -32,7 +33,9 @@ def encode_entry_response(result: Result) -> tuple[int, bytes]:
 @lru_cache(16)
 def _response_head_template(code: Code, _second: int) -> tuple[int, bytes]:
     """Return the status and a %-template of the headers. ``_second`` is a cache key that keeps Date current."""
-    response = entry_response(Result(code, _REVISION_PLACEHOLDER, Stat("/", False, 0, 0, _REVISION_PLACEHOLDER, 0, 0)))
+    response = entry_response(
+        Result(code, _REVISION_PLACEHOLDER, Stat("/", False, 0, 0, FileRevision(_REVISION_PLACEHOLDER), 0, 0))
+    )
     head = encode_response_head(response, length=_LENGTH_PLACEHOLDER).replace(b"%", b"%%")
     head = head.replace(b"%d" % _REVISION_PLACEHOLDER, b"%(revision)d").replace(
         b"%d" % _LENGTH_PLACEHOLDER, b"%(length)d"

@@ -29,6 +29,7 @@ from raftfs.errors import (
 )
 from raftfs.http.rate_limits import RateLimiter
 from raftfs.net.tokens import HOLD_PREFIX
+from raftfs.revisions import StoreRevision
 from raftfs.server.service import public_shares
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.state import Lease, Reader, Share, Snapshot, Token, commands
@@ -128,7 +129,7 @@ def require_history_access() -> None:
         raise Forbidden("a share gives access only to the current state: reading earlier revisions requires a token")
 
 
-def require_revision_access(reader: Reader, path: str, revision: int) -> None:
+def require_revision_access(reader: Reader, path: str, revision: StoreRevision) -> None:
     """Raise Forbidden if the caller reads through a share and the path had another version at ``revision``. The current
     version is allowed, because a client that resumes a download sends the revision at which it started."""
     if not is_share_visitor():
@@ -194,11 +195,11 @@ def visible_snapshots(reader: Reader) -> list[Snapshot]:
         one
         for one in found
         if not (one.name.startswith(HOLD_PREFIX) and one.expires_at_ms is not None)
-        and any(_path_may_have_existed(reader, top, one.revision) for top in tops)
+        and any(_path_may_have_existed(reader, top, StoreRevision(one.revision)) for top in tops)
     ]
 
 
-def _path_may_have_existed(reader: Reader, path: str, revision: int) -> bool:
+def _path_may_have_existed(reader: Reader, path: str, revision: StoreRevision) -> bool:
     try:
         return reader.stat(path, revision) is not None
     except Pruned:

@@ -7,6 +7,7 @@ from typing import Literal
 from msgspec import Struct
 
 from raftfs.models import Consistency
+from raftfs.revisions import StoreRevision
 from raftfs.server.state import ObjectLock
 
 Ack = Literal["quorum", "all"]
@@ -22,12 +23,12 @@ class ReadOptions(Struct, frozen=True):
 
     consistency: Consistency = "linearizable"
     max_staleness_s: float = 10.0
-    revision: int | None = None
+    revision: StoreRevision | None = None
     timeout_s: float | None = None
 
 
 class ReadInfo(Struct, frozen=True):
-    revision: int  # of the whole tree
+    revision: StoreRevision  # of the whole tree
     stale: bool  # True if the read did not pass a read barrier
     age_ms: int | None  # if stale: time since the local state was last up to date; None if unknown
     object_lock: ObjectLock | None = None  # of the version that was read, if the caller may see it

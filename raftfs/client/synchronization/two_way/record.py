@@ -10,6 +10,7 @@ import msgspec
 from blake3 import blake3
 
 from raftfs.models import Bookmark
+from raftfs.revisions import FileRevision, StoreRevision
 
 if TYPE_CHECKING:
     from raftfs.client.export_pages import TreeEntry
@@ -20,7 +21,7 @@ _EMPTY_FILE_DIGEST: Final = blake3().hexdigest()
 class SyncedFile(msgspec.Struct, array_like=True, frozen=True):
     """The state of a file when it was last identical on both sides."""
 
-    revision: int
+    revision: FileRevision
     content_id: str  # see ``folder.compute_content_id``; empty if the file changed during its upload
     fingerprint: tuple[int, ...]  # detects local changes without reading the file
 
@@ -42,7 +43,9 @@ class SyncRecord(msgspec.Struct):
 
     files: dict[str, SyncedFile] = {}
     folders: set[str] = set()
-    revision: int = 0  # with ``timeline``: the store has confirmed all files up to this revision
+    revision: StoreRevision = StoreRevision(
+        0
+    )  # with ``timeline``: the store has confirmed all files up to this revision
     timeline: str | None = None
     volumes: dict[str, VolumeIdentity] = {}
     pending: set[str] = set()  # uploads and deletions that a run started, but may not have recorded as done
@@ -80,7 +83,7 @@ class SyncRecord(msgspec.Struct):
     def reset(self, *, has_diverged: bool) -> None:
         """Forget all recorded files, so that the next sync merges both sides without deleting or overwriting."""
         self.files, self.folders, self.pending = {}, set(), set()
-        self.revision, self.timeline, self.is_merging = 0, None, has_diverged
+        self.revision, self.timeline, self.is_merging = StoreRevision(0), None, has_diverged
 
 
 def whole_file_digest(entry: TreeEntry) -> str | None:

@@ -22,6 +22,7 @@ from raftfs.client.synchronization.two_way.folder import file_fingerprint
 from raftfs.client.synchronization.two_way.record import SyncedFile, SyncRecord, whole_file_digest
 from raftfs.errors import Diverged, NotADirectory, NotFound, Pruned
 from raftfs.models import Bookmark
+from raftfs.revisions import StoreRevision
 
 if TYPE_CHECKING:
     from raftfs.client.export_pages import TreeEntry
@@ -102,7 +103,7 @@ class SyncRecordValidator:
         except Pruned:
             return None
 
-    async def _revision_at_path(self, name: str, known: SyncedFile) -> int:
+    async def _revision_at_path(self, name: str, known: SyncedFile) -> StoreRevision:
         """Return a revision of the store at which the path held the version ``known``, if it ever did."""
         before = None
         while True:
@@ -112,10 +113,10 @@ class SyncRecordValidator:
                     return version.at
             if page.next is None or page.next <= known.revision:
                 # A read at the time of the write shows whether the version is missing because it was pruned.
-                return known.revision
+                return StoreRevision(known.revision)
             before = page.next
 
-    async def _entry_at_revision(self, name: str, revision: int) -> TreeEntry | None:
+    async def _entry_at_revision(self, name: str, revision: StoreRevision) -> TreeEntry | None:
         """Return the entry of a path at a revision, or None. A very long chunk list is cut off after its first page."""
         with suppress(NotFound, NotADirectory):
             async with aclosing(self._client.export_pages(paths.join(self._top, name), revision=revision)) as pages:
@@ -123,7 +124,7 @@ class SyncRecordValidator:
                     return next(iter(page.entries), None)
         return None
 
-    async def _content_matches(self, name: str, known: SyncedFile, entry: TreeEntry, revision: int) -> bool:
+    async def _content_matches(self, name: str, known: SyncedFile, entry: TreeEntry, revision: StoreRevision) -> bool:
         if not entry.more and (digest := whole_file_digest(entry)) is not None:
             return digest == known.digest
         path = self._local / name

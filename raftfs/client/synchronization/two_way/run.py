@@ -31,6 +31,7 @@ from raftfs.disk.file_attributes import execution_changes, is_executable, metada
 from raftfs.disk.user_state import locked_state_file
 from raftfs.errors import ConfigError, Diverged, InvalidRequest, NotFound
 from raftfs.limits import SYNC_TRASH_DAYS_DEFAULT
+from raftfs.revisions import FileRevision
 
 _ENTRY_CHANGED_ERRORS: Final = (*transfer.CONDITION_ERRORS, NotFound)
 
@@ -254,7 +255,7 @@ class _TwoWayRun:
             else {"if_absent": True}
             for name in plan.uploads
         }
-        still_executable: dict[str, int] = {}  # a write keeps the mode of the file that it replaces
+        still_executable: dict[str, FileRevision] = {}  # a write keeps the mode of the file that it replaces
 
         def on_error(path: Path, error: Exception) -> None:
             name = path.relative_to(tree.path).as_posix()
@@ -263,7 +264,7 @@ class _TwoWayRun:
             if not isinstance(error, transfer.CONDITION_ERRORS):
                 self._report_or_raise_error(path, error)
 
-        def on_sent(path: str, revision: int) -> None:
+        def on_sent(path: str, revision: FileRevision) -> None:
             name = paths.relative_to(path, self._top)
             if name in plan.remote_files and is_executable(plan.remote_files[name].metadata) > tree.content_ids[
                 name
@@ -283,7 +284,7 @@ class _TwoWayRun:
                 entry = await self._client.set_metadata(self._remote_path(name), changes, if_match=revision)
                 self._record_upload(name, entry.revision)
 
-    def _record_upload(self, name: str, revision: int) -> None:
+    def _record_upload(self, name: str, revision: FileRevision) -> None:
         """Add an uploaded file to the sync record. If it has changed since the scan, the next run compares it again."""
         tree = self._tree
         content = tree.content_ids[name] if tree.is_unchanged_since_scan(name) else ""

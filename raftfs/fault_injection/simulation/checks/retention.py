@@ -18,6 +18,7 @@ from msgspec.structs import fields, replace
 from raftfs import limits, paths
 from raftfs.errors import RaftfsError
 from raftfs.fault_injection.checkers.invariants import Violation
+from raftfs.revisions import StoreRevision
 from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
 from raftfs.server.state.lock_records import DefaultRetention, ObjectLock, Retention
@@ -275,7 +276,7 @@ class RetentionChecker:
     def _check_read(self, reader: Reader, listed: c.Stat, at: int, what: str) -> tuple[str, int, bytes]:
         written = self._versions[listed.revision]
         try:
-            stat, data = reader.stat(listed.path, at), self.read(reader, listed.path, at)
+            stat, data = reader.stat(listed.path, StoreRevision(at)), self.read(reader, listed.path, at)
         except RaftfsError as error:
             raise Violation(_RULE, f"{what} cannot be read at revision {at}: {error}") from None
         found = Version(replace(stat or listed, path=written.stat.path, inode=written.stat.inode), data)
@@ -284,7 +285,7 @@ class RetentionChecker:
         return listed.path, at, data
 
     def read(self, reader: Reader, path: str, revision: int) -> bytes:
-        if (file := reader.open(path, revision)) is None:
+        if (file := reader.open(path, StoreRevision(revision))) is None:
             raise Violation(_RULE, f"{path} is listed at revision {revision}, but is not found there")
         return self.read_content(reader, file.content, file.stat.size) if file.data is None else file.data
 
@@ -307,7 +308,7 @@ def never_accepted(kind: type, counts: Counter[str]) -> list[str]:
 
 
 def _list_files(reader: Reader, revision: int) -> dict[str, c.Stat]:
-    page = reader.list(paths.ROOT, limit=limits.PAGE_ENTRIES_MAX, recursive=True, revision=revision)
+    page = reader.list(paths.ROOT, limit=limits.PAGE_ENTRIES_MAX, recursive=True, revision=StoreRevision(revision))
     assert page.next is None, "the generators use few names"
     return {one.path: one for one in page.entries if not one.is_directory}
 

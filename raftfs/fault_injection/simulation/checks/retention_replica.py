@@ -16,6 +16,7 @@ from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.simulation.checks.authorship import AuthorshipChecker
 from raftfs.fault_injection.simulation.checks.retention import RetentionChecker
 from raftfs.fault_injection.simulation.environment.node import SimNode
+from raftfs.revisions import StoreRevision
 from raftfs.server.chunks.store import chunk_path
 from raftfs.server.service.options import ReadOptions
 from raftfs.server.service.service import Service
@@ -52,7 +53,9 @@ class RetentionReplica:
 
         async def read(path: str, revision: int, service: Service) -> bytes | RaftfsError:
             try:
-                file = await service.files.open(path, ReadOptions(consistency="stale", revision=revision))
+                file = await service.files.open(
+                    path, ReadOptions(consistency="stale", revision=StoreRevision(revision))
+                )
                 return b"".join([piece async for piece in file.read(0, file.stat.size)])
             except RaftfsError as error:
                 return error  # no violation if the lock has ended meanwhile

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.fault_injection.simulation.checks.retention import RetentionChecker, never_accepted
+from raftfs.revisions import FileRevision
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
@@ -102,7 +103,9 @@ class CommandSource:
         )
 
     def stat(self) -> c.Stat:
-        return self.rng.choice([*self.checker.files.values()] or [c.Stat(self.file(), False, 0, 1, 1, 0, 0)])
+        return self.rng.choice(
+            [*self.checker.files.values()] or [c.Stat(self.file(), False, 0, 1, FileRevision(1), 0, 0)]
+        )
 
     def if_match(self, path: str) -> int | None:
         return self.rarely(stat.revision if (stat := self.checker.files.get(path)) else None)

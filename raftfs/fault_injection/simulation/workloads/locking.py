@@ -20,6 +20,7 @@ from raftfs.fault_injection.simulation.workloads.client import SimClient
 from raftfs.models import DelegationEntry
 from raftfs.mount.lock_table import LockTarget, RangeLock
 from raftfs.mount.locking.delegations import Delegations
+from raftfs.revisions import StoreRevision
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import under_lease
 from raftfs.server.service.service import Service
@@ -92,14 +93,15 @@ class LockingClient(SimClient):
         finally:
             self._oracle.writes.append(ObservedWrite(value, times, f"{self.name}: write {value} under a lock"))
 
-    async def lock(self, target: LockTarget, lease: HeldLease, requested: RangeLock) -> int:
+    async def lock(self, target: LockTarget, lease: HeldLease, requested: RangeLock) -> StoreRevision:
         command = LockSet(
             target.path, _lease_claim(lease), requested.owner, requested.kind, requested.start, requested.stop
         )
-        return (await self._send_change(lambda service, write: service.locking.set_lock(command, write))).revision
+        result = await self._send_change(lambda service, write: service.locking.set_lock(command, write))
+        return StoreRevision(result.revision)
 
-    async def delegate(self, target: LockTarget, lease: HeldLease, number: int) -> int:
-        return (await self._propose(Delegate(target.path, _lease_claim(lease), number))).revision
+    async def delegate(self, target: LockTarget, lease: HeldLease, number: int) -> StoreRevision:
+        return StoreRevision((await self._propose(Delegate(target.path, _lease_claim(lease), number))).revision)
 
     async def return_delegation(
         self, target: LockTarget, lease: HeldLease, number: int, locks: list[RangeLock] | None

@@ -15,6 +15,7 @@ from raftfs import errors, paths
 from raftfs.disk.file_attributes import modification_ms
 from raftfs.http import Request, Response
 from raftfs.limits import ARCHIVE_ENTRIES_MAX, ARCHIVES_MAX, PAGE_ENTRIES_DEFAULT, WRITE_SLICE_BYTES
+from raftfs.revisions import StoreRevision
 from raftfs.server.api.files.reading import add_freshness_headers
 from raftfs.server.api.files.zip_writer import ZipEntry, ZipWriter
 from raftfs.server.api.protocol.entry_fields import content_disposition
@@ -101,7 +102,7 @@ def _join_path(path: str, name: str) -> str:
     return paths.normalize(f"{'' if path == paths.ROOT else path}/{name}")
 
 
-def _count_files(selected: Sequence[str], revision: int | None, reader: Reader) -> int:
+def _count_files(selected: Sequence[str], revision: StoreRevision | None, reader: Reader) -> int:
     """Return the number of files at or below the selected paths. Raises NotFound if a path does not exist."""
     number = 0
     for path in selected:
@@ -122,7 +123,7 @@ def _drop_nested_paths(selected: Sequence[str]) -> list[str]:
 
 
 async def _stream_with_download_slot(
-    files: Files, pieces: AsyncGenerator[bytes, None], revision: int, caller: Caller | None
+    files: Files, pieces: AsyncGenerator[bytes, None], revision: StoreRevision, caller: Caller | None
 ) -> AsyncGenerator[bytes, None]:
     """Yield a ZIP file's pieces, holding a download slot and protecting ``revision`` from expiry. Raises Overloaded."""
     clock, ready = asyncio.get_running_loop().time, b""
@@ -187,7 +188,7 @@ async def _walk_paths(
 
 
 def _list_recursive_page(
-    path: str, revision: int | None, cursor: str | None, placeholders: bool, reader: Reader
+    path: str, revision: StoreRevision | None, cursor: str | None, placeholders: bool, reader: Reader
 ) -> Page:
     return reader.list(
         path, limit=PAGE_ENTRIES_DEFAULT, cursor=cursor, recursive=True, revision=revision, placeholders=placeholders

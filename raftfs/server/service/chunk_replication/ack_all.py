@@ -12,6 +12,7 @@ from itertools import islice
 from typing import Final
 
 from raftfs import errors, limits
+from raftfs.revisions import StoreRevision
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.state import Reader, Result
@@ -86,7 +87,7 @@ def _written_chunk_digests(reader: Reader, result: Result) -> Iterator[bytes | N
     that the caller can work in bounded steps."""
     if not result.revision or (result.stat is None and not result.operations):
         return
-    revision = result.revision
+    revision = StoreRevision(result.revision)
     for change in reader.events(revision - 1)[0].changes:
         if change.kind not in _FILE_CREATING_KINDS:
             continue
@@ -107,7 +108,7 @@ def _written_chunk_digests(reader: Reader, result: Result) -> Iterator[bytes | N
                 break
 
 
-def _file_chunk_digests(reader: Reader, path: str, revision: int) -> Iterator[bytes]:
+def _file_chunk_digests(reader: Reader, path: str, revision: StoreRevision) -> Iterator[bytes]:
     version = reader.open(path, revision)
     if version is None or version.data is not None:
         return

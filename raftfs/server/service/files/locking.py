@@ -16,6 +16,7 @@ import msgspec
 from raftfs import limits, paths
 from raftfs.errors import DeadlineExceeded, InvalidRequest, NotFound, Pruned, RaftfsError
 from raftfs.net.decoding import UNDECODABLE
+from raftfs.revisions import StoreRevision
 from raftfs.server.service.authorization import current_caller, has_role, require_role
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.options import WriteOptions
@@ -34,7 +35,7 @@ class LockService:
         self._recalls: dict[tuple[int, int], float] = {}  # (token, number) → expiry, in event loop time
         self._transport.set_handler(_RECALLS_RPC, self._on_recalls_request)
 
-    async def set_lock(self, command: LockSet, write: WriteOptions, revision: int | None = None) -> Result:
+    async def set_lock(self, command: LockSet, write: WriteOptions, revision: StoreRevision | None = None) -> Result:
         """Acquire or release a lock, on the leader. The file must be at the command's path now or at ``revision``.
         Raises NotFound, DeadlineExceeded, and the errors of any write."""
         self._proposer.require_leader()
@@ -46,7 +47,9 @@ class LockService:
             await self._recall_delegation(command.path, command.inode, self._proposer.timeout_s(write.timeout_s))
         return await self._proposer.write(command, write)
 
-    async def delegate_locks(self, command: Delegate, write: WriteOptions, revision: int | None = None) -> Result:
+    async def delegate_locks(
+        self, command: Delegate, write: WriteOptions, revision: StoreRevision | None = None
+    ) -> Result:
         """Delegate the locks of a file to a lease, on the leader. Raises NotFound, and the errors of any write."""
         self._proposer.require_leader()
         self._access.authorize(command)
@@ -54,7 +57,7 @@ class LockService:
         return await self._proposer.write(command, write)
 
     async def list_locks(
-        self, path: str, timeout_s: float, inode: int | None = None, revision: int | None = None
+        self, path: str, timeout_s: float, inode: int | None = None, revision: StoreRevision | None = None
     ) -> list[Lock]:
         """Return the locks on a file. Raises Forbidden, NotFound, and the errors of a linearizable read."""
         require_role("reader", path)
@@ -67,7 +70,7 @@ class LockService:
                 if self._reader.delegation(path, now_ms, inode) is None:
                     return self._reader.locks(path, now_ms, inode)
 
-    def _require_inode_at_path(self, role: str, path: str, inode: int | None, revision: int | None) -> None:
+    def _require_inode_at_path(self, role: str, path: str, inode: int | None, revision: StoreRevision | None) -> None:
         """Raise NotFound unless the inode is at ``path``, now or at ``revision``. Permissions apply to paths, so
         without this check a caller could lock files outside its scope by inode number."""
         if inode is None or has_role(role, paths.ROOT):

@@ -11,6 +11,7 @@ import msgspec
 
 from raftfs.errors import ChunkUnavailable, DeadlineExceeded, NotFound
 from raftfs.paths import normalize
+from raftfs.revisions import StoreRevision
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.authorization import (
     is_share_visitor,
@@ -68,7 +69,7 @@ class Files:
         version, info = await self._authorize_and_look_up(path, read, self._reader.open)
         return self._open_version(version, info, read.revision)
 
-    def open_unchecked(self, path: str, info: ReadInfo, revision: int | None) -> OpenFile:
+    def open_unchecked(self, path: str, info: ReadInfo, revision: StoreRevision | None) -> OpenFile:
         """Open the file at a normalized path in the state that ``info`` describes, without a read barrier. Permissions
         must already have been checked. Raises NotFound, IsADirectory, Pruned."""
         version = self._reader.open(path, revision)
@@ -85,12 +86,12 @@ class Files:
         lock = self.object_lock(self._reader, stat)
         return info if lock is None or is_share_visitor() else msgspec.structs.replace(info, object_lock=lock)
 
-    def _open_version(self, version: FileVersion, info: ReadInfo, revision: int | None) -> OpenFile:
+    def _open_version(self, version: FileVersion, info: ReadInfo, revision: StoreRevision | None) -> OpenFile:
         hold = partial(self.holds.hold_for_download, info.revision if revision is None else revision, "file")
         return OpenFile(version, info, self._reader, self._replicas, self._read_memory, self._repair, hold)
 
     async def _authorize_and_look_up(
-        self, path: str, read: ReadOptions, get: Callable[[str, int | None], Found | None]
+        self, path: str, read: ReadOptions, get: Callable[[str, StoreRevision | None], Found | None]
     ) -> tuple[Found, ReadInfo]:
         path = normalize(path)
         is_ancestor = bool(readable_subtrees(path))
@@ -168,7 +169,9 @@ class Files:
         page, info = await self._repair.read_with_repair(query, f"a file in {path}", lost)
         retryable = list[ChunkUnavailable]()
         entries = [
-            await self._add_missing_digests(entry, page.revision, info, retryable) if entry.recipes else entry
+            await self._add_missing_digests(entry, StoreRevision(page.revision), info, retryable)
+            if entry.recipes
+            else entry
             for entry in page.entries
         ]
         if retryable:
@@ -176,7 +179,7 @@ class Files:
         return msgspec.structs.replace(page, entries=entries), info
 
     async def _add_missing_digests(
-        self, entry: ExportedEntry, revision: int, info: ReadInfo, retryable: list[ChunkUnavailable]
+        self, entry: ExportedEntry, revision: StoreRevision, info: ReadInfo, retryable: list[ChunkUnavailable]
     ) -> ExportedEntry:
         """Compute the digests of an entry's partial and patched chunks, which are not stored.
 

@@ -6,6 +6,7 @@ import msgspec
 
 from raftfs.errors import Conflict, NotFound, Pruned
 from raftfs.models.transactions import wrong_version_error
+from raftfs.revisions import FileRevision, StoreRevision
 from raftfs.server.state import FileVersion, Reader
 from raftfs.server.state.queries.moved_versions import find_moved_version
 
@@ -18,8 +19,8 @@ class Slice(msgspec.Struct, frozen=True):
     path: str
     offset: int = 0
     length: int | None = None
-    revision: int | None = None
-    version: int | msgspec.UnsetType = msgspec.UNSET
+    revision: StoreRevision | None = None
+    version: FileRevision | msgspec.UnsetType = msgspec.UNSET
 
 
 def open_slice(reader: Reader, part: Slice) -> FileVersion:
@@ -48,7 +49,7 @@ def require_unambiguous(reader: Reader, part: Slice, found: FileVersion) -> None
     """
     if part.revision is None or part.length is None or part.version is not msgspec.UNSET:
         return
-    if found.stat.revision == part.revision:
+    if found.stat.revision == FileRevision(part.revision):
         return
     moved = reader.run_query(find_moved_version, part.path, part.revision)
     if moved is None or moved.content == found.content or moved.size < part.offset + part.length:

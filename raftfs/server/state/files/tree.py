@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from raftfs import paths
 from raftfs.disk.file_attributes import CTIME
+from raftfs.revisions import FileRevision
 from raftfs.server.state.chunks.uploads import Uploads
 from raftfs.server.state.commands import (
     Append,
@@ -180,7 +181,7 @@ class FileTree:
         self._rows.add("dirent", (chain[-1], name, inode, revision))
         self._rows.names.add((chain[-1], name))
         self.quotas.add_usage_to_directories(chain, Usage(1, size))
-        stat = Stat(command.path, False, inode, size, revision, now, now, content_type, attributes)
+        stat = Stat(command.path, False, inode, size, FileRevision(revision), now, now, content_type, attributes)
         return Result(Code.CREATED, revision, stat)
 
     def _check_source(self, source: SourceFile) -> None:

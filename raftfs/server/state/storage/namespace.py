@@ -16,6 +16,7 @@ import msgspec
 
 from raftfs import paths
 from raftfs.errors import Pruned
+from raftfs.revisions import FileRevision
 from raftfs.server.state.commands import Stat
 from raftfs.server.state.storage.schema import ROOT_INODE
 
@@ -75,7 +76,16 @@ def to_stat(path: str, version: VersionRow) -> Stat:
     inode, revision, size, created_ms, modified_ms, content, content_type, encoded = version
     metadata, contents_rev = decode_metadata(encoded)
     return Stat(
-        path, content is None, inode, size, revision, created_ms, modified_ms, content_type, metadata, contents_rev
+        path,
+        content is None,
+        inode,
+        size,
+        FileRevision(revision),
+        created_ms,
+        modified_ms,
+        content_type,
+        metadata,
+        contents_rev,
     )
 
 
