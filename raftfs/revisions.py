@@ -32,5 +32,5 @@ else:
 
 
 if not STRICT_REVISIONS:  # without the option, mypy uses the first definition of a name, but Pyright uses the last
-    FileRevision: TypeAlias = int  # type: ignore[no-redef, unused-ignore]
-    StoreRevision: TypeAlias = int  # type: ignore[no-redef, unused-ignore]
+    FileRevision: TypeAlias = int  # type: ignore[misc, no-redef, unused-ignore]
+    StoreRevision: TypeAlias = int  # type: ignore[misc, no-redef, unused-ignore]
