@@ -34,6 +34,7 @@ from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.disk.private_files import open_private
 from raftfs.errors import BadAnswer, CorruptData, Diverged, InvalidRequest, NotFound, Pruned
 from raftfs.models import Bookmark
+from raftfs.revisions import StoreRevision
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,7 +153,7 @@ class _BackupRun:
     ) -> None:
         self._client, self._target, self._catalog = client, target, catalog
         self._tally, self._concurrency = Tally(report, None, 0), concurrency
-        self._revision = 0
+        self._revision = StoreRevision(0)
         self._new_objects = self._new_bytes = 0
 
     async def run(self, cluster_id: str, file: BinaryIO, earlier: list[HeaderLine]) -> Created:

@@ -31,6 +31,7 @@ from raftfs.errors import (
     RaftfsError,
     Unavailable,
 )
+from raftfs.revisions import StoreRevision
 
 if TYPE_CHECKING:
     from raftfs.client.export_pages import TreeEntry
@@ -60,7 +61,7 @@ class TreeSummary:
 class RestoreSummary:
     """The result of ``restore``. Paths are absolute."""
 
-    revision: int
+    revision: StoreRevision
     """The revision to which the directory was rolled back."""
     restored: list[str]
     """Files and directories that had been changed or deleted since that revision."""
@@ -68,7 +69,7 @@ class RestoreSummary:
     """Files and directories that had been added since that revision."""
     failed: dict[str, str]
     """The paths that could not be restored or removed, each with the reason."""
-    undo_revision: int
+    undo_revision: StoreRevision
     """The revision before the restore. Restore it to undo the restore."""
     undo_snapshot: str | None
     """The snapshot that retains ``undo_revision`` for 7 days; None if only the history retains it."""

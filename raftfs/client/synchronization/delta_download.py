@@ -21,6 +21,7 @@ from raftfs.client.api import transfer
 from raftfs.client.api.chunk_lists import ChunkWithOffset, chunks_with_offsets
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.local.files import DownloadTarget, copy_permissions, default_file_mode
+from raftfs.revisions import StoreRevision
 
 assert sys.platform != "win32"  # Windows cannot replace an open file
 
@@ -34,7 +35,12 @@ _CONCURRENT_CHUNKS: Final = 4
 
 
 async def download_delta(
-    client: StoreCalls, entry: TreeEntry, local: Path, revision: int, on_bytes: Callable[[int], None], mtime_ns: int
+    client: StoreCalls,
+    entry: TreeEntry,
+    local: Path,
+    revision: StoreRevision,
+    on_bytes: Callable[[int], None],
+    mtime_ns: int,
 ) -> bool:
     """Update the local file to match ``entry`` at ``revision``. Return False, with nothing changed, if another process
     is downloading it or the partial file cannot be created. Raises OSError and the errors of ``AsyncClient.read``."""

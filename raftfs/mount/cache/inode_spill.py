@@ -13,6 +13,7 @@ from typing import NamedTuple
 from raftfs.models import Entry
 from raftfs.mount.cache.inodes import Inode
 from raftfs.mount.store_client import EntryAtRevision
+from raftfs.revisions import FileRevision, StoreRevision
 
 log = logging.getLogger(__name__)
 
@@ -25,13 +26,13 @@ class SpilledInode(NamedTuple):
     parent: int
     name: str
     entry: str
-    revision: int
+    revision: StoreRevision
     st_ino: int
     is_current: bool
     lookup_count: int
-    moved_revision: int
-    names_revision: int
-    page_cache_revision: int
+    moved_revision: StoreRevision
+    names_revision: StoreRevision
+    page_cache_revision: FileRevision
     names_changed_ns: int
     kernel_cached_s: float
 

@@ -21,6 +21,7 @@ from raftfs.mount.cache.inodes import PATH_ONLY_REVISION, Inode
 from raftfs.mount.kernel import abi
 from raftfs.mount.kernel.channel import FuseError
 from raftfs.mount.store_client import EntryAtRevision
+from raftfs.revisions import StoreRevision
 
 _LOCAL_INO_BIT: Final = 1 << 60
 """A bit that distinguishes the inode numbers that the mount assigns from the store's."""
@@ -121,7 +122,7 @@ class InodeTable:
         parent.children[name] = node
         return node
 
-    def get_or_add_from_listing(self, parent: Inode, entry: Entry, revision: int) -> Inode | None:
+    def get_or_add_from_listing(self, parent: Inode, entry: Entry, revision: StoreRevision) -> Inode | None:
         """Return the inode for an entry of a listing, or None if a newer or different file is known under its name."""
         known = self.child(parent, entry.name)
         if known is not None and known.is_new:
@@ -164,7 +165,7 @@ class InodeTable:
             node.parent = None
             self._remove_unused(node)
 
-    def move(self, node: Inode, parent: Inode, name: str, revision: int) -> None:
+    def move(self, node: Inode, parent: Inode, name: str, revision: StoreRevision) -> None:
         """Move an inode, and detach the one at the destination. Merge the two if they are the same file, which happens
         when a program looks it up at the destination before the watch reports the move."""
         if (existing := self.child(parent, name)) is not None and existing is not node:
@@ -212,7 +213,7 @@ class InodeTable:
             main.open_duplicates.remove(node)
             self._remove_unused(main)
 
-    def set_location(self, node: Inode, parent: Inode, name: str, revision: int) -> None:
+    def set_location(self, node: Inode, parent: Inode, name: str, revision: StoreRevision) -> None:
         """Set an inode's parent and name. The caller must move or detach any other inode there."""
         if node.parent is not None and node.parent.children.get(node.name) is node:
             del node.parent.children[node.name]
@@ -262,7 +263,7 @@ class InodeTable:
                 del parent.children[node.name]
             node = parent
 
-    def note_unreported_subtree_changes(self, node: Inode, revision: int) -> Iterator[Inode]:
+    def note_unreported_subtree_changes(self, node: Inode, revision: StoreRevision) -> Iterator[Inode]:
         """Record that a subtree may have unreported changes up to ``revision``. Yield its in-memory inodes, which the
         caller must mark as stale."""
         stack = [node]

@@ -13,6 +13,7 @@ from raftfs.disk.file_attributes import CTIME, MTIME, SYMLINK_TYPE, FileAttribut
 from raftfs.models import Entry
 from raftfs.mount.kernel.channel import FuseError
 from raftfs.mount.store_client import EntryAtRevision, MetadataChanges, apply_metadata_changes
+from raftfs.revisions import FileRevision, StoreRevision
 
 if TYPE_CHECKING:
     from raftfs.mount.content.file_content import FileContent
@@ -22,7 +23,9 @@ IDENTITY_KEY: Final = "inode"
 contents are a new version of the same file, and open descriptors see them. Otherwise new contents count as another file
 that was renamed over the old one, and open descriptors keep the old contents."""
 
-PATH_ONLY_REVISION: Final = -1  # ``EntryAtRevision.revision`` of a directory of which only the path is known
+PATH_ONLY_REVISION: Final = StoreRevision(
+    -1
+)  # ``EntryAtRevision.revision`` of a directory of which only the path is known
 
 
 def new_random_file_id() -> str:
@@ -116,7 +119,7 @@ class Inode:
         # The errno that saving reports after the store has permanently rejected the file; otherwise 0.
         self.save_errno = 0
         # The revision of its last known move, which may be later than ``observed``; otherwise 0.
-        self.moved_revision = 0
+        self.moved_revision = StoreRevision(0)
         # The known part of a directory's contents.
         self.children: dict[str, Inode] = {}
         # The kernel's references: one per lookup reply, minus those returned with FORGET.
@@ -151,13 +154,13 @@ class Inode:
         # For directories: when a name last changed, if that is later than the metadata says; otherwise 0.
         self.names_changed_ns = 0
         # For directories: the revision of the last known name change. Older responses about a name may be outdated.
-        self.names_revision = 0
+        self.names_revision = StoreRevision(0)
         # For directories: no child is known to have changed after this revision.
-        self.children_revision = 0
+        self.children_revision = StoreRevision(0)
         # For directories: a superset of the names in the store, so any other name is free. None if unknown.
         self.possible_names: set[str] | None = None
         # The ``contents_revision`` of the data that the kernel may have in its page cache; otherwise 0.
-        self.page_cache_revision = 0
+        self.page_cache_revision = FileRevision(0)
         # The entry and pending changes from which ``attributes`` was last computed, and the result.
         self._cached_attributes: tuple[Entry | None, MetadataChanges, FileAttributes] = (None, {}, FileAttributes())
 
@@ -169,7 +172,7 @@ class Inode:
         return self.observed.entry
 
     @property
-    def last_revision_at_path(self) -> int:
+    def last_revision_at_path(self) -> StoreRevision:
         """The last revision at which the file is known to have had this parent and name."""
         return max(self.observed.revision, self.moved_revision)
 
@@ -234,7 +237,7 @@ class Inode:
         identity = old.metadata.get(IDENTITY_KEY)
         return identity is not None and identity == entry.metadata.get(IDENTITY_KEY)
 
-    def update_entry(self, observed: EntryAtRevision, applied_revision: int) -> None:
+    def update_entry(self, observed: EntryAtRevision, applied_revision: StoreRevision) -> None:
         """Update the inode from a store entry of the same file, unless a newer entry is known. An entry from before
         ``applied_revision``, the last revision that the watch reported, does not count as current: it may have changed
         since, and the watch will not report that change again."""
@@ -249,7 +252,7 @@ class Inode:
         if has_changed and self.content is not None:
             self.content.refresh()
 
-    def mark_saved(self, observed: EntryAtRevision, changes: MetadataChanges, applied_revision: int) -> None:
+    def mark_saved(self, observed: EntryAtRevision, changes: MetadataChanges, applied_revision: StoreRevision) -> None:
         """Apply the entry that a save returned. Metadata modified after ``changes`` was sent stays pending."""
         self.pending_metadata = {
             name: value for name, value in self.pending_metadata.items() if changes.get(name) != value
@@ -259,5 +262,5 @@ class Inode:
         if self.parent is not None:
             self.parent.note_child_changed(observed.revision)
 
-    def note_child_changed(self, revision: int) -> None:
+    def note_child_changed(self, revision: StoreRevision) -> None:
         self.children_revision = max(self.children_revision, revision)

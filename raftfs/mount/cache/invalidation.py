@@ -15,6 +15,7 @@ from raftfs.mount.cache.inodes import Inode
 from raftfs.mount.cache.kernel_names import note_renamed_from
 from raftfs.mount.cache.view import CachedView
 from raftfs.mount.kernel.channel import FuseError
+from raftfs.revisions import StoreRevision
 
 _RETRY_DELAY_S: Final = 1.0
 _IN_PLACE_CHANGES: Final = frozenset({"modified", "metadata"})
@@ -126,7 +127,7 @@ class CacheInvalidator:
             except (RaftfsError, FuseError):
                 await asyncio.sleep(_RETRY_DELAY_S)
 
-    def _mark_subtree_stale(self, top: Inode, revision: int) -> None:
+    def _mark_subtree_stale(self, top: Inode, revision: StoreRevision) -> None:
         for node in self._tree.note_unreported_subtree_changes(top, revision):
             self._mark_stale_and_refresh_if_open(node)
             if not node.is_new:

@@ -27,6 +27,7 @@ from raftfs.models import Bookmark, WatchEvent
 from raftfs.mount.store_client import EntryAtRevision, MountClient
 from raftfs.outgoing.sessions import NodeResponse
 from raftfs.paths import StorePath
+from raftfs.revisions import StoreRevision
 
 log = logging.getLogger(__name__)
 
@@ -53,7 +54,7 @@ class RollbackGuardedClient(MountClient):
         self._diverged: Diverged | None = None
         self._position: Bookmark | None = None
         # The highest revision in any response about files. It may be ahead of ``_position``, which follows the watch.
-        self._newest_revision = 0
+        self._newest_revision = StoreRevision(0)
         self._is_watch_advancing = False
         self._verified_s = float("-inf")
         self._verify_task: asyncio.Task[None] | None = None
@@ -109,10 +110,10 @@ class RollbackGuardedClient(MountClient):
         finally:
             self._verify_task = None
 
-    def note_revision(self, revision: int) -> None:
+    def note_revision(self, revision: StoreRevision) -> None:
         self._newest_revision = max(self._newest_revision, revision)
 
-    async def learn_timeline(self, revision: int) -> None:
+    async def learn_timeline(self, revision: StoreRevision) -> None:
         """Advance the bookmark to the revision of a response, unless the watch will. The number alone cannot reveal a
         rollback once the store has reached it again."""
         if not self._is_watch_advancing and self.pinned_revision is None and self._is_past_bookmark(revision):
@@ -133,7 +134,7 @@ class RollbackGuardedClient(MountClient):
             self.on_diverged(error)
 
     async def _watch_with_bookmarks(
-        self, path: StorePath, since: int | Bookmark | None = None, *, progress: bool = False
+        self, path: StorePath, since: StoreRevision | Bookmark | None = None, *, progress: bool = False
     ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
         try:
             async with aclosing(super()._watch_with_bookmarks(path, since, progress=progress)) as steps:
@@ -145,7 +146,7 @@ class RollbackGuardedClient(MountClient):
             raise
 
     async def _watch_until_disconnect(
-        self, path: StorePath, since: int | Bookmark | None, *, progress: bool = False
+        self, path: StorePath, since: StoreRevision | Bookmark | None, *, progress: bool = False
     ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
         # A disconnect suggests an election, whose timeline starts only with the next change.
         first: Bookmark | None = None
@@ -167,12 +168,12 @@ class _RollbackGuardedTransport(Transport):
         self._store = store
 
     async def send(self, request: Request, consume: Callable[[NodeResponse], Awaitable[T]]) -> T:
-        revision = 0
+        revision = StoreRevision(0)
 
         async def record_and_consume(response: NodeResponse) -> T:
             nonlocal revision
             if request.target.startswith(_FILE_ROUTES) and (text := response.headers.get(REVISION, "")).isdecimal():
-                revision = int(text)
+                revision = StoreRevision(int(text))
                 self._store.note_revision(revision)
             return await consume(response)
 

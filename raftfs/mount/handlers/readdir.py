@@ -16,6 +16,7 @@ from raftfs.mount.cache.inodes import Inode, file_type_of
 from raftfs.mount.cache.view import CachedView
 from raftfs.mount.kernel.channel import FuseError
 from raftfs.mount.store_client import EntryAtRevision
+from raftfs.revisions import StoreRevision
 
 _FIRST_PAGE_ENTRIES: Final = 1000
 _PAGE_ENTRIES: Final = 2000
@@ -48,7 +49,7 @@ class OpenDirectory:
         self._entries: list[Entry] = []  # the current page
         self._page_offset = _DOT_ENTRIES
         self._cursor: str | None = None  # where the listing continues after this page
-        self._revision = 0  # shared by all pages
+        self._revision = StoreRevision(0)  # shared by all pages
         self._path = ""  # the directory's path at that revision
         self._is_last_page = False
 

@@ -22,6 +22,7 @@ from raftfs.errors import LeaseHeld, LeaseLost, RaftfsError
 from raftfs.models import DelegationEntry
 from raftfs.mount.lock_table import LockTarget, RangeLock, locks_after_request
 from raftfs.mount.store_client import TRANSIENT_ERRORS
+from raftfs.revisions import StoreRevision
 
 log = logging.getLogger(__name__)
 
@@ -32,8 +33,8 @@ _SLOW_RECALL_POLL_S: Final = 1.0  # if the mount knows of no delegation but may 
 class LockStore(Protocol):
     """The store's API for locks and delegations; see ``MountClient`` for the documentation of each method."""
 
-    async def lock(self, target: LockTarget, lease: HeldLease, requested: RangeLock) -> int | None: ...
-    async def delegate(self, target: LockTarget, lease: HeldLease, number: int) -> int | None: ...
+    async def lock(self, target: LockTarget, lease: HeldLease, requested: RangeLock) -> StoreRevision | None: ...
+    async def delegate(self, target: LockTarget, lease: HeldLease, number: int) -> StoreRevision | None: ...
     async def return_delegation(
         self, target: LockTarget, lease: HeldLease, number: int, locks: list[RangeLock] | None
     ) -> None: ...
@@ -92,7 +93,9 @@ class Delegations:
         file = self._files.get(target.key)
         return [] if file is None else [lock for lock in file.locks if lock.owner == owner]
 
-    async def lock(self, target: LockTarget, requested: RangeLock, *, may_delegate: bool = True) -> int | None:
+    async def lock(
+        self, target: LockTarget, requested: RangeLock, *, may_delegate: bool = True
+    ) -> StoreRevision | None:
         """Acquire or release a lock. Return the store's revision from the response, or None if there is none. Raise
         LeaseHeld if another owner has a conflicting lock, LeaseLost, or another error of the store."""
         async with self._hold_file_mutex(target) as file:
@@ -150,7 +153,7 @@ class Delegations:
         self._contended_until_s.pop(target.key, None)
         self._contended_until_s[target.key] = asyncio.get_running_loop().time() + self._shared_s
 
-    async def _request_delegation(self, target: LockTarget, file: _FileLockState) -> int | None:
+    async def _request_delegation(self, target: LockTarget, file: _FileLockState) -> StoreRevision | None:
         """Request a file's delegation, and return the store's revision. Return None if the request is rejected, which
         includes older servers and missing write permission."""
         self._known_numbers.add(number := next(self._next_numbers))

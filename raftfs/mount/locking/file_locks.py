@@ -34,6 +34,7 @@ from raftfs.mount.kernel.channel import FuseError
 from raftfs.mount.lock_table import LockTarget, LockType, RangeLock
 from raftfs.mount.locking import sqlite_files
 from raftfs.mount.locking.delegations import Delegations
+from raftfs.revisions import StoreRevision
 
 log = logging.getLogger(__name__)
 
@@ -67,7 +68,7 @@ class LockGrant(NamedTuple):
     """A newly granted lock: when it was requested (loop time), and the store's revision at the grant, if known."""
 
     requested_s: float
-    revision: int | None
+    revision: StoreRevision | None
 
 
 class _LockOwnerState:
