@@ -30,6 +30,7 @@ from raftfs.errors import AlreadyExists, LeaseLost, NotADirectory, NotFound, Pre
 from raftfs.models import Entry, EntryType
 from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode
 from raftfs.mount.cache.view import CachedView
+from raftfs.mount.content.file_content import UNSAVED_AGE_S_MAX
 from raftfs.mount.content.unsaved_files import LocalCopy, UnsavedCopyStore
 from raftfs.mount.kernel import errnos
 from raftfs.mount.kernel.channel import FuseError
@@ -73,8 +74,9 @@ class _RejectedCreate(NamedTuple):
 class Writeback:
     def __init__(self, view: CachedView, unsaved: UnsavedCopyStore) -> None:
         self._view, self._store, self._tree = view, view.store, view.tree
-        # All inodes with ``is_new``, in creation order. Each counts in ``Inode.ref_count``.
-        self._queued: dict[Inode, None] = {}
+        # All inodes with ``is_new``, in creation order, and when they were created (event loop time). Each counts in
+        # ``Inode.ref_count``.
+        self._queued: dict[Inode, float] = {}
         # The SQLite journals among them, each with its lease.
         self._journals: dict[Inode, HeldLease] = {}
         # The inodes that are being sent, and must not change.
@@ -138,14 +140,14 @@ class Writeback:
         )  # fmt: skip
         node = self._tree.add_unsaved(parent, name, EntryAtRevision(entry, 0))
         self._view.touch_directory(parent)
-        self._queued[node] = None
+        self._queued[node] = asyncio.get_running_loop().time()
         if lease is not None:
             self._journals[node] = lease
         self.start_background_save()
         return node
 
     def start_background_save(self) -> None:
-        """Start saving new, closed files in the background. Rejected files are retried after their backoff."""
+        """Start saving new files in the background. Rejected files are retried after their backoff."""
         if self._queued and self._save_task is None:
             self._save_task = asyncio.create_task(self._save_in_background(), name="mount-writeback")
 
@@ -153,13 +155,17 @@ class Writeback:
         try:
             while any(map(self._is_past_retry_backoff, self._queued)):
                 await asyncio.sleep(_BATCH_DELAY_S)
-                await self._save_inodes(
-                    [node for node in self._queued if self._is_past_retry_backoff(node) and not node.writers]
-                )
+                await self._save_inodes([node for node in self._queued if self._is_due(node)])
         except RaftfsError as error:
             self._log_save_error_once(error)
         finally:
             self._save_task = None
+
+    def _is_due(self, node: Inode) -> bool:
+        """Return True if a background save should include the inode. A file that is still being written waits a few
+        seconds for its ``close``, which saves a commit."""
+        age_s = asyncio.get_running_loop().time() - self._queued[node]
+        return self._is_past_retry_backoff(node) and (not node.writers or age_s >= UNSAVED_AGE_S_MAX)
 
     def _is_past_retry_backoff(self, node: Inode) -> bool:
         rejection = self._rejections.get(node)

@@ -64,8 +64,9 @@ class CachedView:
         # The kernel may cache the mounted directory's attributes only while the watch is running.
         self.is_watching = False
         self.name_guard, self._prefetcher = StaleNameGuard(), LookupPrefetcher(store, tree, validator)
-        # Directories with local name changes whose new mtime is not saved yet. Each counts in ``Inode.ref_count``.
-        self.changed_directories: set[Inode] = set()
+        # Directories with local name changes whose new mtime is not saved yet, and the time of the first such change
+        # (event loop time). Each counts in ``Inode.ref_count``.
+        self.changed_directories: dict[Inode, float] = {}
 
     def path(self, node: Inode) -> str:
         """Return the inode's path in the store. Raise FuseError (ESTALE) if the file was deleted or replaced."""
@@ -228,8 +229,11 @@ class CachedView:
     def touch_directory(self, directory: Inode) -> None:
         """Set a directory's mtime to now. ``MetadataHandlers.save_directory_mtimes`` saves it later."""
         directory.names_changed_ns = time.time_ns()
+        self.queue_directory_mtime(directory)
+
+    def queue_directory_mtime(self, directory: Inode) -> None:
         if directory not in self.changed_directories:
-            self.changed_directories.add(directory)
+            self.changed_directories[directory] = asyncio.get_running_loop().time()
             directory.ref_count += 1
 
     # Attributes
@@ -326,6 +330,11 @@ class CachedView:
                 if node.page_cache_revision != (revision := node.entry.contents_revision):
                     await self._invalidate_pages(node)
                     node.page_cache_revision = revision
+
+    async def write_back_and_drop_pages(self, node: Inode) -> None:
+        """Invalidate a file's pages, so that the kernel first writes those that were modified through a mapping."""
+        async with self._invalidation_locks.setdefault(node.node_id, asyncio.Lock()):
+            await self._invalidate_pages(node)
 
     def invalidate_attributes_on_open(self, node: Inode) -> None:
         """Invalidate a file's cached attributes on ``open``, or the kernel would read only up to the old size."""

@@ -1,4 +1,5 @@
-"""The data of an open file: read from the store, modified in memory, and saved on ``close`` or ``fsync``.
+"""The data of an open file: read from the store, modified in memory, and saved on ``close``, on ``fsync``
+and every few seconds.
 
 A hole is saved as repeated references to one upload of zeros.
 """
@@ -8,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import logging
+import math
 import mmap
 import stat
 from collections.abc import Iterable
@@ -61,7 +63,10 @@ from raftfs.mount.store_client import (
 
 log = logging.getLogger(__name__)
 
-_AUTOSAVE_IDLE_S: Final = 5.0  # an open file is saved after this long without a write
+UNSAVED_AGE_S_MAX: Final = 5.0
+"""A save starts within a second after the oldest unsaved change reaches this age. The manual promises that the change
+is durable after 10 seconds, which leaves the rest of that time to the save."""
+
 _PAGE_BYTES: Final = mmap.PAGESIZE
 _APPEND_WAIT_S_MAX: Final = 0.5  # how long a save waits for the second part of an append
 _COPY_FETCH_TIMEOUT_S: Final = 5.0  # for stored data that a local copy needs
@@ -94,10 +99,12 @@ class FileContent:
         self._uploads: dict[BufferedExtent, asyncio.Task[None]] = {}
         # An append with an unknown outcome, which the next save resends. ``_dirty.appended`` starts with its data.
         self._pending_append: PreparedAppend | None = None
-        # True if a new version was sent with an unknown outcome.
-        self._may_be_saved = False
-        # When a program last changed the file (event loop time).
+        # If a new version was sent with an unknown outcome: the revision of the version that it was to replace. No
+        # remote extents are added until a save succeeds, so that save has consumed either all uploads or none.
+        self._uncertain_save_base: int | None = None
+        # When a program last changed the file, and when it made the oldest unsaved change (event loop time).
         self._changed_s = 0.0
+        self._unsaved_since_s = math.inf
         # The thread that appended last. The event is clear while a second part of its append may follow.
         self._append_thread = 0
         self._append_complete = asyncio.Event()
@@ -130,8 +137,12 @@ class FileContent:
 
     def should_save(self, now_s: float) -> bool:
         """Return True if a background save is due: immediately for appends, because programs on other machines may
-        follow the file (`tail -f`), and otherwise after 5 seconds without a write."""
-        return bool(self._dirty.appended) or now_s - self._changed_s > _AUTOSAVE_IDLE_S
+        follow the file (`tail -f`), and otherwise once the oldest unsaved change is ``UNSAVED_AGE_S_MAX`` old."""
+        return bool(self._dirty.appended) or now_s - self._unsaved_since_s >= UNSAVED_AGE_S_MAX
+
+    def backdate_changes(self, age_s: float) -> None:
+        """Record that the data just written may have waited in the kernel for ``age_s``."""
+        self._unsaved_since_s = min(self._unsaved_since_s, self._changed_s - age_s)
 
     def refresh(self) -> None:
         """Rebase the changes onto the inode's newest version. During a save, this is deferred until the save ends."""
@@ -268,9 +279,9 @@ class FileContent:
 
     async def insert_remote(self, start: int, length: int, part: Slice) -> None:
         """Fill a range with a slice of a stored file, without transferring the data. Raise FuseError (EOPNOTSUPP) if
-        this file was unlinked and is no longer saved; the kernel then copies the data itself."""
+        this file was unlinked, or if its last save has an unknown outcome; the kernel then copies the data itself."""
         async with self._lock:
-            if self._tree.path(self._node) is None:
+            if self._tree.path(self._node) is None or self._uncertain_save_base is not None:
                 raise FuseError(errno.EOPNOTSUPP)
             await self._save_if_range_not_editable(start, start + length)
             self._dirty.insert_remote_extent(start, length, part)
@@ -322,6 +333,7 @@ class FileContent:
     def _touch(self) -> None:
         self._node.touch()
         self._changed_s = asyncio.get_running_loop().time()
+        self._unsaved_since_s = min(self._unsaved_since_s, self._changed_s)
 
     async def wait_for_save(self) -> None:
         async with self._lock:
@@ -357,10 +369,18 @@ class FileContent:
             changes[MODE] = node.metadata[MODE]
         try:
             entry = await (self._save_new_version(path, changes) if is_in_place else self._save_appended(path, changes))
-        except (LeaseLost, UploadNotFound) as error:
-            if isinstance(error, LeaseLost) or not self._may_be_saved:
+        except LeaseLost:  # a kind of PreconditionFailed, but no retry can succeed
+            raise
+        except UploadNotFound:
+            if self._uncertain_save_base is None:
                 raise
+            await self._resolve_save_conflict(path)
+            if self._tree.path(node) != path:
+                return
+            if self._version.entry.revision == self._uncertain_save_base:
+                raise  # that save was not applied, and the uploads have expired
             self._dirty.drop_remote_extents()  # a save whose response was lost has consumed these uploads
+            self._uncertain_save_base = None
         except (PreconditionFailed, *_NO_FILE_ERRORS):
             await self._resolve_save_conflict(path)
         except InvalidRequest:  # the stored version may now be too short for the slices
@@ -389,7 +409,9 @@ class FileContent:
         if node.page_cache_revision == self._version.entry.contents_revision:
             node.page_cache_revision = observed.entry.contents_revision
         node.mark_saved(observed, changes, self._tree.applied_revision)
-        self._may_be_saved = False
+        self._uncertain_save_base = None
+        if not self.is_dirty:
+            self._unsaved_since_s = math.inf
         self._rebase_onto_inode_version()
 
     async def to_local_copy(self, *, may_fetch: bool = True) -> LocalCopy:
@@ -416,6 +438,8 @@ class FileContent:
         async with self._lock:
             copy = await self.to_local_copy()
             self._dirty, self._pending_append = DirtyExtents(), None
+            self._uncertain_save_base = None
+            self._unsaved_since_s = math.inf
             self._node.pending_metadata.clear()
             self._node.is_current, self._node.page_cache_revision = False, 0
             return copy
@@ -486,7 +510,8 @@ class FileContent:
                     await asyncio.wait(self._uploads.values())
                 entry = await self._store.compose(path, await self._parts_to_compose(path), **options)
         except TRANSIENT_ERRORS as error:
-            self._may_be_saved |= error.outcome != "not_applied"
+            if error.outcome != "not_applied" and self._uncertain_save_base is None:
+                self._uncertain_save_base = entry.revision
             raise
         self._validator.note_local_change_revisions(entry.revision, entry.revision)
         return entry
@@ -522,7 +547,7 @@ class FileContent:
                 await asyncio.wait(self._uploads.values(), return_when=asyncio.FIRST_COMPLETED)
 
     def _start_upload(self, path: str, extent: BufferedExtent) -> None:
-        if not extent.is_uploading:
+        if not extent.is_uploading and self._uncertain_save_base is None:
             extent.is_uploading = True
             self._uploads[extent] = asyncio.create_task(self._upload_extent(path, extent))
 

@@ -42,6 +42,10 @@ class WriteErrorTracker:
         if handle in self._errors:
             raise FuseError(self._errors[handle])
 
+    def raise_if_any_writer_failed(self, node: Inode) -> None:
+        for handle in self._writers.get(node, ()):
+            self.raise_if_failed(handle)
+
     def raise_unreported_on_fsync(self, node: Inode, handle: int) -> None:
         """Raise the error of this handle or, if it has none, any error of the file that no ``fsync`` has reported."""
         unreported = self._unreported.pop(node, None)

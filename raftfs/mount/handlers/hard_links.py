@@ -47,7 +47,7 @@ class HardLinkHandler:
             self._view.name_guard.reject_if_path_is_stale(node, request.pid)
         source.ref_count += 1  # so that the inode follows a remote rename
         try:
-            await self._files.save(source)
+            await self._files.save_before_new_name(source)
             await self._writeback.ensure_saved(parent)
             if (known := parent.children.get(name)) is not None:
                 await self._writeback.ensure_saved(known)

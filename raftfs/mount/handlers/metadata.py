@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import logging
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -15,12 +16,15 @@ from raftfs.errors import NotADirectory, NotFound, PreconditionFailed, RaftfsErr
 from raftfs.mount.cache import replies
 from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode, new_random_file_id
 from raftfs.mount.cache.view import CachedView
+from raftfs.mount.content.file_content import UNSAVED_AGE_S_MAX
 from raftfs.mount.handlers import xattrs
 from raftfs.mount.kernel import abi
 from raftfs.mount.kernel.abi import FuseRequest
 from raftfs.mount.kernel.channel import FuseError, Reply
-from raftfs.mount.store_client import EntryAtRevision, MetadataChanges
+from raftfs.mount.store_client import TRANSIENT_ERRORS, EntryAtRevision, MetadataChanges
 from raftfs.mount.writeback import Writeback
+
+log = logging.getLogger(__name__)
 
 _MTIME_SAVE_DELAY_NS: Final = 3 * 10**9  # a directory's mtime is saved after this long without a name change
 _RESERVED_BYTES, _RESERVED_KEYS = 512, 8  # reserved in the metadata for mode, owner, times and the like
@@ -63,8 +67,10 @@ class MetadataHandlers:
         if node.pending_metadata and self._tree.path(node) is not None:
             await self._save_changes(node, dict(node.pending_metadata))
 
-    async def _save_changes(self, node: Inode, changes: MetadataChanges) -> None:
-        """Save metadata changes. For a file, require that its version is unchanged, so that cached pages stay valid."""
+    async def _save_changes(self, node: Inode, changes: MetadataChanges, *, keeps_later_mtime: bool = False) -> None:
+        """Save metadata changes. For a file, require that its version is unchanged, so that cached pages stay valid.
+        ``keeps_later_mtime``: if a name in the directory changes meanwhile, its time remains the directory's mtime."""
+        sent_ns = node.names_changed_ns
         while (path := self._tree.path(node)) is not None:
             revision = None if node.is_directory else node.entry.revision
             try:
@@ -76,26 +82,34 @@ class MetadataHandlers:
             if node.page_cache_revision == node.entry.contents_revision:
                 # The data is unchanged, even if it gets a new revision.
                 node.page_cache_revision = entry.contents_revision
+            latest_ns = node.names_changed_ns
             node.mark_saved(EntryAtRevision(entry, entry.revision), changes, self._tree.applied_revision)
+            if keeps_later_mtime and latest_ns != sent_ns:
+                node.names_changed_ns = latest_ns
             return
         node.pending_metadata |= changes  # the file was unlinked; open descriptors still see the changes
 
-    async def save_directory_mtimes(self, quiet_ns: int = _MTIME_SAVE_DELAY_NS) -> None:
-        """Save the mtime of locally changed directories in which no name has changed for ``quiet_ns``."""
-        now_ns, changed = time.time_ns(), self._view.changed_directories
-        idle = [node for node in changed if now_ns - node.names_changed_ns >= quiet_ns]
-        changed.difference_update(idle)
-        await asyncio.gather(*map(self._save_directory_mtime, idle))
+    async def save_directory_mtimes(self, *, is_final: bool = False) -> None:
+        """Save the mtime of the locally changed directories that are due; with ``is_final``, of all of them."""
+        changed = self._view.changed_directories
+        due = [node for node, since_s in changed.items() if is_final or _is_mtime_due(node, since_s)]
+        for node in due:
+            del changed[node]
+        await asyncio.gather(*map(self._save_directory_mtime, due))
 
     async def _save_directory_mtime(self, node: Inode) -> None:
-        """Save a directory's mtime. Errors are ignored: no program is waiting, and nothing else is lost."""
+        """Save a directory's mtime. No program is waiting, so retry after an outage, and only log a rejection."""
         try:
-            if node.names_revision > node.entry.revision and self._tree.path(node) is not None:
+            has_changed = node.names_changed_ns or node.names_revision > node.entry.revision
+            if has_changed and not node.is_new and self._tree.path(node) is not None:
                 changed_ns = node.names_changed_ns or time.time_ns()  # ctime has to differ from the stored one
                 mtime_ns = replies.file_times(node).mtime_ns
-                await self._save_changes(node, {MTIME: time_text(mtime_ns), CTIME: time_text(changed_ns)})
-        except (RaftfsError, FuseError):
-            pass
+                times: MetadataChanges = {MTIME: time_text(mtime_ns), CTIME: time_text(changed_ns)}
+                await self._save_changes(node, times, keeps_later_mtime=True)
+        except TRANSIENT_ERRORS:
+            self._view.queue_directory_mtime(node)
+        except (RaftfsError, FuseError) as error:
+            log.info("the modification time of %s was not saved: %s", node.entry.path, error)
         finally:
             self._tree.release(node)
 
@@ -128,6 +142,11 @@ class MetadataHandlers:
         with self.rejecting_stale_names(node, request.pid):
             await self.change_metadata(node, xattrs.metadata_changes_for_removexattr(node.metadata, request.body[:-1]))
         return b""
+
+
+def _is_mtime_due(directory: Inode, unsaved_since_s: float) -> bool:
+    is_idle = time.time_ns() - directory.names_changed_ns >= _MTIME_SAVE_DELAY_NS
+    return is_idle or asyncio.get_running_loop().time() - unsaved_since_s >= UNSAVED_AGE_S_MAX
 
 
 def _xattr_reply(size: int, value: bytes) -> bytes:

@@ -293,6 +293,10 @@ class NamespaceHandlers:
             return b""
         await self._writeback.ensure_saved(target_parent)
         await self._save_deferred_creates(known, target_parent.children.get(new))
+        if known is not None:
+            await self._files.save_before_new_name(known)
+        if flags & _EXCHANGE and (other := target_parent.children.get(new)) is not None:
+            await self._files.save_before_new_name(other)
         while True:
             moved, existing = parent.children.get(old), target_parent.children.get(new)
             if moved is None:

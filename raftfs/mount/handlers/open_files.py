@@ -10,9 +10,9 @@ import stat
 from collections.abc import Awaitable, Callable, Coroutine
 from itertools import count
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
-from raftfs import limits
+from raftfs import limits, paths
 from raftfs.client import Slice
 from raftfs.disk.file_attributes import MODE, mode_text
 from raftfs.errors import LeaseLost, NotFound, PreconditionFailed, RaftfsError, UploadNotFound
@@ -26,6 +26,7 @@ from raftfs.mount.handlers.metadata import MetadataHandlers
 from raftfs.mount.kernel import abi, errnos
 from raftfs.mount.kernel.abi import FuseRequest, SetattrFlag
 from raftfs.mount.kernel.channel import FuseError, Reply
+from raftfs.mount.kernel.mapped_pages import PAGE_WRITEBACK_INTERVAL_S
 from raftfs.mount.locking import sqlite_files
 from raftfs.mount.locking.file_locks import LockManager, is_unlock_request
 from raftfs.mount.store_client import TRANSIENT_ERRORS, MetadataChanges
@@ -37,10 +38,19 @@ T = TypeVar("T")
 
 _WRITE_BUFFER_BYTES_MAX: Final = 256 * 1024 * 1024
 """The limit on unsaved data in memory, for all files together. Further writes wait until some is saved."""
+_BACKGROUND_SAVES_MAX: Final = 64  # at once
+_MAPPED_AGE_S_MIN: Final = 1.0  # most files are closed sooner, which writes their mapped pages back
 _SET_ID_BITS: Final = stat.S_ISUID | stat.S_ISGID
 _KEEP_SIZE, _PUNCH_HOLE = 1, 2  # flags of fallocate
 _LOCK_ATTEMPTS_MAX: Final = 5  # for a file that other clients keep renaming while a program locks it
 _LOCK_LOST_MESSAGE: Final = "the lock that protected the write was lost"
+
+
+class _MappableHandle(NamedTuple):
+    """A handle opened with O_RDWR, which a writable shared mapping requires. It stays open while it is mapped."""
+
+    node: Inode
+    opened_s: float
 
 
 class OpenFiles:
@@ -64,6 +74,9 @@ class OpenFiles:
         # Open files that are known to have been deleted while their locks, if any, were still held.
         self._deleted: set[Inode] = set()
         self._wal_commits: dict[Inode, sqlite_files.WalCommitDetector] = {}
+        self._mappable_handles: dict[int, _MappableHandle] = {}
+        self._background_saves: dict[Inode, asyncio.Task[None]] = {}
+        self._background_slots = asyncio.Semaphore(_BACKGROUND_SAVES_MAX)
 
     def __repr__(self) -> str:
         return f"<OpenFiles, {len(self._with_content)} with content, at most {self._buffered_bytes} unsaved bytes>"
@@ -99,6 +112,8 @@ class OpenFiles:
         handle = next(self._next_handles)
         if _is_writable_open(flags):
             self._errors.add_writer(node, handle)
+        if flags & os.O_ACCMODE == os.O_RDWR:
+            self._mappable_handles[handle] = _MappableHandle(node, asyncio.get_running_loop().time())
         return abi.OPEN_OUT.pack(handle, abi.KEEP_CACHE if is_cached else 0, 0)
 
     def _ensure_content(self, node: Inode) -> FileContent:
@@ -122,6 +137,7 @@ class OpenFiles:
         """Handle RELEASE, which is sent when the last descriptor of a handle is closed."""
         handle, flags, _, _ = abi.RELEASE.unpack_from(request.body)
         node = self._tree[request.node_id]
+        self._mappable_handles.pop(handle, None)
         try:
             if self._locks.handle_holds_lock(node, handle):
                 await self._save_before_unlock(node)
@@ -158,7 +174,10 @@ class OpenFiles:
             raise
         if not write_flags & abi.WRITE_FROM_CACHE:
             self._errors.raise_if_failed(handle)
-        await self._ensure_content(node).write(start, data, append=append, thread=request.pid)
+        content = self._ensure_content(node)
+        await content.write(start, data, append=append, thread=request.pid)
+        if write_flags & abi.WRITE_FROM_CACHE:
+            content.backdate_changes(_MAPPED_AGE_S_MIN + PAGE_WRITEBACK_INTERVAL_S)
         if write_flags & abi.WRITE_KILL_SUIDGID:
             node.pending_metadata |= self.changes_to_clear_setuid_setgid(node)
         if not (append or write_flags & abi.WRITE_FROM_CACHE) and await self._is_wal_commit(node, start + size):
@@ -227,8 +246,8 @@ class OpenFiles:
         return {} if node.is_directory or not mode & _SET_ID_BITS else {MODE: mode_text(mode & ~_SET_ID_BITS)}
 
     async def resize(self, node: Inode, size: int, valid: int) -> None:
-        """Set a file's length. Through a descriptor, the change is saved on ``close`` or ``fsync``; by path, it is
-        saved now. ``valid``: the flags of SETATTR."""
+        """Set a file's length. Through a descriptor, the change is saved like a write; by path, it is saved now.
+        ``valid``: the flags of SETATTR."""
         if node.is_directory:
             raise FuseError(errno.EISDIR)
         node.ref_count += 1
@@ -321,6 +340,27 @@ class OpenFiles:
                 await self._view.invalidate_old_pages(node)
         await self._metadata.save_pending_metadata(node)
 
+    async def save_before_new_name(self, top: Inode) -> None:
+        """Save a file, or all files below a directory, before a rename or link publishes it under another name. Raise
+        the error if a file cannot be saved, or is still open and has lost a write."""
+        if top.is_directory:
+            await self._writeback.save_subtree(top)
+            changing = [node for node in self._with_content if node.writers or node.is_dirty]
+            nodes = [node for node in changing if self._is_below(node, top)]
+        else:
+            nodes = [top, *top.open_duplicates]
+        mappable = {handle.node for handle in self._mappable_handles.values()}
+        for node in nodes:
+            if node in mappable:
+                await self._view.write_back_and_drop_pages(node)
+            await self.save(node)
+            self._errors.raise_if_any_writer_failed(node)
+
+    def _is_below(self, node: Inode, directory: Inode) -> bool:
+        path = self._tree.path(node)
+        directory_path = self._tree.path(directory)
+        return path is not None and directory_path is not None and paths.is_inside(path, directory_path)
+
     async def _save_or_discard_data(self, node: Inode) -> None:
         """Save a file's data, or discard it and raise FuseError (EIO) if it can never be saved. This does not touch the
         page cache, so it can be called during a write, which holds a page lock."""
@@ -401,16 +441,40 @@ class OpenFiles:
             for content, path in changed if content.is_dirty
         ]  # fmt: skip
 
-    async def write_back_unsynced(self) -> None:
-        """Save the open files that are due (``FileContent.should_save``), and retry failed saves of closed files."""
+    def may_have_old_mapped_pages(self) -> bool:
+        """Return True if the kernel may be holding back changes that a program made through a mapping."""
+        before_s = asyncio.get_running_loop().time() - _MAPPED_AGE_S_MIN
+        return any(
+            handle.opened_s < before_s and self._tree.path(handle.node) is not None
+            for handle in self._mappable_handles.values()
+        )
+
+    def start_due_saves(self) -> None:
+        """Start saving the open files that are due (``FileContent.should_save``), and retry failed saves of closed
+        files. Each file has its own task, so that a slow save does not delay the others."""
         now_s = asyncio.get_running_loop().time()
         for node in list(self._with_content):
             self._drop_content_if_unused(node)
             has_bytes = node.content is not None and node.content.is_dirty
             if has_bytes and node.content is not None and _is_open(node) and not node.content.should_save(now_s):
                 continue
-            if has_bytes or node.pending_metadata:
+            if (has_bytes or node.pending_metadata) and node not in self._background_saves:
+                self._background_saves[node] = asyncio.create_task(self._save_in_background(node), name="mount-save")
+
+    async def _save_in_background(self, node: Inode) -> None:
+        try:
+            async with self._background_slots:
                 await self._try_to_save(node)
+        except Exception:
+            log.exception("a background save of %s failed", node.entry.path)
+        finally:
+            del self._background_saves[node]
+
+    async def cancel_background_saves(self) -> None:
+        tasks = list(self._background_saves.values())
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
 
     # Locks
 

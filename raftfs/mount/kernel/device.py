@@ -21,6 +21,7 @@ from typing import Final
 from raftfs.disk.mounts import read_mounts
 from raftfs.errors import ConfigError
 from raftfs.mount.kernel.helper_process import StatHelperProcess
+from raftfs.mount.kernel.mapped_pages import MappedPageWriter
 from raftfs.mount.kernel.mount_replacement import attach_mount_beneath
 
 log = logging.getLogger(__name__)
@@ -46,6 +47,8 @@ class FuseDevice:
         """Mount the directory, replacing any dead mount there. Raise ConfigError with the reason from fusermount3."""
         self.directory = directory
         beneath, real_path = None, os.path.realpath(directory)  # later, this would need replies from this very process
+        self._real_path = real_path
+        self._page_writer = MappedPageWriter(real_path)
         while beneath is None and _is_dead_mount(real_path):
             log.warning("%s is a stale mount of a process that has died: remounting it", directory)
             beneath = _mount_beneath_dead_mount(directory, options) if os.geteuid() == 0 else None
@@ -54,7 +57,16 @@ class FuseDevice:
         self.descriptor = _mount(directory, options) if beneath is None else beneath
         os.set_blocking(self.descriptor, False)
         self._is_mounted = True
-        self.helper_process = StatHelperProcess(directory, _read_mount_info(real_path)[1])
+        self._mount_info = _read_mount_info(real_path)
+        self.helper_process = StatHelperProcess(directory, self._mount_info[1])
+
+    def write_back_mapped_pages(self, *, is_needed: bool) -> None:
+        """End the previous writeback of mapped pages, and start another if ``is_needed``. After a lazy unmount, the
+        path leads to another file system, which is left alone."""
+        if is_needed and _read_mount_info(self._real_path) == self._mount_info:
+            self._page_writer.start()
+        else:
+            self._page_writer.stop()
 
     def unmount(self) -> None:
         """Unmount the directory lazily: files that are open there remain usable until they are closed."""
@@ -72,6 +84,7 @@ class FuseDevice:
         if self._is_mounted:
             self.unmount()
         os.close(self.descriptor)
+        self._page_writer.close()
 
 
 def _mount(directory: Path, options: Sequence[str]) -> int:

@@ -1,0 +1,127 @@
+"""Changes reach the store while a program keeps its file open and never pauses."""
+
+from __future__ import annotations
+
+import itertools
+import mmap
+import os
+import random
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from raftfs import LocalCluster
+from tests.mount.conftest import MountProcess, SharedDirectory, skip_unless_mountable
+from tests.support.seeds import choose_seed
+
+pytestmark = pytest.mark.cluster
+
+_TIMEOUT_S = 25.0  # after 30 seconds, the kernel writes mapped pages back on its own
+_MIB = 1024 * 1024
+
+
+class SteadyChange(NamedTuple):
+    """``repeat`` makes one more change. ``is_saved`` returns True once the store has the first one."""
+
+    repeat: Callable[[], object]
+    is_saved: Callable[[], bool]
+
+
+def start_steady_changes(place: SharedDirectory, stack: ExitStack) -> dict[str, SteadyChange]:
+    def create(name: str, flags: int = os.O_WRONLY, synced: bytes = b"") -> int:
+        descriptor = os.open(place.here / name, flags | os.O_CREAT, 0o644)
+        stack.callback(os.close, descriptor)
+        if synced:
+            os.write(descriptor, synced)
+            os.fsync(descriptor)
+        return descriptor
+
+    def stored(name: str) -> bytes:
+        path = f"{place.path}/{name}"
+        return place.fs.read(path) if place.fs.exists(path) else b""
+
+    def metadata(name: str) -> dict[str, str]:
+        return place.fs.stat(f"{place.path}/{name}").metadata
+
+    overwritten = create("overwritten", synced=b"old")
+    truncated = create("truncated", synced=b"long")
+    private = create("private", synced=b"old")
+    os.fchmod(private, 0o600)
+    os.setxattr(private, "user.state", b"recording")
+    mapping = stack.enter_context(mmap.mmap(create("mapped", os.O_RDWR, synced=b"old"), 3))
+    (place.here / "spool").mkdir()
+    create("spool/first", synced=b"first")
+    first_mtime = metadata("spool")["mtime"]
+    numbers = itertools.count()
+    log = create("log")
+    appended = create("appended", os.O_WRONLY | os.O_APPEND)
+
+    def write_to_mapping() -> None:
+        mapping[:] = b"new"
+
+    def has_new_attributes() -> bool:
+        return metadata("private")["mode"].endswith("600") and metadata("private").get("state") == "recording"
+
+    return {
+        "log": SteadyChange(lambda: os.write(log, b"line\n"), lambda: stored("log").startswith(b"line\n")),
+        "append": SteadyChange(lambda: os.write(appended, b"line\n"), lambda: stored("appended").startswith(b"line\n")),
+        "overwrite": SteadyChange(lambda: os.pwrite(overwritten, b"new", 0), lambda: stored("overwritten") == b"new"),
+        "truncation": SteadyChange(lambda: os.ftruncate(truncated, 2), lambda: stored("truncated") == b"lo"),
+        "attributes": SteadyChange(lambda: os.write(private, b"more"), has_new_attributes),
+        "mapping": SteadyChange(write_to_mapping, lambda: stored("mapped") == b"new"),
+        "directory mtime": SteadyChange(
+            lambda: (place.here / "spool" / str(next(numbers))).mkdir(),
+            lambda: metadata("spool")["mtime"] != first_mtime,
+        ),
+    }
+
+
+def repeat_until_saved(changes: dict[str, SteadyChange]) -> list[str]:
+    """Return the names of the changes that were still unsaved at the deadline."""
+    unsaved = list(changes)
+    deadline_s = time.monotonic() + _TIMEOUT_S
+    while unsaved and time.monotonic() < deadline_s:
+        for change in changes.values():
+            change.repeat()
+        time.sleep(0.3)
+        unsaved = [name for name in unsaved if not changes[name].is_saved()]
+    return unsaved
+
+
+def test_steady_changes_of_every_kind_are_saved(place: SharedDirectory, late_place: SharedDirectory) -> None:
+    """All kinds share one test, because each has to wait for several seconds."""
+    with ExitStack() as stack:
+        changes = start_steady_changes(place, stack)
+        for name, change in start_steady_changes(late_place, stack).items():
+            changes[f"{name} with writeback"] = change
+        assert repeat_until_saved(changes) == []
+
+
+def test_new_file_that_stays_open_is_saved_with_writeback(late_place: SharedDirectory) -> None:
+    """It has its own test, because many other calls save all new files as a side effect."""
+    path = f"{late_place.path}/log"
+    with (late_place.here / "log").open("wb", buffering=0) as file:
+        change = SteadyChange(lambda: file.write(b"line\n"), lambda: late_place.fs.exists(path))
+        assert repeat_until_saved({"log": change}) == []
+        assert late_place.fs.read(path).startswith(b"line\n")
+
+
+@pytest.mark.deep
+def test_large_file_can_stay_open_for_longer_than_uploads_last(tmp_path: Path) -> None:
+    skip_unless_mountable()
+    data = random.Random(choose_seed()).randbytes(40 * _MIB)
+    with LocalCluster(nodes=1, upload_expiry_s=10) as cluster, cluster.client() as fs:
+        mounted = MountProcess(tmp_path / "mount", cluster.url)
+        try:
+            with (mounted.directory / "recording").open("wb", buffering=0) as file:
+                file.write(data)
+                for _ in range(50):
+                    file.write(b"x")
+                    time.sleep(0.5)
+        finally:
+            mounted.stop()
+        assert fs.read("/recording") == data + b"x" * 50
