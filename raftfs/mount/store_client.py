@@ -54,6 +54,11 @@ TRANSIENT_ERRORS: Final = (Unavailable, DeadlineExceeded, UnknownOutcome)
 """Errors after which the same request may succeed later. All other errors are caused by the request itself."""
 
 
+def may_have_been_applied(error: RaftfsError) -> bool:
+    """Return True unless the write was certainly rejected. An invalid response, such as a proxy's, does not tell."""
+    return error.outcome != "not_applied" and isinstance(error, (*TRANSIENT_ERRORS, BadAnswer))
+
+
 def apply_metadata_changes(metadata: Mapping[str, str], changes: MetadataChanges) -> dict[str, str]:
     merged: Mapping[str, str | None] = {**metadata, **changes}
     return {name: value for name, value in merged.items() if value is not None}

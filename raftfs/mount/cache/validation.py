@@ -14,7 +14,7 @@ import asyncio
 from contextlib import suppress
 from typing import Final
 
-from raftfs.errors import NotADirectory, NotFound
+from raftfs.errors import NotADirectory, NotFound, Unavailable
 from raftfs.mount.cache.inode_table import InodeTable
 from raftfs.mount.cache.inodes import Inode
 from raftfs.mount.store_client import MountClient
@@ -125,6 +125,7 @@ class CacheValidator:
 
     async def wait_for_watch_to_catch_up(self, *, data_at_risk: bool = False) -> None:
         """Wait until the watch has reported all current changes: up to 5 s, or 2 minutes with ``data_at_risk``.
+        In that case, raise Unavailable on timeout: a moved file would count as deleted, and never be saved.
 
         This includes local changes. A program may have renamed a file that another machine renamed before, and an inode
         that is open under the oldest name gets the newest one only once the watch has reported both renames.
@@ -138,6 +139,11 @@ class CacheValidator:
                 while self._reported_revision < reached:
                     self._change_applied.clear()
                     await self._change_applied.wait()
+        if data_at_risk and self._reported_revision < reached:
+            raise Unavailable(
+                "cannot tell whether an open file was moved or deleted, because the mount's watch is not receiving "
+                "changes: check that /v1/watch is reachable"
+            )
 
     async def was_directory_moved_or_removed(self, directory: Inode, path: str, revision: int | None = None) -> bool:
         """Return True if ``directory`` was renamed or deleted, so that a response about a name below its old ``path``

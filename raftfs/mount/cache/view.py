@@ -208,7 +208,7 @@ class CachedView:
         If the file was moved, open descriptors must follow it, so first wait for the watch to catch up.
         """
         if node.ref_count or node.is_directory:
-            await self.validator.wait_for_watch_to_catch_up(data_at_risk=node.is_dirty)
+            await self.validator.wait_for_watch_to_catch_up(data_at_risk=node.is_dirty or node.writers > 0)
         elif node.parent is not None and path is not None:
             await self.validator.was_directory_moved_or_removed(node.parent, paths.split(path)[0])
         if path is not None and self.tree.path(node) == path:

@@ -53,12 +53,12 @@ from raftfs.mount.content.unsaved_files import LocalCopy
 from raftfs.mount.kernel.channel import FuseError
 from raftfs.mount.locking.file_locks import LockManager
 from raftfs.mount.store_client import (
-    TRANSIENT_ERRORS,
     EntryAtRevision,
     MetadataChanges,
     MountClient,
     PreparedAppend,
     apply_metadata_changes,
+    may_have_been_applied,
 )
 
 log = logging.getLogger(__name__)
@@ -474,7 +474,7 @@ class FileContent:
         try:
             result = await self._store.send_append(prepared)
         except RaftfsError as error:
-            if error.outcome == "not_applied" or not isinstance(error, TRANSIENT_ERRORS):
+            if not may_have_been_applied(error):
                 self._pending_append = None
             raise
         self._pending_append = None
@@ -509,8 +509,8 @@ class FileContent:
                 if self._uploads:
                     await asyncio.wait(self._uploads.values())
                 entry = await self._store.compose(path, await self._parts_to_compose(path), **options)
-        except TRANSIENT_ERRORS as error:
-            if error.outcome != "not_applied" and self._uncertain_save_base is None:
+        except RaftfsError as error:
+            if may_have_been_applied(error) and self._uncertain_save_base is None:
                 self._uncertain_save_base = entry.revision
             raise
         self._validator.note_local_change_revisions(entry.revision, entry.revision)

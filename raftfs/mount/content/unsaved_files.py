@@ -57,9 +57,16 @@ def default_unsaved_directory() -> Path:
 
 def list_unsaved(directory: Path) -> Iterator[UnsavedFileRecord]:
     """Yield the unsaved files in a directory, oldest first. Raise PermissionError if it belongs to another user."""
-    for about in sorted(directory.glob(f"*/{_ABOUT_FILE}")):
-        fields = json.loads(about.read_bytes())
-        yield UnsavedFileRecord(**fields, file=_copy_data_file_path(about.parent, fields["path"]))
+    try:
+        copies = sorted(directory.iterdir())  # ``glob`` would treat an unreadable directory as empty
+    except (FileNotFoundError, NotADirectoryError):
+        return
+    for copy in copies:
+        try:
+            fields = json.loads((copy / _ABOUT_FILE).read_bytes())
+        except (FileNotFoundError, NotADirectoryError):  # a copy that is being written or deleted, or a lock file
+            continue
+        yield UnsavedFileRecord(**fields, file=_copy_data_file_path(copy, fields["path"]))
 
 
 @contextmanager

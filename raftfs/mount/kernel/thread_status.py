@@ -38,6 +38,8 @@ def is_dying(thread: int) -> bool:
     try:
         with open(f"/proc/{thread}/stat", encoding="ascii", errors="replace") as file:
             fields = file.read().rpartition(")")[2].split()
-    except OSError:
+    except (FileNotFoundError, ProcessLookupError):
         return True
+    except OSError:  # for example, this process has no free descriptor
+        return False
     return bool(int(fields[_FLAGS_FIELD]) & _PF_EXITING or int(fields[_PENDING_SIGNALS_FIELD]) & _SIGKILL_MASK)

@@ -19,7 +19,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from raftfs.errors import LeaseHeld, LeaseLost, RaftfsError
+from raftfs.errors import Forbidden, LeaseHeld, NoSuchRoute, RaftfsError, Unauthorized
 from raftfs.mount.cache.inodes import Inode
 from raftfs.mount.cache.view import CachedView
 from raftfs.mount.kernel.channel import FuseError
@@ -163,10 +163,10 @@ class _DirectoryLock:
             self._has_token = True
             if is_waiting:
                 await delegations.lock(target, _WAITER_LOCK._replace(kind="none"))
-        except (LeaseHeld, LeaseLost, *TRANSIENT_ERRORS):
-            return self._has_token
-        except (RaftfsError, FuseError) as error:
+        except (Unauthorized, Forbidden, NoSuchRoute, FuseError) as error:
             log.debug("locks on %s are local to this machine: %s", self._node.entry.path, error)
+        except RaftfsError:  # another machine holds the lock, or may hold it
+            return self._has_token
         return True
 
     async def _release_token_if_contended(self) -> None:
