@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import uuid
-from collections.abc import AsyncIterator
 from dataclasses import replace
 
 import pytest
@@ -12,19 +11,7 @@ from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.csi.claims import VolumeRequest
 from raftfs.csi.volume_store import VolumeStore
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.net.tokens import make_token
-from tests.system.security.token_requests import AUTH, ROOT
-
-
-@pytest.fixture
-async def store(tmp_path) -> AsyncIterator[VolumeStore]:
-    async with (
-        InProcessCluster(tmp_path, nodes=1, auth=AUTH) as cluster,
-        AsyncClient(cluster.urls, token=ROOT) as root,
-        AsyncClient(cluster.urls, token=await root.token_create("csi", ["admin:/volumes"])) as client,
-    ):
-        yield VolumeStore(client, "/volumes")
 
 
 def request(claim: str = "uploads", namespace: str = "shop", restore_from: str | None = None) -> VolumeRequest:

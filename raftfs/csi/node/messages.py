@@ -8,6 +8,7 @@ from typing import Annotated, Final
 STAGE_UNSTAGE_VOLUME, GET_VOLUME_STATS, VOLUME_CONDITION = 1, 2, 4  # node capabilities
 BYTES, INODES = 1, 2  # units of usage
 READER_ONLY_MODES: Final = (2, 3)  # access modes: on a single node, and on many
+WRITER_MODES: Final = (1, 4, 5, 6, 7)  # all other access modes of CSI v1
 
 
 @dataclass

@@ -98,7 +98,7 @@ class NodeService:
         namespace, name = (request.context.get(f"csi.storage.k8s.io/pod.{key}", "") for key in ("namespace", "name"))
         if not (re.fullmatch(_NAME, namespace) and re.fullmatch(_NAME, name)):
             raise InvalidRequest("the request does not name its pod: the CSIDriver needs podInfoOnMount: true")
-        read_only = "ro" in _mount_options(request.capability) or _is_read_only(request)
+        read_only = "ro" in _mount_options(request.capability) or is_read_only(request)
         async with self._lock(volume):
             if (spec := volume.spec()) is None or spec.staging_path != request.staging_path:
                 raise GRPCError(Status.FAILED_PRECONDITION, f"{volume.id} is not staged on this node")
@@ -193,9 +193,17 @@ def _mount_options(capability: VolumeCapability | None) -> list[str]:
     return check_mount_options(capability.mount.mount_flags)
 
 
-def _is_read_only(request: PublishRequest) -> bool:
+def is_read_only(request: PublishRequest) -> bool:
+    """Raise InvalidRequest for a missing or unknown access mode, which might not allow writing."""
     mode = request.capability.access_mode if request.capability else None
-    return request.read_only or (mode is not None and mode.value in messages.READER_ONLY_MODES)
+    if request.read_only or (mode is not None and mode.value in messages.READER_ONLY_MODES):
+        return True
+    if mode is not None and mode.value in messages.WRITER_MODES:
+        return False
+    raise InvalidRequest(
+        "the volume's access mode is missing or unknown: use ReadWriteMany, ReadWriteOnce, ReadWriteOncePod or "
+        "ReadOnlyMany"
+    )
 
 
 def _required(path: str) -> str:

@@ -30,6 +30,7 @@ class Volume:
     id: str
     token: str
     options: list[str] = field(default_factory=list)
+    access_mode: int = 5  # ReadWriteMany
 
     @property
     def path(self) -> str:
@@ -41,7 +42,7 @@ class Volume:
 
     @property
     def capability(self) -> messages.VolumeCapability:
-        return messages.VolumeCapability(messages.MountAccess(self.options), messages.Choice(5))
+        return messages.VolumeCapability(messages.MountAccess(self.options), messages.Choice(self.access_mode))
 
 
 @dataclass

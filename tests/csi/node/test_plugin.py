@@ -183,6 +183,18 @@ async def test_calls_in_the_wrong_order_or_for_another_volume_change_nothing(mac
     await asyncio.gather(machine.detach(volume, pod), machine.detach(other, racing))
 
 
+async def test_a_read_only_many_volume_is_mounted_read_only(machine: Machine) -> None:
+    """The pod does not ask for ``readOnly``; the claim's access mode alone decides."""
+    volume = replace(machine.new_volume(), access_mode=3)  # MULTI_NODE_READER_ONLY in the CSI specification
+    pod = await machine.attach(volume)
+    try:
+        assert (pod.files / "greeting").read_bytes() == b"hello"
+        with pytest.raises(OSError, match="Read-only file system"):
+            (pod.files / "greeting").write_bytes(b"changed")
+    finally:
+        await machine.detach(volume, pod)
+
+
 async def test_invalid_requests_are_rejected_before_anything_is_created(machine: Machine) -> None:
     volume, pod, linked = machine.new_volume(), machine.new_pod(), machine.new_pod()
     before = sorted(os.listdir(machine.state))
