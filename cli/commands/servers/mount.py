@@ -31,6 +31,7 @@ _IGNORED_OPTIONS: Final = frozenset({
     "defaults", "auto", "noauto", "user", "nouser", "users", "owner", "group", "_netdev", "nofail", "relatime", "hard",
 })  # fmt: skip
 """fstab options that are meant for mount(8) or systemd, or that always apply."""
+_ID_MAX: Final = 2**32 - 2
 _CA_ENV_VARIABLES: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")  # OpenSSL rereads these paths for new connections
 _TIMEO_DEFAULT_TENTHS: Final = 600  # the NFS default
 
@@ -160,8 +161,9 @@ def _parse_urls_and_path(text: str) -> tuple[str, str]:
 
 def _parse_options(options: str) -> _MountOptions:
     names = [name for name, _ in _split_options(options)]
+    retry_modes = [name for name in names if name in ("hard", "soft")]  # the last one wins, as with NFS
     found = _MountOptions(
-        {}, [], {}, soft="soft" in names, writeback="writeback" in names, copy_links="link" in names,
+        {}, [], {}, soft=retry_modes[-1:] == ["soft"], writeback="writeback" in names, copy_links="link" in names,
         exit_on_rollback="exit_on_rollback" in names, soft_stat="soft_stat" in names,
     )  # fmt: skip
     for name, value in _split_options(options):
@@ -181,6 +183,8 @@ def _parse_options(options: str) -> _MountOptions:
                 raise ConfigError(f"-o {name}={value}: the value must be a number")
             if name == "umask" and any(int(digit) > 7 for digit in value):
                 raise ConfigError(f"-o umask={value}: the value must be an octal number")
+            if name in ("uid", "gid") and int(value) > _ID_MAX:
+                raise ConfigError(f"-o {name}={value}: the value must be at most {_ID_MAX}")
             found.numbers[name] = int(value, 8 if name == "umask" else 10)
         elif name not in _IGNORED_OPTIONS | _FLAG_OPTIONS and not name.startswith(("x-", "comment")):
             raise ConfigError(f"-o {name}: unknown mount option")
