@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from typing import TypeAlias
 
 from raftfs import limits
@@ -77,8 +77,9 @@ class UploadBody:
         """Return ``max_bytes``, or fewer if the body is known to end sooner."""
         return max_bytes if self.size is None else min(max_bytes, max(self.size - self.position, 0))
 
-    async def fill(self, buffer: memoryview) -> int:
-        """Fill the buffer and return the number of bytes read. A short read means that the body has ``ended``.
+    async def fill(self, buffer: memoryview, is_overdue: Callable[[], bool] | None = None) -> int:
+        """Fill the buffer and return the number of bytes read. A short read means that the body has ``ended``, or that
+        ``is_overdue`` returned True after some bytes were read.
 
         Raises IncompleteBody if the body ends before its declared length or was interrupted, InvalidRequest if it
         exceeds that length, and TooLarge if the file exceeds its size limit.
@@ -91,6 +92,8 @@ class UploadBody:
             buffer[self.filled : self.filled + len(part)] = part
             self._unread = self._unread[len(part) :]
             self.filled += len(part)
+            if is_overdue is not None and is_overdue():
+                break
         self._advance_and_check_length(self.filled)
         return self.filled
 

@@ -50,10 +50,17 @@ class ChunkSender:
         self._proposer, self._replicas, self._get_rejection = proposer, replicas, get_rejection
         self._workers, self._clock, self._consensus = context.workers, context.clock, context.consensus
         self._grace_s = context.config.chunk_grace_s  # how long a peer retains an unreferenced chunk
+        self._upload_expiry_s = context.config.upload_expiry_s
         self.links = replicas.pusher.health.links
         self.memory = WeightedSemaphore(limits.UPLOADS_BYTES_MAX)
         # upload id → replica transfers still in flight, each with its destination member
         self._in_flight = defaultdict[int, dict[asyncio.Task[None], str]](dict)
+
+    def start_chunk_timer(self) -> Callable[[], bool]:
+        """Return a function that says whether the bytes received since this call must be stored, even if they do not
+        fill a chunk. Only a new chunk renews an upload, so a slow sender's upload would otherwise expire."""
+        due_s = self._clock.monotonic() + self._upload_expiry_s / 4
+        return lambda: self._clock.monotonic() > due_s
 
     async def hash_chunks(self, *contents: Buffer) -> list[bytes]:
         if sum(map(len, contents)) <= limits.HASHED_ON_LOOP_BYTES_MAX:
@@ -277,7 +284,7 @@ class ChunkWriter:
             buffer = new_buffer(size)
             buffer[: len(head)] = head
             try:
-                await self._body.fill(buffer[len(head) :])
+                await self._body.fill(buffer[len(head) :], self._sender.start_chunk_timer())
             except errors.IncompleteBody as error:
                 if not self._keep_partial:
                     raise

@@ -463,6 +463,22 @@ async def test_an_upload_whose_leader_died_expires(tmp_path: Path) -> None:
         await collect_all_chunks(three)
 
 
+async def test_an_upload_that_keeps_receiving_a_few_bytes_does_not_expire(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, upload_expiry_s=10.0) as three:
+        head = BIG[: limits.INLINE_BYTES_MAX + 1]
+
+        async def trickling() -> AsyncIterator[bytes]:
+            yield head
+            for _ in range(10):
+                three.clock.advance(3.0)
+                yield b"line\n"
+                await asyncio.sleep(0.1)  # for the chunk to enter the log
+                await three.leader.retention.expire_uploads()
+
+        await three.put("/f", trickling(), size=None)
+        assert await three.read("n1", "/f") == head + b"line\n" * 10
+
+
 async def test_directory_rename_copy_metadata_and_remove_commands_are_applied(three: FakeCluster) -> None:
     async def do(command: Command) -> tuple[Code, Stat | None]:
         result = await three.leader.proposer.write(command, WriteOptions())
