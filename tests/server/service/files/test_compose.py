@@ -12,7 +12,7 @@ from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.files.body import UploadBody
 from raftfs.server.service.files.compose import ComposePart, StagedUpload
 from raftfs.server.service.files.slices import Slice
-from raftfs.server.state import Append, CommitFile, MakeDirectory, Transaction
+from raftfs.server.state import Append, CommitFile, MakeDirectory, SetSettings, Transaction
 from tests.support.stages import quick_first
 from tests.support.three_services import FakeCluster, pieces
 
@@ -131,3 +131,20 @@ async def test_composed_files_commit_atomically_with_their_transaction(three: Fa
     changed = Transaction([], [CommitFile("/a", 1, data=b"x"), CommitFile("/e", 0)])
     with pytest.raises(errors.Conflict, match=r"^do\[1\]: /a has changed and is no longer at revision"):
         await three.leader.transactions.run(changed, {}, WriteOptions(), {1: [Slice("/a")]})
+
+
+async def test_named_version_outlasts_the_history_only_while_it_is_current(three: FakeCluster) -> None:
+    await three.put("/a", b"first")
+    at = three.leader.reader.revision()
+    part = Slice("/a", revision=at, version=at)
+    await three.put("/other", b"old")
+    await three.put("/other", b"new")
+    await three.leader.proposer.write(SetSettings({"history_age_s": 0}), WriteOptions())
+    await three.leader.retention.prune_history()
+    with pytest.raises(errors.Pruned):
+        await compose(three, Slice("/a", revision=at))
+    await compose(three, part)
+    assert await three.read("n1", "/made") == b"first"
+    await three.put("/a", b"second")
+    with pytest.raises(errors.Pruned):
+        await compose(three, part)
