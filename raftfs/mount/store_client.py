@@ -41,6 +41,7 @@ from raftfs.mount.lock_table import LockTarget, RangeLock
 from raftfs.net.multiplexing_protocol import FramedResponse
 from raftfs.net.tokens import make_key
 from raftfs.outgoing.sessions import NodeResponse
+from raftfs.revisions import FileRevision, StoreRevision
 
 MetadataChanges: TypeAlias = dict[str, str | None]
 """Key -> new value, or None to remove the key."""
@@ -68,8 +69,14 @@ class EntryAtRevision(NamedTuple):
     """An entry as the store had it at ``revision``, from a request that was sent at ``sent_s`` (event loop time)."""
 
     entry: Entry
-    revision: int
+    revision: StoreRevision
     sent_s: float = float("-inf")
+
+    @classmethod
+    def after_write(cls, entry: Entry) -> EntryAtRevision:
+        """For the response to a write that created a version. Only then is the entry's revision a time at which it had
+        this path."""
+        return cls(entry, StoreRevision(entry.revision))
 
 
 class PreparedAppend(NamedTuple):
@@ -97,7 +104,7 @@ async def _download_version(
 class MountClient(AsyncClient):
     """A client whose results include the store's revision."""
 
-    pinned_revision: int | None = None
+    pinned_revision: StoreRevision | None = None
     """The revision that a point-in-time mount reads; None for the current state."""
 
     @cached_property
@@ -121,7 +128,7 @@ class MountClient(AsyncClient):
             url = str(response.url)
             revision = self.pinned_revision
             if revision is None:
-                revision = responses.parse_int_header(response.headers, _REVISION_HEADER, url)
+                revision = responses.parse_store_revision(response.headers, url)
             return EntryAtRevision(responses.parse_entry(path, response.headers, url), revision, sent_s)
 
         query = encoding.read_query_params("linearizable", None, self.pinned_revision)
@@ -137,7 +144,7 @@ class MountClient(AsyncClient):
             entry = responses.parse_entry(path, response.headers, url)
             if entry.size > limits.INLINE_BYTES_MAX or len(data := await read_response(response)) != entry.size:
                 return None
-            revision = responses.parse_int_header(response.headers, _REVISION_HEADER, url)
+            revision = responses.parse_store_revision(response.headers, url)
             return EntryAtRevision(entry, revision, sent_s), data
 
         if self.pinned_revision is not None:
@@ -208,7 +215,7 @@ class MountClient(AsyncClient):
         return name
 
     async def prepare_append(
-        self, path: str, revision: int, data: bytes, changes: MetadataChanges, lease: HeldLease | None
+        self, path: str, revision: FileRevision, data: bytes, changes: MetadataChanges, lease: HeldLease | None
     ) -> PreparedAppend:
         """Prepare a request for ``send_append``, conditional on the file's ``revision``. Large data is uploaded now."""
         if len(data) <= limits.INLINE_BYTES_MAX:
@@ -226,19 +233,19 @@ class MountClient(AsyncClient):
         return await self._fetch_json(prepared.request, TransactionResult)
 
     async def remove_entry(
-        self, path: str, if_match: int | None, *, is_directory: bool, lease: HeldLease | None
-    ) -> int:
+        self, path: str, if_match: FileRevision | None, *, is_directory: bool, lease: HeldLease | None
+    ) -> StoreRevision:
         """Delete a file or an empty directory, and return the revision of the deletion."""
 
-        async def consume(response: NodeResponse) -> int:
+        async def consume(response: NodeResponse) -> StoreRevision:
             await read_response(response)
-            return responses.parse_int_header(response.headers, _REVISION_HEADER, str(response.url))
+            return responses.parse_store_revision(response.headers, str(response.url))
 
         target = encoding.directory_url_path(path) if is_directory else encoding.file_url_path(path)
         headers = encoding.condition_headers(if_match, lease=lease)
         return await self._transport.send(Request("DELETE", target, headers=headers, mutation=True), consume)
 
-    async def lock(self, target: LockTarget, lease: HeldLease, requested: RangeLock) -> int | None:
+    async def lock(self, target: LockTarget, lease: HeldLease, requested: RangeLock) -> StoreRevision | None:
         """Lock or unlock a byte range. Return the store's revision, or None if the server is too old to report it.
         Raise LeaseHeld if another owner has a conflicting lock, or LeaseLost."""
         lease.check()
@@ -247,7 +254,7 @@ class MountClient(AsyncClient):
             start=requested.start, stop=requested.stop,
         ))  # fmt: skip
 
-    async def delegate(self, target: LockTarget, lease: HeldLease, number: int) -> int | None:
+    async def delegate(self, target: LockTarget, lease: HeldLease, number: int) -> StoreRevision | None:
         """Request the delegation of a file's locks under an unused ``number``. Return and raise like ``lock``."""
         body = DelegationRequest(**target._asdict(), lease=lease.name, token=lease.token, number=number)
         return await self._post_and_return_revision("/v1/delegations", body)
@@ -268,14 +275,16 @@ class MountClient(AsyncClient):
         request = Request("GET", "/v1/delegations", query={"lease": lease.name, "token": str(lease.token)})
         return (await self._fetch_json(request, DelegationList)).delegations
 
-    async def _post_and_return_revision(self, target: str, body: LockRequest | DelegationRequest) -> int | None:
+    async def _post_and_return_revision(
+        self, target: str, body: LockRequest | DelegationRequest
+    ) -> StoreRevision | None:
         """POST a request whose response has no body, and return the store's revision if the response has it."""
 
-        async def consume(response: NodeResponse) -> int | None:
+        async def consume(response: NodeResponse) -> StoreRevision | None:
             await read_response(response)
             if _REVISION_HEADER not in response.headers:
                 return None
-            return responses.parse_int_header(response.headers, _REVISION_HEADER, str(response.url))
+            return responses.parse_store_revision(response.headers, str(response.url))
 
         return await self._transport.send(
             replace(json_request("POST", target, body, None), ok_statuses=frozenset({204})), consume
@@ -285,7 +294,9 @@ class MountClient(AsyncClient):
         query = {name: str(value) for name, value in target._asdict().items() if value is not None}
         return (await self._fetch_json(Request("GET", "/v1/locks", query=query), LockList)).locks
 
-    async def watch_with_progress(self, path: str, since: int) -> AsyncIterator[tuple[int, list[WatchEvent]]]:
+    async def watch_with_progress(
+        self, path: str, since: StoreRevision
+    ) -> AsyncIterator[tuple[StoreRevision, list[WatchEvent]]]:
         """Yield (revision, events) like ``watch``, including revisions at which nothing below ``path`` changed. On a
         point-in-time mount, block forever."""
         if self.pinned_revision is not None:

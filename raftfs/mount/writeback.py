@@ -35,6 +35,7 @@ from raftfs.mount.content.unsaved_files import LocalCopy, UnsavedCopyStore
 from raftfs.mount.kernel import errnos
 from raftfs.mount.kernel.channel import FuseError
 from raftfs.mount.store_client import TRANSIENT_ERRORS, EntryAtRevision, MetadataChanges, apply_metadata_changes
+from raftfs.revisions import StoreRevision
 
 log = logging.getLogger(__name__)
 
@@ -99,7 +100,7 @@ class Writeback:
 
     # Creating
 
-    async def note_new_directory(self, directory: Inode, revision: int) -> None:
+    async def note_new_directory(self, directory: Inode, revision: StoreRevision) -> None:
         """Record that a local program created this directory at ``revision``. If it is still empty in the store, the
         mount knows all its names from now on."""
         if not self._view.writes_back:
@@ -138,7 +139,7 @@ class Writeback:
             path=paths.normalize(self._view.child_path(parent, name)), name=name, type=kind, size=0, revision=0,
             created_ms=now_ms, modified_ms=now_ms, metadata=metadata, content_type=content_type,
         )  # fmt: skip
-        node = self._tree.add_unsaved(parent, name, EntryAtRevision(entry, 0))
+        node = self._tree.add_unsaved(parent, name, EntryAtRevision(entry, StoreRevision(0)))
         self._view.touch_directory(parent)
         self._queued[node] = asyncio.get_running_loop().time()
         if lease is not None:
@@ -192,7 +193,7 @@ class Writeback:
             return False
         self._record_removal_in_parent(node)
         self._view.touch_directory(parent)
-        self._tree.set_location(node, parent, name, 0)
+        self._tree.set_location(node, parent, name, StoreRevision(0))
         return True
 
     def _record_removal_in_parent(self, node: Inode) -> None:
@@ -358,7 +359,7 @@ class Writeback:
                 item.path, item.data, content_type=node.entry.content_type, metadata=metadata
             )
             self._view.validator.note_local_change_revisions(entry.revision, entry.revision)
-            self._mark_saved(item, EntryAtRevision(entry, entry.revision))
+            self._mark_saved(item, EntryAtRevision.after_write(entry))
 
     def _mark_saved(self, item: _BatchItem, observed: EntryAtRevision) -> None:
         node = item.node

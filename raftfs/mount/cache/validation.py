@@ -18,6 +18,7 @@ from raftfs.errors import NotADirectory, NotFound, Unavailable
 from raftfs.mount.cache.inode_table import InodeTable
 from raftfs.mount.cache.inodes import Inode
 from raftfs.mount.store_client import MountClient
+from raftfs.revisions import StoreRevision
 
 _FRESH_S_MIN: Final = 0.002  # the shortest time for which a validation holds
 _FRESH_S_MAX: Final = 0.02  # the longest, even if the store is slow
@@ -54,16 +55,16 @@ class CacheValidator:
     def __repr__(self) -> str:
         return f"<CacheValidator, changes known up to {self._tree.applied_revision} of {self._store_revision}>"
 
-    def note_watch_progress(self, revision: int) -> None:
+    def note_watch_progress(self, revision: StoreRevision) -> None:
         """Record that all changes up to ``revision`` were reported by the watch and applied."""
         self._reported_revision = max(self._reported_revision, revision)
         self._advance_applied_revision(revision)
 
-    def _advance_applied_revision(self, revision: int) -> None:
+    def _advance_applied_revision(self, revision: StoreRevision) -> None:
         """Advance ``applied_revision`` to ``revision``, and then past any contiguous local changes."""
         self._tree.applied_revision = max(self._tree.applied_revision, revision)
         while (last := self._own_changes.pop(self._tree.applied_revision + 1, None)) is not None:
-            self._tree.applied_revision = last
+            self._tree.applied_revision = StoreRevision(last)
         if len(self._own_changes) > _OWN_CHANGES_MAX:  # interleaved with remote changes; the watch will report them all
             self._own_changes = {
                 first: last for first, last in self._own_changes.items() if first > self._tree.applied_revision
@@ -74,10 +75,10 @@ class CacheValidator:
         """Record that a local change got the revisions ``first`` to ``last``, which the store has thus reached."""
         self._own_changes[first] = last
         self._advance_applied_revision(self._tree.applied_revision)
-        self._store_revision = max(self._store_revision, last)
+        self._store_revision = max(self._store_revision, StoreRevision(last))
         self._fresh_until_s = max(self._fresh_until_s, asyncio.get_running_loop().time() + self.latency_s)
 
-    def note_store_revision(self, revision: int, sent_s: float) -> None:
+    def note_store_revision(self, revision: StoreRevision, sent_s: float) -> None:
         """Record the store's revision from the response to a request that was sent at ``sent_s``."""
         now_s = asyncio.get_running_loop().time()
         self._store_revision, self.sent_s = max(self._store_revision, revision), max(self.sent_s, sent_s)
@@ -145,7 +146,9 @@ class CacheValidator:
                 "changes: check that /v1/watch is reachable"
             )
 
-    async def was_directory_moved_or_removed(self, directory: Inode, path: str, revision: int | None = None) -> bool:
+    async def was_directory_moved_or_removed(
+        self, directory: Inode, path: str, revision: StoreRevision | None = None
+    ) -> bool:
         """Return True if ``directory`` was renamed or deleted, so that a response about a name below its old ``path``
         describes another directory. ``revision`` is the response's revision, if known. Programs may still use the
         directory through a descriptor before the watch reports the change."""

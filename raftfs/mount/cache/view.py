@@ -24,6 +24,7 @@ from raftfs.mount.kernel.abi import FuseRequest
 from raftfs.mount.kernel.channel import FuseError, Reply
 from raftfs.mount.kernel.thread_status import is_in_create_syscall, shares_pid_namespace
 from raftfs.mount.store_client import EntryAtRevision, MountClient
+from raftfs.revisions import StoreRevision
 
 _WRITEBACK_TTL_S: Final = 1.0
 """With ``-o writeback``: how long cached directory information may be used without validation."""
@@ -223,7 +224,7 @@ class CachedView:
         """Record that a local transaction (revisions ``first`` to ``last``) added or removed names in ``parents``."""
         self.validator.note_local_change_revisions(first, last)
         for parent in parents:
-            parent.names_revision = max(parent.names_revision, last)
+            parent.names_revision = max(parent.names_revision, StoreRevision(last))
             self.touch_directory(parent)
 
     def touch_directory(self, directory: Inode) -> None:

@@ -21,13 +21,14 @@ from raftfs.mount.kernel.abi import FuseRequest
 from raftfs.mount.kernel.channel import FuseError, Reply
 from raftfs.mount.locking.file_locks import LockManager
 from raftfs.mount.writeback import Writeback
+from raftfs.revisions import FileRevision
 
 
 class _LinkedCopy(NamedTuple):
     """A file that ``link`` created, and its revision at that time."""
 
     node: Inode
-    revision: int
+    revision: FileRevision
 
 
 class HardLinkHandler:
@@ -57,7 +58,7 @@ class HardLinkHandler:
         self._view.note_local_namespace_change(result.results[0].revision, result.revision, parent)
         node = await self._view.fetch_child(parent, name)
         if source.writers and source.content is not None:
-            self._copies[source.content] = _LinkedCopy(node, result.revision)
+            self._copies[source.content] = _LinkedCopy(node, result.results[-1].revision)
         self._view.fake_hard_link_inode_once(node, source, request.pid)
         return self._view.reference_and_encode_lookup(node)
 

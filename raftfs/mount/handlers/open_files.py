@@ -31,6 +31,7 @@ from raftfs.mount.locking import sqlite_files
 from raftfs.mount.locking.file_locks import LockManager, is_unlock_request
 from raftfs.mount.store_client import TRANSIENT_ERRORS, MetadataChanges
 from raftfs.mount.writeback import BATCHED_FILE_BYTES_MAX, Writeback
+from raftfs.revisions import FileRevision
 
 log = logging.getLogger(__name__)
 
@@ -167,7 +168,7 @@ class OpenFiles:
         try:
             await self._prepare_to_modify_file(node, max(start, node.size) + size)
         except FuseError as rejection:
-            node.page_cache_revision = 0  # the page cache has the rejected data
+            node.page_cache_revision = FileRevision(0)  # the page cache has the rejected data
             if write_flags & abi.WRITE_FROM_CACHE:  # the kernel may name any handle through which the file is mapped
                 self._errors.record_file_error(node, rejection.code)
             self._errors.record_handle_error(handle, rejection.code)
