@@ -60,6 +60,7 @@ from raftfs.mount.store_client import (
     apply_metadata_changes,
     may_have_been_applied,
 )
+from raftfs.revisions import FileRevision
 
 log = logging.getLogger(__name__)
 
@@ -155,7 +156,7 @@ class FileContent:
             self._reader = FileVersionReader(self._store, self._node.observed)
         self._version = self._node.observed
 
-    def cache_version_data(self, contents_revision: int, data: bytes) -> None:
+    def cache_version_data(self, contents_revision: FileRevision, data: bytes) -> None:
         """Cache the complete data of a version that was already fetched, if it is the current base version."""
         if contents_revision == self._version.entry.contents_revision:
             self._reader.cache_whole_file(data)
@@ -391,7 +392,7 @@ class FileContent:
         else:
             if is_in_place:
                 self._dirty = DirtyExtents(self._dirty.appended)
-            self._adopt_saved_version(EntryAtRevision(entry, entry.revision), changes)
+            self._adopt_saved_version(EntryAtRevision.after_write(entry), changes)
 
     def new_file_data(self) -> bytes:
         """Return the complete data of a file that is not in the store yet."""
@@ -441,7 +442,7 @@ class FileContent:
             self._uncertain_save_base = None
             self._unsaved_since_s = math.inf
             self._node.pending_metadata.clear()
-            self._node.is_current, self._node.page_cache_revision = False, 0
+            self._node.is_current, self._node.page_cache_revision = False, FileRevision(0)
             return copy
 
     async def _resolve_save_conflict(self, path: str) -> None:

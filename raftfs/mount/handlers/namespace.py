@@ -30,6 +30,7 @@ from raftfs.mount.kernel.channel import FuseError, Reply
 from raftfs.mount.locking.file_locks import LockManager
 from raftfs.mount.store_client import EntryAtRevision
 from raftfs.mount.writeback import Writeback
+from raftfs.revisions import FileRevision
 
 T = TypeVar("T")
 
@@ -87,7 +88,7 @@ class NamespaceHandlers:
 
         entry = await self._run_retrying_if_parent_moved(parent, name, write)
         self._view.note_local_namespace_change(entry.revision, entry.revision, parent)
-        return await self._view.get_or_add(parent, name, EntryAtRevision(entry, entry.revision))
+        return await self._view.get_or_add(parent, name, EntryAtRevision.after_write(entry))
 
     def _is_name_covered_by_lock(self, parent: Inode, name: str) -> bool:
         """Return True if a file lock covers this name, so that ``Writeback``, which uses no lease, must not save it."""
@@ -230,7 +231,7 @@ class NamespaceHandlers:
         return b""
 
     async def _change_unless_parent_moved(
-        self, node: Inode | None, path: str, change: Callable[[int | None], Awaitable[T]]
+        self, node: Inode | None, path: str, change: Callable[[FileRevision | None], Awaitable[T]]
     ) -> T:
         """Delete or rename ``node`` with ``change``, whose argument is the revision to require, if any. Raise NotFound
         if the node's directory has left that path: another directory may be there now, with a file of the same name."""
@@ -245,7 +246,7 @@ class NamespaceHandlers:
     async def _commit_unless_parent_moved(
         self, transaction: Transaction, node: Inode | None, path: str, lease: HeldLease | None
     ) -> TransactionResult:
-        async def commit(revision: int | None) -> TransactionResult:
+        async def commit(revision: FileRevision | None) -> TransactionResult:
             checked = Transaction()
             checked.conditions, checked.operations = list(transaction.conditions), transaction.operations
             if revision is not None:
