@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from raftfs import limits
 from raftfs.amounts import OnBareM, accept_minutes, format_duration
-from raftfs.errors import NotFound
+from raftfs.errors import NotFound, UpgradeUnfinished
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
@@ -50,7 +50,7 @@ async def find_drastic_rules(client: AsyncClient, path: str, rules: Sequence[Lif
         return []
     settings = await client.cluster_settings()
     present: dict[str, LifecycleRule] = {}
-    with suppress(NotFound):  # an apply file may create the directory
+    with suppress(NotFound, UpgradeUnfinished):  # a new directory or cluster has no rules
         present = {rule.id: rule for rule in (await client.lifecycle(path)).rules if rule.enabled}
     warnings: list[str] = []
     for rule in rules:

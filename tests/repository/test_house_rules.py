@@ -166,7 +166,7 @@ EXEMPT_CONSTANTS = {
     "object_lock/versions": {"_DAY_MS"},  # never changes
     "storage/name_prefetch": {"BATCH_MAX"},
     "storage/batch_insert": {"_ROWS_PER_INSERT"},
-    "storage/namespace": {"PRUNED_INODE", "_JOINED_NAMES_MAX"},  # the first is a reserved value, like ROOT_INODE
+    "storage/namespace": {"PRUNED_INODE", "PRUNED_REVISION", "_JOINED_NAMES_MAX"},  # two are reserved values
     # Results do not depend on packs.
     "storage/pack_writer": {"PACKED_BYTES_MIN", "PACK_BYTES_MAX", "UNREPAIRED_CONTENTS_MAX"},
     "storage/packs": {"_ALIGNMENT", "_LENGTH_BITS", "_OFFSET_BITS", "_FILES_OPEN_MAX", "_READ_BYTES", "NO_PACK"},

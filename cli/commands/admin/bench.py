@@ -64,7 +64,9 @@ def bench(
     size: Annotated[
         int,
         typer.Option(
-            metavar="SIZE", parser=size_parser(1, limits.BENCH_FILE_BYTES_MAX), help="File size, such as 4096 or 1M."
+            metavar="SIZE",
+            parser=size_parser(1, limits.BENCH_FILE_BYTES_MAX),
+            help="File size, such as 4096 or 1M; at most 64M.",
         ),
     ] = 4096,
     clients: Annotated[
@@ -75,7 +77,7 @@ def bench(
         typer.Option(
             metavar="DURATION",
             parser=timeout_parser(0.1, limits.BENCH_S_MAX),
-            help="Duration of each phase (write and read).",
+            help="Duration of each phase (write and read), at most 10min.",
         ),
     ] = 5.0,
     processes: Annotated[

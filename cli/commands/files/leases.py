@@ -43,7 +43,7 @@ def run(
         float,
         typer.Option(
             metavar="SECONDS", parser=timeout_parser(LEASE_MS_MIN / 1000, LEASE_MS_MAX / 1000),
-            help="Time to live: if this host fails, other clients can acquire the lease after this time.",
+            help="Time to live, from 0.1s to 1d: if this host fails, others can acquire the lease after this time.",
         ),
     ] = LEASE_S_DEFAULT,
     wait: Annotated[
