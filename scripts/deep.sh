@@ -11,7 +11,7 @@ bin=$PWD/.venv/bin
 searches() {  # all tests marked `deep` that need neither network namespaces nor FUSE
     RAFTFS_TEST_DAMAGE=360 RAFTFS_TEST_SEED=0 "$bin/python" -m pytest -m deep --hypothesis-profile search \
         --numprocesses 3 --dist worksteal --ignore tests/deploy --ignore tests/system/nemesis --ignore tests/system/powercut \
-        --ignore tests/follow/test_nemesis.py
+        --ignore tests/follow/test_nemesis.py --ignore tests/system/interfaces
 }
 
 general() { RAFTFS_LANE=off "$bin/python" -m pytest tests/http tests/server/api tests/server/frontend tests/system/fuzz tests/s3 tests/system/security; } # no lane
@@ -39,6 +39,11 @@ providers() { scripts/clients.sh --deep && "$bin/python" -m pytest -m deep tests
 mounts() {
     [ -c /dev/fuse ] || modprobe fuse
     "$bin/python" -m tests.mount.model_checking.checker --minutes 20
+}
+
+interfaces() { # the model checker across all interfaces, and the bugs of an earlier release that it must find
+    [ -c /dev/fuse ] || modprobe fuse
+    "$bin/python" -m tests.system.interfaces --minutes 60 && "$bin/python" -m pytest -m deep tests/system/interfaces
 }
 
 syncs() { "$bin/python" -m tests.client.synchronization.two_way.model --minutes 20; }
@@ -69,7 +74,7 @@ pythons() { # Python 3.14 comes from a newer release of Debian, if this machine 
 scripts/packages.sh && scripts/clients.sh --sign-in || exit 2
 export RAFTFS_TEST_ALL=1 # tests that this machine cannot run fail instead of being skipped
 failed=()
-for part in "${@:-searches general nemesis planted sites providers power mounts syncs machines kubernetes packages data versions pythons}"; do
+for part in "${@:-searches general nemesis planted sites providers power mounts interfaces syncs machines kubernetes packages data versions pythons}"; do
     for name in $part; do
         echo "=== $name"
         "$name" || failed+=("$name")

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from tests.system.interfaces.faults import FAULT_KINDS
 from tests.system.interfaces.generation import Mix
+from tests.system.interfaces.operations import OPERATIONS
 from tests.system.interfaces.search import SHRINK_S, replay, search
 
 
@@ -30,6 +31,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--sizes", nargs="+", type=int, default=(), metavar="BYTES")
     parser.add_argument("--faults", nargs="*", default=FAULT_KINDS, choices=FAULT_KINDS)
     parser.add_argument("--fault-rate", type=float, default=Mix.fault_rate, help="the share of steps with a fault")
+    parser.add_argument("--faulted", nargs="+", default=(), choices=sorted(OPERATIONS), metavar="OPERATION")
     parser.add_argument("--shrink-seconds", type=float, default=SHRINK_S)
     return parser.parse_args()
 
@@ -41,7 +43,7 @@ def main() -> int:
         print(failure or "no difference")
         return 0 if failure is None else 1
     print(f"seed {arguments.seed}", flush=True)
-    mix = Mix(arguments.only, arguments.sizes, arguments.faults, arguments.fault_rate)
+    mix = Mix(arguments.only, arguments.sizes, arguments.faults, arguments.fault_rate, arguments.faulted)
     deadline = time.monotonic() + 60 * arguments.minutes
     report = search(arguments.seed, mix, lambda _: time.monotonic() >= deadline, arguments.shrink_seconds)
     print(", ".join(f"{name} {count}" for name, count in sorted(report.counts.items())))

@@ -6,6 +6,7 @@ that the command prints. The response is a line with the exit code.
 
 from __future__ import annotations
 
+import gc
 import importlib
 import json
 import os
@@ -13,15 +14,17 @@ import pkgutil
 import sys
 from typing import Any
 
-import raftfs_cli.commands.files
 from raftfs_cli.main import main
+
+_PRELOADED_PACKAGES = ("raftfs.client", "raftfs_cli.commands.files")
 
 
 def serve() -> None:
-    for name in ("raftfs_cli.dispatch", "raftfs.client.blocking"):
-        importlib.import_module(name)
-    for module in pkgutil.walk_packages(raftfs_cli.commands.files.__path__, "raftfs_cli.commands.files."):
-        importlib.import_module(module.name)
+    importlib.import_module("raftfs_cli.dispatch")
+    for name in _PRELOADED_PACKAGES:
+        for module in pkgutil.walk_packages(importlib.import_module(name).__path__, f"{name}."):
+            importlib.import_module(module.name)
+    gc.freeze()  # or each child's collections would copy all pages
     for line in sys.stdin:
         child = os.fork()
         if child == 0:

@@ -60,15 +60,17 @@ class Episode:
         compare(self._patient, self.model, read_all=True)
 
     def _run_step(self, step: Step) -> bool:
-        """Return False if the episode cannot continue, because the operation may yet take effect at any time."""
+        """Return False if the episode cannot continue, because the model no longer knows the store's state."""
         predicted = self.model.copy()
         step.operation.predict(predicted)
         self._create_parents(predicted)
         failure = self._run_operation(step)
         if failure is None:
+            self.counts[f"{step.name}:{step.operation.via}"] += 1
+            if not step.operation.is_predictable:
+                return False
             compare(self._patient, predicted)
             self.model = predicted
-            self.counts[f"{step.name}:{step.operation.via}"] += 1
             return True
         if predicted == self.model or (step.operation.is_atomic and not failure.may_be_applied):
             compare(self._patient, self.model)
@@ -103,7 +105,8 @@ class Episode:
         raise error
 
     def _settle(self, predicted: Model, *, is_atomic: bool) -> bool:
-        """Check the state after an unknown outcome. Return True if the operation has taken effect."""
+        """Check the state after an unknown outcome. Return True if the operation has taken effect. Otherwise it still
+        may, at any time."""
         if not is_atomic:
             for path in PATHS:
                 expect_content(

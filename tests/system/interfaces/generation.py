@@ -44,6 +44,8 @@ class Mix:
     """Empty means sizes around every threshold."""
     faults: Sequence[str] = FAULT_KINDS
     fault_rate: float = 0.03
+    faulted: Sequence[str] = ()
+    """The operations that faults strike. Empty means all."""
 
     def variants(self) -> list[tuple[str, str]]:
         """Return the pairs of an operation's name and an interface."""
@@ -121,6 +123,8 @@ class Generator:
 
     def _draw_fault(self, operation: Operation) -> Fault | None:
         if not operation.allows_faults or not self._mix.faults or self._random.random() >= self._mix.fault_rate:
+            return None
+        if self._mix.faulted and type(operation).__name__ not in self._mix.faulted:
             return None
         if not self._fault_deck:
             self._fault_deck = self._random.sample(self._mix.faults, len(self._mix.faults))

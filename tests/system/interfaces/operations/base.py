@@ -23,6 +23,8 @@ class Operation:
     is_atomic: ClassVar[bool] = True
     """If not, a failure may leave some of its paths changed."""
     allows_faults: ClassVar[bool] = True
+    is_predictable: ClassVar[bool] = True
+    """If not, ``run`` checks the resulting state, and the episode ends."""
 
     via: str
 

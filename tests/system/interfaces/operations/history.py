@@ -105,3 +105,28 @@ class Restore(Operation):
     def run(self, interfaces: Interfaces, model: Model) -> None:
         if not interfaces[self.via].restore(model.checkpoint(self.step).revision):
             raise Difference("unexpected error", "some paths were not restored")
+
+
+@operation
+class RestoreIncomplete(Operation):
+    """Roll the bucket back to a state of which the history has lost a file. The other missing files must come back."""
+
+    interfaces = ("library", "command")
+    allows_faults = False
+    is_predictable = False  # a lost file is left as it is, under whichever name it has now
+    step: int
+
+    def is_possible(self, model: Model) -> bool:
+        files = model.checkpoint(self.step).files
+        lost = {path for path, version in files.items() if model.may_be_lost(version)}
+        return bool(lost) and bool(files.keys() - lost - model.files.keys())
+
+    def run(self, interfaces: Interfaces, model: Model) -> None:
+        checkpoint = model.checkpoint(self.step)
+        is_complete = interfaces[self.via].restore(checkpoint.revision)
+        for path in PATHS:
+            wanted = checkpoint.files.get(path)
+            allowed = [content_of(wanted)]
+            if not is_complete and (model.may_be_lost(wanted) or path in model.files):
+                allowed.append(model.content(path))
+            expect_content(path, interfaces.library.read(path), *allowed)

@@ -100,12 +100,12 @@ class DeleteVersion(VersionOperation):
 
 @operation
 class DeleteNullVersion(DeleteVersion):
-    """Delete the version from before versioning was enabled."""
+    """Delete the version from before versioning was enabled, which has newer ones."""
 
     weight = 1
 
     def is_possible(self, model: Model) -> bool:
-        has_null = any(version.version_id == NULL_ID for version in model.listed_versions(self.path))
+        has_null = any(version.version_id == NULL_ID for version in model.listed_versions(self.path)[1:])
         return has_null and super().is_possible(model)
 
     def version(self, model: Model) -> Version:

@@ -1,0 +1,91 @@
+"""The checker finds the bugs of release 0.2.0, and shrinks each to a few steps."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from tests.mount.conftest import skip_unless_mountable
+from tests.support.next_release import Release
+from tests.support.repository import ROOT
+from tests.system.upgrades.test_older_releases import extract_release
+
+pytestmark = [pytest.mark.deep, pytest.mark.timeout(1800)]
+
+_FORMAT_OF_0_2_0 = 5
+_SMALL = "--sizes 100 5000 --faults"
+
+
+class Bug(NamedTuple):
+    options: str
+    """Selects a few operations, so that the checker does not stop at another bug."""
+    kinds: set[str]
+    last_operation: str
+    steps_max: int
+
+
+# After a rename to an unused name, these operations fail. After a rename over a file, they use the replaced one.
+_AFTER_RENAME = {"wrong content", "unexpected error"}
+
+BUGS = {
+    "put after a rename": Bug(
+        "--only Write:library Rename:library PutChanged:command --sizes 100 37748743 --faults",
+        {"wrong content"}, "PutChanged", 6,
+    ),
+    "edit after a rename": Bug(f"--only Write:library Rename:mount1 Edit {_SMALL}", _AFTER_RENAME, "Edit", 5),
+    "CopyObject after a rename": Bug(f"--only Write:s3 Rename:webdav Copy:s3 {_SMALL}", _AFTER_RENAME, "Copy", 5),
+    "UploadPartCopy after a rename": Bug(
+        f"--only Write:s3 RenameDirectory:library UploadPartCopy {_SMALL}", _AFTER_RENAME, "UploadPartCopy", 5
+    ),
+    "null version in an outage": Bug(
+        "--only Write:s3 EnableVersioning DeleteNullVersion --sizes 100 "
+        "--faults outage --fault-rate 1 --faulted DeleteNullVersion",
+        {"wrong files", "wrong versions"}, "DeleteNullVersion", 8,
+    ),
+    "huge range": Bug(f"--only Write:library ReadRange:s3 {_SMALL}", {"wrong range"}, "ReadRange", 2),
+    "If-Range": Bug(f"--only ResumeDuringWrites:s3 {_SMALL}", {"spliced download"}, "ResumeDuringWrites", 2),
+    "steady writer": Bug(f"--only Write:library WriteSteadily {_SMALL}", {"unsaved data"}, "WriteSteadily", 1),
+    "rename before close": Bug(
+        f"--only Write:library RenameBeforeClose {_SMALL}", {"wrong content"}, "RenameBeforeClose", 2
+    ),
+    "order of versions": Bug(
+        f"--only Write:s3 Remove:s3 EnableVersioning ListVersions {_SMALL}",
+        {"wrong order of versions"}, "ListVersions", 6,
+    ),
+    "restore with a lost file": Bug(
+        f"--only Write:s3 Remove:s3 EnableVersioning DeleteVersion RestoreIncomplete:library {_SMALL}",
+        {"unexpected error"}, "RestoreIncomplete", 8,
+    ),
+}  # fmt: skip
+
+
+@pytest.fixture(scope="module")
+def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
+    skip_unless_mountable()
+    return extract_release(_FORMAT_OF_0_2_0, tmp_path_factory.mktemp("release"))
+
+
+def run_checker(release: Release, *arguments: str | Path) -> int:
+    """Run this checker with the library, the command and the servers of ``release``."""
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join([str(release.folder), str(ROOT)])}
+    command = [sys.executable, "-m", "tests.system.interfaces", *arguments]
+    return subprocess.run(command, env=environment, cwd=release.folder, check=False).returncode
+
+
+@pytest.mark.parametrize("name", BUGS)
+def test_checker_finds_the_bug(release: Release, tmp_path: Path, name: str) -> None:
+    bug = BUGS[name]
+    saved = tmp_path / "sequence.json"
+    assert run_checker(release, "--seed", "1", "--minutes", "10", "--save", saved, *bug.options.split()) == 1
+    failure = json.loads(saved.read_text())
+    assert failure["kind"] in bug.kinds
+    assert failure["steps"][-1]["name"] == bug.last_operation
+    assert len(failure["steps"]) <= bug.steps_max
+    if name == "huge range":  # one bug that does not depend on timing is enough to test replaying
+        assert run_checker(release, "--replay", saved) == 1
