@@ -17,3 +17,9 @@ def test_umask_that_is_not_octal_is_a_usage_error(raftfs: Raftfs, tmp_path: Path
     done = raftfs("mount", "-o", f"umask={umask}", str(tmp_path))
     assert done.code == exit_codes.USAGE
     assert f"-o umask={umask}: the value must be an octal number" in done.err
+
+
+def test_uid_that_does_not_fit_32_bits_is_a_usage_error(raftfs: Raftfs, tmp_path: Path) -> None:
+    done = raftfs("mount", "-o", "uid=4294967296", str(tmp_path / "missing"))
+    assert done.code == exit_codes.USAGE
+    assert "-o uid=4294967296: the value must be at most 4294967294" in done.err
