@@ -20,6 +20,7 @@ from raftfs.client.http.body import Body, PathBody, open_local_body
 from raftfs.client.http.download import open_download
 from raftfs.client.http.encoding import Ack
 from raftfs.client.http.upload_records import find_or_create_upload
+from raftfs.client.local.files import MayReplace
 from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.disk.file_attributes import metadata_for_mode
 from raftfs.errors import Forbidden, RaftfsError, Unauthorized
@@ -64,7 +65,7 @@ class FileTransferMixin(StoreCalls):
 
     async def _download_file(
         self, name: str, local: Path | IO[bytes], query: Mapping[str, str], tally: Tally, timeout: float
-        | None, changed_ns: int | None = None,
+        | None, changed_ns: int | None = None, may_replace: MayReplace | None = None,
     ) -> int:  # fmt: skip
         """Download one file and return its size. ``changed_ns``: the modification time to set, or None for now."""
         download = await open_download(self._transport, name, query, timeout)
@@ -72,7 +73,7 @@ class FileTransferMixin(StoreCalls):
         try:
             if isinstance(local, Path):
                 await transfer.save_download_to_path(
-                    download, local, tally.progress_callback_for_file(name), changed_ns
+                    download, local, tally.progress_callback_for_file(name), changed_ns, may_replace
                 )
             else:
                 await transfer.save_download_to_file(download, local, tally.progress_callback_for_file(name))
@@ -177,6 +178,7 @@ class FileTransferMixin(StoreCalls):
         self, top: str, sizes: dict[str, int], place: Callable[[str], Path], tally: Tally, concurrency: int,
         *, revision: StoreRevision | None, consistency: Consistency = "linearizable", together: bool = True,
         changed_ns: Mapping[str, int] | None = None, omissions: Omissions | None = None,
+        may_replace: MayReplace | None = None,
     ) -> None:  # fmt: skip
         """Download selected files below the directory ``top``, at a single revision.
 
@@ -191,13 +193,13 @@ class FileTransferMixin(StoreCalls):
         remaining, query = set(sizes), encoding.read_query_params(consistency, None, revision)
 
         async def save(entries: list[TreeEntry]) -> None:
-            for path, length in await asyncio.to_thread(transfer.write_small_files, entries, place, times):
+            for path, length in await asyncio.to_thread(transfer.write_small_files, entries, place, times, may_replace):
                 tally.add(path, length, 1)
                 remaining.discard(path)
 
         async def fetch(path: str) -> None:
             with nullcontext() if omissions is None else omissions.if_unreadable(path):
-                await self._download_file(path, place(path), query, tally, None, times.get(path))
+                await self._download_file(path, place(path), query, tally, None, times.get(path), may_replace)
 
         small = [size for size in sizes.values() if size <= limits.INLINE_BYTES_MAX]
         if together and len(small) > 1:

@@ -18,7 +18,7 @@ from typing import IO, TYPE_CHECKING, Final, TypeAlias, TypeVar
 from raftfs import limits, paths
 from raftfs.client.http.body import LocalFileModified, read_if_small
 from raftfs.client.http.download import Download
-from raftfs.client.local.files import DownloadTargetOpener
+from raftfs.client.local.files import DownloadTargetOpener, MayReplace
 from raftfs.disk.file_attributes import is_executable
 from raftfs.errors import (
     AlreadyExists,
@@ -201,10 +201,16 @@ def create_directories(directories: Iterable[Path]) -> None:
 
 
 async def save_download_to_path(
-    download: Download, local: Path, on_progress: Callable[[int], None], changed_ns: int | None = None
+    download: Download,
+    local: Path,
+    on_progress: Callable[[int], None],
+    changed_ns: int | None = None,
+    may_replace: MayReplace | None = None,
 ) -> None:
     """Create or replace a local file with a download. ``on_progress`` receives the bytes written so far."""
-    with DownloadTargetOpener(local, is_executable=download.pinned.is_executable, changed_ns=changed_ns) as opener:
+    with DownloadTargetOpener(
+        local, is_executable=download.pinned.is_executable, changed_ns=changed_ns, may_replace=may_replace
+    ) as opener:
         target = await asyncio.to_thread(opener.open_target)
         with target.file:
             await save_download_to_file(download, target.file, on_progress)
@@ -325,7 +331,10 @@ def read_small_files(files: list[LocalFile], get_metadata: MetadataFromStat) -> 
 
 
 def write_small_files(
-    entries: list[TreeEntry], local_path: Callable[[str], Path], changed_ns: Mapping[str, int]
+    entries: list[TreeEntry],
+    local_path: Callable[[str], Path],
+    changed_ns: Mapping[str, int],
+    may_replace: MayReplace | None = None,
 ) -> list[tuple[str, int]]:
     """Write the files whose contents are inline in ``entries``, and return the path and size of each written file.
 
@@ -340,7 +349,9 @@ def write_small_files(
                 continue
         data = entry.data or b""
         time_ns = changed_ns.get(entry.path)
-        with DownloadTargetOpener(local, is_executable=is_executable(entry.metadata), changed_ns=time_ns) as opener:
+        with DownloadTargetOpener(
+            local, is_executable=is_executable(entry.metadata), changed_ns=time_ns, may_replace=may_replace
+        ) as opener:
             target = opener.open_target()
             with target.file:
                 _write_all(target.file, [data])

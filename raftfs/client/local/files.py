@@ -18,10 +18,12 @@ import stat as stat_flags
 import sys
 import tempfile
 import threading
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
-from typing import IO, Final, Literal, Self
+from typing import IO, Final, Literal, Self, TypeAlias
 
 from raftfs.client.local.temporary_files import mark_in_use
 from raftfs.disk import portability
@@ -34,6 +36,10 @@ _CANNOT_RENAME_ERRNOS: Final = frozenset(
 )
 _CAPABILITIES_XATTR: Final = "security.capability"  # a program's capabilities must not pass to its replacement
 
+MayReplace: TypeAlias = Callable[[Path], bool]
+"""Called with the local path just before a finished download is moved there. If it returns False, the download is
+discarded."""
+
 
 @dataclass(frozen=True, slots=True)
 class DownloadTarget:
@@ -42,10 +48,14 @@ class DownloadTarget:
     temporary: Path | None = None  # the path of ``file`` until ``finish`` renames it; None if ``file`` is the target
     mtime_ns: int | None = None  # the modification time to set; None for the current time
     mode: int | None = None  # the mode to set in ``finish``; None if it is already set
+    may_finish: Callable[[], bool] | None = None  # see ``MayReplace``
 
     def finish(self) -> None:
         """Move the file into place. Call this after all data is written and ``file`` is closed. Raises OSError."""
         if self.temporary is None:
+            return
+        if self.may_finish is not None and not self.may_finish():
+            self.temporary.unlink()
             return
         if self.mtime_ns is not None:
             os.utime(self.temporary, ns=(self.mtime_ns, self.mtime_ns))
@@ -72,8 +82,16 @@ class DownloadTargetOpener:
     """A context manager that opens a download target in a worker thread. If the block raises an exception, the
     unfinished file is deleted, even if the thread has not created it yet."""
 
-    def __init__(self, local: Path, *, is_executable: bool = False, changed_ns: int | None = None) -> None:
+    def __init__(
+        self,
+        local: Path,
+        *,
+        is_executable: bool = False,
+        changed_ns: int | None = None,
+        may_replace: MayReplace | None = None,
+    ) -> None:
         """With ``is_executable``, a newly created file is made executable."""
+        self._may_finish = None if may_replace is None else partial(may_replace, local)
         self._mtime_ns = changed_ns
         self._local, self._mode = local, 0o777 if is_executable else 0o666
         self._lock = threading.Lock()
@@ -92,7 +110,9 @@ class DownloadTargetOpener:
 
     def open_target(self) -> DownloadTarget:
         """Open the download target. Blocks. Raises OSError."""
-        found = replace(open_download_target(self._local, self._mode), mtime_ns=self._mtime_ns)
+        found = replace(
+            open_download_target(self._local, self._mode), mtime_ns=self._mtime_ns, may_finish=self._may_finish
+        )
         with self._lock:
             self._target = found
             if self._is_discarded:

@@ -20,7 +20,7 @@ from blake3 import blake3
 from raftfs.client.api import transfer
 from raftfs.client.api.chunk_lists import ChunkWithOffset, chunks_with_offsets
 from raftfs.client.api.store import StoreCalls
-from raftfs.client.local.files import DownloadTarget, copy_permissions, default_file_mode
+from raftfs.client.local.files import DownloadTarget, MayReplace, copy_permissions, default_file_mode
 from raftfs.revisions import StoreRevision
 
 assert sys.platform != "win32"  # Windows cannot replace an open file
@@ -41,6 +41,7 @@ async def download_delta(
     revision: StoreRevision,
     on_bytes: Callable[[int], None],
     mtime_ns: int,
+    may_replace: MayReplace | None = None,
 ) -> bool:
     """Update the local file to match ``entry`` at ``revision``. Return False, with nothing changed, if another process
     is downloading it or the partial file cannot be created. Raises OSError and the errors of ``AsyncClient.read``."""
@@ -62,7 +63,8 @@ async def download_delta(
             on_bytes(done)
 
         await transfer.for_each(chunks_with_offsets(entry.chunks), get, _CONCURRENT_CHUNKS)
-        await _run_in_thread_shielded(_install_download, target, partial, new, entry.size, mtime_ns)
+        may_finish = None if may_replace is None else lambda: may_replace(local)
+        await _run_in_thread_shielded(_install_download, target, partial, new, entry.size, mtime_ns, may_finish)
     return True
 
 
@@ -113,7 +115,9 @@ def _write_at(file: int, data: bytes, start: int) -> None:
         view, start = view[written:], start + written
 
 
-def _install_download(target: Path, partial: Path, new: int, size: int, mtime_ns: int) -> None:
+def _install_download(
+    target: Path, partial: Path, new: int, size: int, mtime_ns: int, may_finish: Callable[[], bool] | None
+) -> None:
     """Truncate the new file to ``size``, give it the old file's mode and owner, and rename it over the target."""
     os.ftruncate(new, size)
     try:
@@ -122,4 +126,4 @@ def _install_download(target: Path, partial: Path, new: int, size: int, mtime_ns
         with suppress(OSError):
             os.fchmod(new, default_file_mode(target))
     with os.fdopen(os.dup(new), "rb") as file:
-        DownloadTarget(target, file, partial, mtime_ns).finish()
+        DownloadTarget(target, file, partial, mtime_ns, may_finish=may_finish).finish()

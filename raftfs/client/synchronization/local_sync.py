@@ -30,10 +30,12 @@ from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import OnError, SyncSummary
 from raftfs.client.local import names as local_names
 from raftfs.client.local import symlinks, temporary_files
+from raftfs.client.local.files import MayReplace
 from raftfs.client.local.filters import ExcludeRules
 from raftfs.client.local.names import ancestor_paths
 from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
 from raftfs.client.synchronization import deletion_limit
+from raftfs.client.synchronization.update_guard import TARGET_CHANGED_ERRORS, LocalUpdateGuard, unchanged_condition
 from raftfs.disk.file_attributes import execution_changes, is_executable, metadata_for_stat, read_attributes
 from raftfs.errors import (
     Conflict,
@@ -275,9 +277,7 @@ async def sync_to_store(
             await client.mkdir(top, parents=True, exist_ok=True)
         present = stored.keys() - plan.type_conflicts
         empty = [path for path in tree.empty_directories if paths.relative_to(path, top) not in present]
-        sent = await client.send_files(
-            [*uploads.values()], empty, report, options.concurrency, "quorum", handle_error, metadata_for_stat
-        )
+        sent = await _upload_files(client, plan, uploads, empty, stored, options, report, handle_error)
     sizes = {paths.relative_to(path, top): size for path, size in sent.items()} | dict.fromkeys(same_bytes, 0)
     for name in modes.keys() & sizes.keys():
         await client.set_metadata(paths.join(top, name), modes[name])
@@ -285,6 +285,43 @@ async def sync_to_store(
         return plan.summary(sizes, plan.type_conflicts, plan.extra if options.delete else ())
     return plan.summary(
         sizes, plan.type_conflicts + await remove_remote_entries(client, [stored[name] for name in plan.extra], top)
+    )
+
+
+async def _upload_files(
+    client: FileTransferMixin,
+    plan: OneWaySyncPlan,
+    uploads: Mapping[str, transfer.LocalFile],
+    empty_directories: list[str],
+    stored: RemoteEntries,
+    options: SyncOptions,
+    report: ProgressCallback | None,
+    on_error: OnError,
+) -> dict[str, int]:
+    """Return the sizes of the uploaded files by their paths in the store. With ``update``, a file that has changed in
+    the store since the comparison is added to ``plan.newer`` instead."""
+    names = {local: name for name, (local, _, _) in uploads.items()}
+    conditions = {}
+    if options.update:
+        conditions = {path: unchanged_condition(stored.get(name)) for name, (_, path, _) in uploads.items()}
+
+    def handle_error(local: Path, error: Exception) -> None:
+        if isinstance(error, TARGET_CHANGED_ERRORS):
+            plan.newer.append(names[local])
+        elif transfer.is_local_file_error(error):
+            on_error(local, error)
+        else:
+            raise error
+
+    return await client.send_files(
+        [*uploads.values()],
+        empty_directories,
+        report,
+        options.concurrency,
+        "quorum",
+        handle_error,
+        metadata_for_stat,
+        conditions=conditions,
     )
 
 
@@ -365,7 +402,6 @@ async def sync_from_store(
     stored, revision = await list_remote_tree(
         client, top, revision=options.revision, excluded=excluded, omissions=omissions
     )
-    stats: dict[str, os.stat_result] = {}
     extra: dict[str, _LocalOnlyEntry] = {}
     hidden: set[str] = set()
     if options.delete:
@@ -374,14 +410,7 @@ async def sync_from_store(
     def to_local(path: str) -> Path:
         return local_names.safe_local_path(local, paths.relative_to(path, top))
 
-    def stat_local_files() -> None:
-        for name, entry in stored.items():
-            with suppress(FileNotFoundError, NotADirectoryError):
-                stats[name] = found = os.stat(to_local(entry.path))
-                if not (stat_flags.S_ISREG(found.st_mode) or stat_flags.S_ISDIR(found.st_mode)):
-                    raise InvalidRequest(f"{to_local(entry.path)} is neither a file nor a directory")
-
-    await asyncio.to_thread(stat_local_files)
+    stats = await asyncio.to_thread(_stat_local_entries, stored, to_local)
     target = {name: stat_flags.S_ISDIR(found.st_mode) for name, found in stats.items()}
     plan = plan_from_path_differences(is_directory_by_path(stored), target, hidden=hidden)
     plan.extra = [*extra]
@@ -411,13 +440,13 @@ async def sync_from_store(
     dirs = [local, *(to_local(one.path) for name, one in stored.items() if name not in files and name not in linked)]
     await asyncio.to_thread(transfer.create_directories, dirs)
     abandoned = await asyncio.to_thread(temporary_files.find_abandoned, dirs)
-    with progress_reporter(options.progress, top) as report:
-        tally = Tally(report, sum(sizes.values()), len(sizes))
-        needed = {name: files[name] for name in sizes}
-        together = 2 * len(sizes) > len(files)
-        await _download_files(
-            client, top, needed, to_local, tally, options.concurrency, revision, omissions, together=together
-        )
+    needed = {name: files[name] for name in sizes}
+    together = 2 * len(sizes) > len(files)
+    for name in await _download_files(
+        client, top, needed, stats, to_local, options, revision, omissions, together=together
+    ):
+        plan.newer.append(name)
+        del sizes[name], files[name]
     for path in omissions.errors:
         files.pop(paths.relative_to(path, top), None)
         sizes.pop(paths.relative_to(path, top), None)
@@ -431,6 +460,17 @@ async def sync_from_store(
         return plan.summary(sizes, plan.type_conflicts, extra)
     removed = await asyncio.to_thread(_remove_unchanged_local_entries, extra)
     return plan.summary(sizes, plan.type_conflicts + removed)
+
+
+def _stat_local_entries(stored: RemoteEntries, to_local: Callable[[str], Path]) -> dict[str, os.stat_result]:
+    """Return the state of the stored entries that exist locally. Raises InvalidRequest for a special file, OSError."""
+    stats = {}
+    for name, entry in stored.items():
+        with suppress(FileNotFoundError, NotADirectoryError):
+            stats[name] = found = os.stat(to_local(entry.path))
+            if not (stat_flags.S_ISREG(found.st_mode) or stat_flags.S_ISDIR(found.st_mode)):
+                raise InvalidRequest(f"{to_local(entry.path)} is neither a file nor a directory")
+    return stats
 
 
 def _plan_symlink_replacement(
@@ -452,8 +492,40 @@ def _plan_symlink_replacement(
 
 
 async def _download_files(
+    client: FileTransferMixin,
+    top: str,
+    files: RemoteEntries,
+    compared: Mapping[str, os.stat_result],
+    to_local: Callable[[str], Path],
+    options: SyncOptions,
+    revision: StoreRevision,
+    omissions: Omissions,
+    *,
+    together: bool,
+) -> list[str]:
+    """Download files. Return those that ``update`` has skipped, because they were written since the comparison."""
+    guard = LocalUpdateGuard({to_local(files[name].path): compared[name] for name in files.keys() & compared.keys()})
+    may_replace = guard.may_replace if options.update else None
+    with progress_reporter(options.progress, top) as report:
+        tally = Tally(report, sum(entry.size for entry in files.values()), len(files))
+        await _fetch_files(
+            client,
+            top,
+            files,
+            to_local,
+            tally,
+            options.concurrency,
+            revision,
+            omissions,
+            may_replace,
+            together=together,
+        )
+    return [name for name, entry in files.items() if guard.changed and to_local(entry.path) in guard.changed]
+
+
+async def _fetch_files(
     client: FileTransferMixin, top: str, files: RemoteEntries, to_local: Callable[[str], Path], tally: Tally,
-    concurrency: int, revision: StoreRevision, omissions: Omissions, *, together: bool,
+    concurrency: int, revision: StoreRevision, omissions: Omissions, may_replace: MayReplace | None, *, together: bool,
 ) -> None:  # fmt: skip
     """Download the large files one at a time, each in concurrent chunks, and then all other files."""
     sizes = {entry.path: entry.size for entry in files.values()}
@@ -464,7 +536,7 @@ async def _download_files(
             report = tally.progress_callback_for_file(entry.path)
             with omissions.if_unreadable(entry.path):
                 if await delta_download.download_delta(
-                    client, entry, to_local(entry.path), revision, report, entry_mtime_ns(entry)
+                    client, entry, to_local(entry.path), revision, report, entry_mtime_ns(entry), may_replace
                 ):
                     tally.add(entry.path, 0, 1)
                     del sizes[entry.path]
@@ -481,6 +553,7 @@ async def _download_files(
         together=together,
         changed_ns=times,
         omissions=omissions,
+        may_replace=may_replace,
     )
 
 

@@ -33,6 +33,7 @@ from raftfs.client.synchronization.local_sync import (
     remove_remote_entries,
     visible_file_paths,
 )
+from raftfs.client.synchronization.update_guard import TARGET_CHANGED_ERRORS, unchanged_condition
 from raftfs.disk.file_attributes import MTIME, TIMES, time_text, undo_inherited
 from raftfs.errors import Conflict, RaftfsError
 from raftfs.models import LeaderStatus
@@ -109,10 +110,6 @@ def _metadata_for_copy(entry: TreeEntry) -> dict[str, str]:
     return entry.metadata | {MTIME: time_text(entry_mtime_ns(entry))}
 
 
-def _write_options_for_copy(entry: TreeEntry) -> dict[str, Any]:
-    return {"content_type": entry.content_type, "metadata": _metadata_for_copy(entry), "parents": True}
-
-
 class _RemoteSyncRun:
     """One run of ``sync_copy``. If ``since`` is given, the target is compared as it was at that revision."""
 
@@ -178,7 +175,9 @@ class _RemoteSyncRun:
                 if len(names) == 1 or not await self._try_copy_batch([files[name] for name in names], tally):
                     for name in names:
                         with self._omissions.if_unreadable(files[name].path):
-                            await self._copy_file(name, files[name], tally)
+                            if not await self._try_copy_file(name, files[name], tally):
+                                plan.newer.append(name)
+                                del sizes[name]
                             tally.add(paths.join(self._target, name), 0, 1)
 
             await transfer.for_each(batches, send, self._options.concurrency)
@@ -220,7 +219,7 @@ class _RemoteSyncRun:
                 return False
         for number, entry in enumerate(entries):
             path = paths.join(self._target, paths.relative_to(entry.path, self._source))
-            options = _write_options_for_copy(entry)
+            options = self._write_options(entry)
             if contents:
                 transaction.write(path, contents[number], **options)
             else:
@@ -243,7 +242,8 @@ class _RemoteSyncRun:
         known = self._target_entries.get(paths.relative_to(entry.path, self._source))
         return undo_inherited(_metadata_for_copy(entry), known.metadata if known else {})
 
-    async def _copy_file(self, name: str, entry: TreeEntry, tally: Tally) -> None:
+    async def _try_copy_file(self, name: str, entry: TreeEntry, tally: Tally) -> bool:
+        """Return False if ``update`` skips the file, because it has changed in the target since the comparison."""
         path = paths.join(self._target, name)
         moved = tally.progress_callback_for_file(path)
         parts: list[Slice | _RemoteFileRangeBody]
@@ -251,15 +251,27 @@ class _RemoteSyncRun:
             parts = [Slice(entry.path, 0, entry.size, self._revision)]
         else:
             parts = self._plan_delta_parts(entry, self._target_entries.get(name))
-        options = _write_options_for_copy(entry)
-        if len(parts) == 1 and isinstance(parts[0], _RemoteFileRangeBody):
-            parts[0].on_progress = moved
-            written = await self._target_client.write(path, parts[0], **options)
-        else:
-            written = await self._target_client.compose(path, parts if entry.size else [], **options)
-            moved(entry.size)
+        options = self._write_options(entry)
+        try:
+            if len(parts) == 1 and isinstance(parts[0], _RemoteFileRangeBody):
+                parts[0].on_progress = moved
+                written = await self._target_client.write(path, parts[0], **options)
+            else:
+                written = await self._target_client.compose(path, parts if entry.size else [], **options)
+                moved(entry.size)
+        except TARGET_CHANGED_ERRORS:
+            if not self._options.update:
+                raise
+            return False
         if changes := self._inherited_metadata_removals(entry):
             await self._target_client.set_metadata(path, changes, if_match=written.revision)
+        return True
+
+    def _write_options(self, entry: TreeEntry) -> dict[str, Any]:
+        options = {"content_type": entry.content_type, "metadata": _metadata_for_copy(entry), "parents": True}
+        if self._options.update:
+            options |= unchanged_condition(self._target_entries.get(paths.relative_to(entry.path, self._source)))
+        return options
 
     def _plan_delta_parts(self, entry: TreeEntry, existing: TreeEntry | None) -> list[Slice | _RemoteFileRangeBody]:
         """Split a file into ``compose`` parts: chunks that the target has at the same offset, and ranges to upload."""
