@@ -34,6 +34,15 @@
   failed_when: false
   check_mode: false
 
+# Exit codes 2 and 7 stand for a wrong configuration and for rejected credentials, which say nothing about the quorum.
+- name: Require a valid answer about the quorum
+  ansible.builtin.assert:
+    that: raftfs_asked.rc not in [2, 7]
+    fail_msg: >-
+      No changes were made. `raftfs cluster status` cannot tell whether the cluster has a quorum:
+      {{ raftfs_asked.stderr | default('') }} Fix that, and run this playbook again.
+    quiet: true
+
 - name: Prevent recovery of a cluster that has a quorum
   ansible.builtin.assert:
     that: raftfs_asked.rc != 0 or not (raftfs_asked.stdout | from_json).quorum
