@@ -144,6 +144,7 @@ async def test_errors_of_a_link_name_nothing_above_the_shared_path(site: Site) -
         Failure("not_found", f"{link}/{'n' * 300}"),
         Failure("corrupt_data", f"{link}/corrupt", HTML),
         Failure("corrupt_data", f"{link}/corrupt", HTML, "HEAD"),
+        Failure("corrupt_data", f"{link}?download"),
         Failure("chunk_unavailable", f"{link}/lost", HTML),
         Failure("invalid_request", f"{link}?download=perhaps"),
         Failure("too_large", link, HTML, "POST", b"x" * (limits.SHARE_FORM_BYTES_MAX + 1)),
