@@ -139,6 +139,13 @@ class OneWaySyncPlan:
             return None
         return deletion_limit.describe_excess_deletions(len(deleted), len(target), limit, "the target")
 
+    def dry_run_summary(self, sizes: Mapping[str, int], *, delete: bool, is_readable: bool) -> SyncSummary:
+        if not delete:
+            return self.summary(sizes, ())
+        if not is_readable:
+            return self.summary(sizes, (), self.extra)
+        return self.summary(sizes, self.type_conflicts + self.extra)
+
     def summary(self, sizes: Mapping[str, int], removed: Iterable[str], spared: Iterable[str] = ()) -> SyncSummary:
         """Return the summary of the sync. ``sizes`` holds the transferred files; only they count as added or
         changed."""
@@ -267,9 +274,8 @@ async def sync_to_store(
     )
     uploads = {name: files[name] for name in (*plan.added, *plan.changed) if name not in same_bytes}
     if options.dry_run:
-        removed = [] if unread or not options.delete else plan.type_conflicts + plan.extra
         sizes = {name: size for name, (_, _, size) in uploads.items()} | dict.fromkeys(same_bytes, 0)
-        return plan.summary(sizes, removed, plan.extra if options.delete and unread else ())
+        return plan.dry_run_summary(sizes, delete=options.delete, is_readable=not unread)
     for name in plan.type_conflicts:
         await client.remove(paths.join(top, name), recursive=True)
     with progress_reporter(options.progress, top) as report:
@@ -430,9 +436,7 @@ async def sync_from_store(
     plan.validate(options, is_directory_by_path(stored), local_files, is_readable=not omissions.errors)
     sizes = {name: files[name].size for name in (*plan.added, *plan.changed)}
     if options.dry_run:
-        if omissions.errors:
-            return plan.summary(sizes, (), plan.extra)
-        return plan.summary(sizes, plan.type_conflicts + plan.extra if options.delete else ())
+        return plan.dry_run_summary(sizes, delete=options.delete, is_readable=not omissions.errors)
     await asyncio.to_thread(local_names.check_name_collisions, local, stored)
     for name in (*plan.type_conflicts, *unlinked):
         await asyncio.to_thread(_delete_before_replacement, to_local(stored[name].path))
@@ -450,10 +454,8 @@ async def sync_from_store(
     for path in omissions.errors:
         files.pop(paths.relative_to(path, top), None)
         sizes.pop(paths.relative_to(path, top), None)
-    executables = [
-        to_local(one.path) for name, one in files.items() if is_executable(one.metadata) and name not in linked
-    ]
-    await asyncio.to_thread(_make_executable, executables)
+    executables = [one.path for name, one in files.items() if is_executable(one.metadata) and name not in linked]
+    await asyncio.to_thread(_make_executable, map(to_local, executables))
     abandoned = [path for path in abandoned if path.relative_to(local).as_posix() not in stored]
     await asyncio.to_thread(temporary_files.remove_abandoned_downloads, abandoned)
     if omissions.errors:  # an extra file may be the only copy of one that was left out

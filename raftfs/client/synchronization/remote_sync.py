@@ -155,9 +155,7 @@ class _RemoteSyncRun:
         plan.validate(self._options, source, visible_file_paths(self._target_entries, hidden), is_readable=is_readable)
         sizes = {name: files[name].size for name in (*plan.added, *plan.changed)}
         if self._options.dry_run:
-            if self._options.delete and not is_readable:
-                return plan.summary(sizes, (), plan.extra)
-            return plan.summary(sizes, plan.type_conflicts + plan.extra if self._options.delete else ())
+            return plan.dry_run_summary(sizes, delete=self._options.delete, is_readable=is_readable)
         for name in plan.type_conflicts:
             await self._target_client.remove(paths.join(self._target, name), recursive=True)
         for name in ("", *(name for name, entry in self._source_entries.items() if entry.type == "directory")):
