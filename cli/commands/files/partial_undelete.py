@@ -9,6 +9,7 @@ from raftfs import limits, paths
 from raftfs.client.api.listing import iter_pages
 from raftfs.client.api.transfer import for_each
 from raftfs.errors import Pruned
+from raftfs.revisions import StoreRevision
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
 
 
 async def undelete_retained_entries(
-    client: AsyncClient, source: str, target: str, revision: int, omissions: Omissions
+    client: AsyncClient, source: str, target: str, revision: StoreRevision, omissions: Omissions
 ) -> Entry:
     """Copy what the history has of the directory ``source`` to ``target``, which must not exist: replacing it would
     delete files whose old state is unknown. Raises Pruned if ``source`` itself is no longer known."""

@@ -83,7 +83,10 @@ class MetadataHandlers:
                 # The data is unchanged, even if it gets a new revision.
                 node.page_cache_revision = entry.contents_revision
             latest_ns = node.names_changed_ns
-            node.mark_saved(EntryAtRevision(entry, entry.revision), changes, self._tree.applied_revision)
+            # If the store changed nothing, the entry's revision may predate a rename to this path.
+            is_unchanged = entry.revision == node.entry.revision
+            observed = node.observed if is_unchanged else EntryAtRevision.after_write(entry)
+            node.mark_saved(observed, changes, self._tree.applied_revision)
             if keeps_later_mtime and latest_ns != sent_ns:
                 node.names_changed_ns = latest_ns
             return
