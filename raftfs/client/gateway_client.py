@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
-from typing import ClassVar, Final, TypeVar
+from typing import ClassVar, Final, NamedTuple, TypeVar
 from urllib.parse import quote
 
 from raftfs import limits, paths
@@ -20,8 +21,9 @@ from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import parse_entry, read_response, read_response_as_model
 from raftfs.client.http.upload_relay import relay_upload
 from raftfs.client.options import Options
-from raftfs.errors import BadAnswer, NoSuchRoute, UpgradeUnfinished
+from raftfs.errors import BadAnswer, NoSuchRoute, NotFound, UpgradeUnfinished
 from raftfs.http import header_names
+from raftfs.http.conditions import ByteRange
 from raftfs.models import Entry, EntryList, S3Secret, UploadList, VersionList
 from raftfs.models.bucket_policy import PolicyEntry, PolicyRequest
 from raftfs.net import key_listing
@@ -36,6 +38,14 @@ _POLICIES_SINCE_FORMAT: Final = 5
 _CREATED: Final = frozenset({201})
 _NO_CONTENT: Final = frozenset({204})
 _ACCEPT_COMPACT: Final = {"Accept": key_listing.MEDIA_TYPE}
+
+
+class RangeDownload(NamedTuple):
+    """A download and the entry of the version that it reads. ``byte_range`` is None if it is the whole file instead."""
+
+    entry: Entry
+    download: Download
+    byte_range: ByteRange | None
 
 
 async def _read_key_page(response: NodeResponse) -> KeyListingPage:
@@ -124,6 +134,36 @@ class GatewayClient(AsyncClient):
         """
         query = encoding.read_query_params("linearizable", None, revision)
         return await open_download_with_entry(self._transport, paths.normalize(path), query, byte_range, pending)
+
+    async def open_range_download(
+        self,
+        path: str,
+        byte_range: ByteRange | None,
+        *,
+        if_range: Callable[[Entry], bool] | None = None,
+        revision: int | None = None,
+        pending: PendingRead | None = None,
+    ) -> RangeDownload:
+        """Like ``open_file_download``, for a normalized path. With ``if_range``, download the range only from a version
+        for which that function returns True, and otherwise the whole file."""
+        if byte_range is None or if_range is None:
+            header = None if byte_range is None else byte_range.header
+            entry, download = await self.open_file_download(path, byte_range=header, revision=revision, pending=pending)
+            return RangeDownload(entry, download, byte_range)
+        seen = await self.stat(path, revision=revision)
+        if if_range(seen):
+            query = encoding.read_query_params("linearizable", None, revision)
+            entry, download = await open_download_with_entry(
+                self._transport, path, query, byte_range.header, if_range=header_names.etag(seen.revision)
+            )
+            is_whole = download.stop - download.start == entry.size
+            if is_whole:  # the node has found another version, or the range covers the file
+                is_requested = if_range(entry) and byte_range.covers(entry.size)
+                return RangeDownload(entry, download, byte_range if is_requested else None)
+            if if_range(entry):
+                return RangeDownload(entry, download, byte_range)
+            await download.aclose()
+        return await self.open_range_download(path, None, revision=revision)
 
     def start_read(
         self, method: str, target: str, byte_range: str | None, on_response: ResponseCallback
@@ -217,6 +257,11 @@ class GatewayClient(AsyncClient):
         query = {"upload": name, "path": paths.normalize(path)}
         request = Request("PUT", "/v1/uploads", _NO_CONTENT, query=query, mutation=True, is_transfer=True)
         await relay_upload(self._transport, request, name, pieces, size)
+
+    async def delete_upload(self, name: str) -> None:
+        """Delete an upload. It is no error if there is none."""
+        with suppress(NotFound):
+            await self._transport.send(Request("DELETE", f"/v1/uploads/{name}", mutation=True), read_response)
 
     async def discard_upload(self, name: str) -> None:
         """Delete an upload, ignoring errors: it will expire anyway."""

@@ -7,12 +7,19 @@ precondition that the store checks atomically with the change.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from datetime import UTC, datetime
-from email.utils import parsedate_to_datetime
-from typing import Final, NamedTuple, TypeVar
+from typing import NamedTuple, TypeVar
 
 from raftfs.errors import NotADirectory, NotFound
+from raftfs.http.conditions import (
+    NOT_MODIFIED_NAMES,
+    etag_matches_leniently,
+    first_failed_condition,
+    has_conditions,
+    last_modified,
+    list_header,
+    parse_http_date,
+)
 from raftfs.http.proxies import Headers
 from raftfs.http.request import is_digits
 from raftfs.models import Entry
@@ -23,7 +30,6 @@ from raftfs.s3.protocol.errors import S3Error, not_implemented_error
 
 _S = TypeVar("_S")
 _T = TypeVar("_T")
-_READ_CONDITION_HEADERS: Final = ("If-Match", "If-None-Match", "If-Modified-Since", "If-Unmodified-Since")
 
 
 class WriteCondition(NamedTuple):
@@ -56,60 +62,48 @@ class DeleteCondition(NamedTuple):
             return
         if entry is None:
             raise S3Error("PreconditionFailed")
-        if self.etag is not None and not etag_matches(self.etag, attributes.stored_checksums(entry).etag):
+        if self.etag is not None and not _etag_matches(self.etag, entry):
             raise S3Error("PreconditionFailed", Condition="If-Match")
         if self.size not in (None, entry.size):
             raise S3Error("PreconditionFailed", Condition="x-amz-if-match-size")
-        if self.modified not in (None, last_modified(entry)):
+        if self.modified not in (None, last_modified(entry.modified_ms)):
             raise S3Error("PreconditionFailed", Condition="x-amz-if-match-last-modified-time")
 
 
-def etag_matches(text: str, etag: str) -> bool:
-    """Return True if ``text``, a list of quoted or unquoted ETags, contains ``etag`` or is ``*``."""
-    named = (tag.strip().removeprefix("W/").strip('"') for tag in text.split(","))
-    return text.strip() == "*" or etag in named
+def _etag_matches(text: str, entry: StoredObject) -> bool:
+    return etag_matches_leniently(text, attributes.stored_checksums(entry).etag)
 
 
-def parse_date(text: str | None) -> datetime | None:
+def parse_date(text: str) -> datetime | None:
     """Parse an HTTP or ISO 8601 date, truncated to whole seconds. Return None if it is neither."""
-    if text is None:
+    if (date := parse_http_date(text)) is not None:
+        return date
+    try:
+        date = datetime.fromisoformat(text)
+    except ValueError:
         return None
-    for read in (parsedate_to_datetime, datetime.fromisoformat):
-        with suppress(ValueError, TypeError, IndexError, OverflowError):
-            found = read(text).replace(microsecond=0)
-            return found if found.tzinfo is not None else found.replace(tzinfo=UTC)
-    return None
-
-
-def last_modified(entry: StoredObject) -> datetime:
-    """Return an object's modification time, truncated to whole seconds as in HTTP headers."""
-    return datetime.fromtimestamp(entry.modified_ms // 1000, UTC)
+    return date.replace(microsecond=0, tzinfo=date.tzinfo or UTC)
 
 
 def evaluate_read_conditions(headers: Headers, entry: StoredObject, *, prefix: str = "") -> str:
     """Evaluate the conditional headers that start with ``prefix``. Return the name of the one that calls for 304 Not
     Modified, or "" to send the object. Raise PreconditionFailed if If-Match or If-Unmodified-Since fails."""
-    if not prefix and not any(map(headers.__contains__, _READ_CONDITION_HEADERS)):
+    if not prefix and not has_conditions(headers):
         return ""
-    etag, modified = attributes.stored_checksums(entry).etag, last_modified(entry)
-
-    def header_value(name: str) -> str | None:
-        return ", ".join(headers.getall(prefix + name)) if prefix + name in headers else None
-
-    if (text := header_value("If-Match")) is not None:
-        if not etag_matches(text, etag):
-            raise S3Error("PreconditionFailed", Condition=f"{prefix}If-Match")
-    elif (date := parse_date(header_value("If-Unmodified-Since"))) is not None and modified > date:
-        raise S3Error("PreconditionFailed", Condition=f"{prefix}If-Unmodified-Since")
-    if (text := header_value("If-None-Match")) is not None:
-        return f"{prefix}If-None-Match" if etag_matches(text, etag) else ""
-    date = parse_date(header_value("If-Modified-Since"))
-    return "" if date is None or modified > date else f"{prefix}If-Modified-Since"
+    failed = first_failed_condition(
+        headers, lambda _, text: _etag_matches(text, entry), entry.modified_ms, prefix=prefix, parse_date=parse_date
+    )
+    if failed is None:
+        return ""
+    if failed not in NOT_MODIFIED_NAMES:
+        raise S3Error("PreconditionFailed", Condition=prefix + failed)
+    return prefix + failed
 
 
 async def write_condition(call: S3Call) -> WriteCondition:
     """Return the store precondition for a write's conditional headers. Raise S3Error if it already fails."""
-    if_match, if_none_match = call.request.headers.get("If-Match"), call.request.headers.get("If-None-Match")
+    if_match = list_header(call.request.headers, "If-Match")
+    if_none_match = list_header(call.request.headers, "If-None-Match")
     if if_none_match is not None:
         if if_match is not None or if_none_match.strip() != "*":
             raise not_implemented_error("If-None-Match with anything but *")
@@ -120,7 +114,7 @@ async def write_condition(call: S3Call) -> WriteCondition:
         entry = await call.store.stat(call.path)
     except (NotFound, NotADirectory):
         raise await call.not_found_error() from None
-    if not etag_matches(if_match, attributes.stored_checksums(entry).etag):
+    if not _etag_matches(if_match, entry):
         raise S3Error("PreconditionFailed", Condition="If-Match")
     return WriteCondition(if_match=entry.revision)
 

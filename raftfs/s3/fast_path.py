@@ -75,7 +75,8 @@ class S3FastPath:
             _PendingGet(self, call, request, part, signer.secret),
             self._keys.client_for_key(signer.access_key, signer.secret),
         )
-        read = client.start_read(raw.method, file_url_path(path), part.range, get.on_response)
+        range_header = None if part.range is None else part.range.header
+        read = client.start_read(raw.method, file_url_path(path), range_header, get.on_response)
         if read is None:
             return None
         get.sent_s = read.sent_s

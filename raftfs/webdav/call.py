@@ -32,7 +32,9 @@ class DavRequest:
         self.takes_sockets = request.peer.supports_zero_copy
         self.store, self.locker, self.caller, self.space = store, locker, caller, space
         self.path, self.has_trailing_slash = parse_url_path(request.target)
-        self.if_header = IfHeader(self.header("If"))
+        self.if_header = IfHeader(" ".join(self.headers.getall("If", ())))
+        self.other_checked_entries: dict[str, Entry | None] = {}
+        """The entries at other paths whose ETags the last ``check_preconditions`` compared with the If header."""
 
     def header(self, name: str) -> str:
         return self.headers.get(name, "")
@@ -43,6 +45,14 @@ class DavRequest:
         if found not in allowed:
             raise DavError(400, f"the Depth header must be {' or '.join(allowed)} for this request, not {found!r}")
         return found
+
+    @property
+    def overwrites(self) -> bool:
+        """The value of the Overwrite header. Raises DavError."""
+        found = self.header("Overwrite").strip().upper() or "T"
+        if found not in ("T", "F"):
+            raise DavError(400, f"the Overwrite header must be T or F, not {self.header('Overwrite')!r}")
+        return found == "T"
 
     @property
     def destination(self) -> str:
@@ -84,11 +94,15 @@ class DavRequest:
         conditions.check_preconditions(self.headers, entry, reading=locks is None)
         if not self.if_header.lists:
             return
+        others = self.other_checked_entries = {}
 
         async def resolve(url: str | None) -> tuple[str, Entry | None]:
             path = self.path if url is None else parse_url_path(url)[0]
-            known = path == self.path or not self.if_header.has_etag_condition
-            return path, entry if known else await view.stat_or_none(self.store, path)
+            if path == self.path or not self.if_header.has_etag_condition:
+                return path, entry
+            if path not in others:
+                others[path] = await view.stat_or_none(self.store, path)
+            return path, others[path]
 
         if not await self.if_header.is_satisfied(locks or await self.fetch_active_locks(), resolve):
             raise DavError(412, "the precondition in the If header failed")

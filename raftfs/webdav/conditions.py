@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable, Mapping
-from datetime import UTC, datetime
-from email.utils import parsedate_to_datetime
 from typing import Final, NamedTuple
 
+from raftfs.http.conditions import NOT_MODIFIED_NAMES, ConditionName, etag_matches_leniently, first_failed_condition
+from raftfs.http.proxies import Headers
 from raftfs.limits import IF_CONDITIONS_MAX
 from raftfs.models import Entry
 from raftfs.webdav.errors import DavError
@@ -26,41 +26,26 @@ def etag(entry: Entry) -> str:
 
 def matches_etag(text: str, entry: Entry | None) -> bool:
     """Return True if the entry exists, and ``text`` is ``*`` or an ETag list that includes the entry's ETag."""
-    if entry is None:
-        return False
-    return text.strip() == "*" or etag(entry) in (each.strip().removeprefix("W/") for each in text.split(","))
+    return entry is not None and etag_matches_leniently(text, etag(entry))
 
 
-def parse_http_date(text: str | None) -> datetime | None:
-    try:
-        found = parsedate_to_datetime(text or "")
-    except (ValueError, TypeError, IndexError, OverflowError):
+def _first_failed_condition(headers: Headers, entry: Entry | None) -> ConditionName | None:
+    modified_ms = None if entry is None else entry.modified_ms
+    failed = first_failed_condition(headers, lambda _, text: matches_etag(text, entry), modified_ms)
+    if failed == "If-Modified-Since" and not modified_ms:  # the root directory has no times
         return None
-    return found if found.tzinfo is not None else found.replace(tzinfo=UTC)
+    return failed
 
 
-def last_modified(entry: Entry) -> datetime:
-    """Return the modification time, truncated to whole seconds like an HTTP date."""
-    return datetime.fromtimestamp(entry.modified_ms // 1000, UTC)
-
-
-def check_preconditions(headers: Mapping[str, str], entry: Entry | None, *, reading: bool = False) -> None:
+def check_preconditions(headers: Headers, entry: Entry | None, *, reading: bool = False) -> None:
     """Raise DavError if an HTTP precondition fails. With ``reading``, If-None-Match is left to ``is_not_modified``."""
-    if_match, if_none_match = headers.get("If-Match"), headers.get("If-None-Match")
-    if if_match is not None and not matches_etag(if_match, entry):
-        raise DavError(412, "the If-Match precondition failed")
-    date = None if if_match is not None else parse_http_date(headers.get("If-Unmodified-Since"))
-    if date is not None and (entry is None or last_modified(entry) > date):
-        raise DavError(412, "the If-Unmodified-Since precondition failed")
-    if not reading and if_none_match is not None and matches_etag(if_none_match, entry):
-        raise DavError(412, "the If-None-Match precondition failed")
+    failed = _first_failed_condition(headers, entry)
+    if failed in ("If-Match", "If-Unmodified-Since") or (failed == "If-None-Match" and not reading):
+        raise DavError(412, f"the {failed} precondition failed")
 
 
-def is_not_modified(headers: Mapping[str, str], entry: Entry) -> bool:
-    if (if_none_match := headers.get("If-None-Match")) is not None:
-        return matches_etag(if_none_match, entry)
-    date = parse_http_date(headers.get("If-Modified-Since"))
-    return date is not None and entry.modified_ms != 0 and last_modified(entry) <= date
+def is_not_modified(headers: Headers, entry: Entry) -> bool:
+    return _first_failed_condition(headers, entry) in NOT_MODIFIED_NAMES
 
 
 class IfCondition(NamedTuple):

@@ -19,7 +19,7 @@ from raftfs.webdav.xml import DAV, dav_element
 
 _LOCK_TTL_S_DEFAULT: Final = 600.0
 _LOCK_TTL_S_MAX: Final = 3600.0  # clients refresh their locks, so a crashed client's lock can expire soon
-_TIMEOUT_SECONDS: Final = re.compile(r"second-([0-9]{1,10})", re.I)
+_TIMEOUT_SECONDS: Final = re.compile(r"second-([0-9]+)", re.I)
 
 
 async def lock(call: DavRequest) -> Response:
@@ -48,7 +48,7 @@ async def lock(call: DavRequest) -> Response:
     except AlreadyExists:
         return _lock_response(taken, 200, is_new=True)
     except BaseException as error:
-        await call.locker.release([taken])
+        await call.locker.try_release([taken])
         if isinstance(error, NotFound | NotADirectory):
             raise DavError(409, f"the parent directory of {call.path} does not exist") from None
         raise
@@ -103,5 +103,5 @@ async def handle_unlock(call: DavRequest) -> Response:
         raise DavError(409, f"{call.path} has no such lock", "lock-token-matches-request-uri")
     if found.caller != call.caller:
         raise DavError(403, "the lock belongs to another user")
-    await call.locker.release([found])
+    await call.locker.release(found)
     return Response(status=204)

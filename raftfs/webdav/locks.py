@@ -20,7 +20,7 @@ from xml.etree.ElementTree import Element
 
 from raftfs import paths
 from raftfs.client import AsyncClient, HeldLease
-from raftfs.errors import RaftfsError, Unauthorized
+from raftfs.errors import LeaseLost, NotFound, RaftfsError, Unauthorized
 from raftfs.limits import LEASE_HOLDER_BYTES_MAX
 from raftfs.models import LeaseEntry
 from raftfs.webdav import xml
@@ -216,7 +216,7 @@ class DavLockManager:
                 raise locked_error("no-conflicting-lock", [earlier.root])
             return await self.renew(lock, ttl_s)
         except BaseException:
-            await self.release([lock])
+            await self.try_release([lock])
             raise
 
     async def renew(self, lock: DavLock, ttl_s: float) -> DavLock:
@@ -224,8 +224,13 @@ class DavLockManager:
         renewed = await self._store.lease_renew(lock.lease_name, lock.fencing_token, ttl_s=ttl_s)
         return lock._replace(expires_ms=renewed.expires_ms)
 
-    async def release(self, locks: Iterable[DavLock]) -> None:
+    async def release(self, lock: DavLock) -> None:
+        """Release a lock. It is no error if it has expired meanwhile."""
+        with suppress(LeaseLost, NotFound):
+            await self._store.lease_release(lock.lease_name, lock.fencing_token)
+
+    async def try_release(self, locks: Iterable[DavLock]) -> None:
         """Release locks, ignoring errors: a lock that cannot be released will expire."""
         for lock in locks:
             with suppress(RaftfsError):
-                await self._store.lease_release(lock.lease_name, lock.fencing_token)
+                await self.release(lock)

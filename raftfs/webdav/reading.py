@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import html
-import re
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from email.utils import formatdate
 from typing import Final
 
 from raftfs import paths
-from raftfs.errors import IsADirectory, NotADirectory, NotFound
+from raftfs.errors import IsADirectory, NotADirectory, NotFound, RangeNotSatisfiable
 from raftfs.http import Response
+from raftfs.http.conditions import has_conditions, if_range_matches, parse_byte_range_leniently
 from raftfs.models import Entry
 from raftfs.webdav import conditions, view, xml
 from raftfs.webdav.call import DavRequest
@@ -26,7 +26,6 @@ METHODS: Final = (
 )  # fmt: skip
 XML_TYPE: Final = "application/xml; charset=utf-8"
 _HTML_TYPE: Final = "text/html; charset=utf-8"
-_RANGE: Final = re.compile(r"bytes=([0-9]{1,18})?-([0-9]{1,18})?")
 _BUFFERED_CHARACTERS_MAX: Final = 1024 * 1024
 _SECURITY_HEADERS: Final = {"X-Content-Type-Options": "nosniff", "Content-Security-Policy": "sandbox"}
 """These stop browsers from running scripts in stored files with the permissions of the user who opens them."""
@@ -42,9 +41,20 @@ async def options(call: DavRequest) -> Response:
 async def get(call: DavRequest) -> Response:
     if call.path == paths.ROOT:
         return await _html_listing_response(call)
-    part = await _requested_range(call)
+
+    def is_unchanged(entry: Entry) -> bool:
+        return if_range_matches(call.headers, etag(entry))
+
+    requested = parse_byte_range_leniently(call.headers.get("Range"))
     try:
-        entry, download = await call.store.open_file_download(call.path, byte_range=part)
+        entry, download, part = await call.store.open_range_download(
+            call.path, requested, if_range=is_unchanged if "If-Range" in call.headers else None
+        )
+    except RangeNotSatisfiable:
+        # A failed condition takes precedence: a client that resumes a download takes 416 to mean that it is complete.
+        if (has_conditions(call.headers) or call.if_header.lists) and (response := await head(call)).status == 304:
+            return response
+        raise
     except IsADirectory:
         return await _html_listing_response(call)
     except (NotFound, NotADirectory):
@@ -87,19 +97,6 @@ def _entry_headers(entry: Entry) -> dict[str, str]:
 
 def _not_modified_response(headers: dict[str, str]) -> Response:
     return Response(status=304, headers={name: value for name, value in headers.items() if name != "Content-Type"})
-
-
-async def _requested_range(call: DavRequest) -> str | None:
-    """Return the Range header if it applies and has a single range. Otherwise HTTP allows sending the whole file."""
-    match = _RANGE.fullmatch(call.header("Range").strip())
-    if match is None or (match[1] is None and match[2] is None):
-        return None
-    if match[1] is not None and match[2] is not None and int(match[2]) < int(match[1]):
-        return None
-    unchanged = call.headers.get("If-Range")
-    if unchanged is not None and unchanged.strip() != etag(await call.fetch_entry_or_404()):  # dates lack precision
-        return None
-    return match[0]
 
 
 async def propfind(call: DavRequest) -> Response:

@@ -121,7 +121,9 @@ async def _check_put_preconditions(call: DavRequest) -> tuple[Entry | None, Lock
 def _check_expected_length(call: DavRequest) -> None:
     """Raise DavError if the body is shorter than X-Expected-Entity-Length, which Finder sends for Content-Length."""
     text, received = call.header("X-Expected-Entity-Length"), call.body.read_bytes
-    if is_digits(text) and received < int(text):
+    if text and not is_digits(text):
+        raise DavError(400, f"the X-Expected-Entity-Length header must be a number of bytes, not {text!r}")
+    if text and received < int(text):
         raise DavError(400, f"received only {received} of the expected {text} bytes")
 
 
@@ -157,7 +159,7 @@ async def delete(call: DavRequest) -> Response:
     claim = locks.authorize_write(call.path, name=True, below=True)
     seen = entry.revision if call.has_version_precondition else None
     await call.store.remove(call.path, recursive=entry.type == "directory", if_match=seen, lease=claim)
-    await call.locker.release(locks.locks_at_or_below(call.path))
+    await call.locker.try_release(locks.locks_at_or_below(call.path))
     return Response(status=204)
 
 
@@ -172,16 +174,20 @@ async def handle_copy_or_move(call: DavRequest) -> Response:
     await call.check_preconditions(source, locks)
     if target == call.path or (moves and call.path == paths.ROOT):
         raise DavError(403, f"{call.path} cannot be copied or moved to that destination")
-    overwrites = call.header("Overwrite").strip().upper() != "F"
+    overwrites = call.overwrites
     if existing is not None and not overwrites:
         raise DavError(412, f"{target} already exists")
     claim = locks.authorize_write(target, name=existing is None, below=True)
     if moves:
         claim = locks.authorize_write(call.path, name=True, below=True) or claim
     changes = Transaction()
+    for path, checked in call.other_checked_entries.items():  # usually the destination, which must not change meanwhile
+        changes.require(path, exists=checked is not None, revision=None if checked is None else checked.revision)
     if existing is not None and (is_shallow or existing.type != source.type):
         changes.remove(target, recursive=True)
     if is_shallow:
+        if call.has_version_precondition:
+            changes.require(call.path, revision=source.revision)
         changes.mkdir(target)
         changes.set_metadata(target, source.metadata)
     else:
@@ -196,7 +202,7 @@ async def handle_copy_or_move(call: DavRequest) -> Response:
     except (Conflict, InvalidRequest) as error:  # a copy into itself, or one with too many entries
         raise DavError(403, error.detail) from None
     if moves:
-        await call.locker.release(locks.locks_at_or_below(call.path))
+        await call.locker.try_release(locks.locks_at_or_below(call.path))
     return Response(status=201 if existing is None else 204)
 
 

@@ -259,10 +259,15 @@ async def open_download_with_entry(
     query: Mapping[str, str],
     byte_range: str | None,
     pending: PendingRead | None = None,
+    *,
+    if_range: str | None = None,
 ) -> tuple[Entry, Download]:
     """Request a file, and return its entry and a download.
-    ``byte_range``: a Range header with a single range. ``pending``: see ``Request.pending_read``."""
+    ``byte_range``: a Range header with a single range. ``pending``: see ``Request.pending_read``.
+    ``if_range``: download the whole file unless it has this ETag."""
     headers = {} if byte_range is None else {"Range": byte_range}
+    if if_range is not None:
+        headers["If-Range"] = if_range
     request = Request("GET", file_url_path(path), _OK_OR_PARTIAL, query=query, headers=headers, pending_read=pending)
 
     async def consume(response: NodeResponse) -> tuple[Entry, Download]:

@@ -12,7 +12,7 @@ from urllib.parse import unquote_to_bytes
 
 from raftfs.client.api.versions import LocatedEntry, locate
 from raftfs.client.checksums import without_checksums
-from raftfs.errors import RaftfsError
+from raftfs.errors import Pruned, RaftfsError
 from raftfs.http import Response
 from raftfs.models import Entry, Version
 from raftfs.models.transactions import ComposeOperation, FilePart
@@ -40,6 +40,8 @@ class CopySourceObject:
             raise S3Error(
                 "InvalidArgument", f"The copy source has the unsupported parameter {name}; only versionId is allowed"
             )
+        if query and not version:
+            raise S3Error("InvalidArgument", "Version id cannot be the empty string", ArgumentName="versionId")
         try:
             text = unquote_to_bytes(text.replace("+", " ")).decode()
         except UnicodeDecodeError:
@@ -117,13 +119,21 @@ async def copy_object(call: S3Call) -> Response:
         revision = await writing.compose(call, operation, condition)
         if is_public:
             await public_access.make_public(call, call.path, revision)
-    created = await call.stat()
+    created = await _stat_copy(call, revision)
     content: Value = {
         "LastModified": time_from_ms(created.modified_ms), "ETag": f'"{attributes.stored_checksums(created).etag}"',
         **attributes.stored_checksums(created).xml_elements,
     }  # fmt: skip
     headers = await call.headers_after_write(revision, entry.size, metadata) | await source.version_header(call, entry)
     return xml_response("CopyObjectResult", content, headers=headers)
+
+
+async def _stat_copy(call: S3Call, revision: int) -> Entry:
+    """Return the object that was created at ``revision``, even if another client has replaced it since."""
+    try:
+        return await call.store.stat(call.path, revision=revision)
+    except Pruned:  # the cluster keeps no history
+        return await call.stat()
 
 
 def _is_replace_directive(call: S3Call, name: str) -> bool:

@@ -23,6 +23,7 @@ from multidict import CIMultiDict
 
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
+from raftfs.http.conditions import parse_byte_range_leniently
 from raftfs.http.request import is_digits
 from raftfs.models import ObjectLockRequest, UploadEntry
 from raftfs.models.transactions import ComposeOperation, FilePart
@@ -57,7 +58,6 @@ _LOCK_KEY: Final = "s3:lock"
 _CONDITION_KEYS: Final = {"s3:if-match": "If-Match", "s3:if-none-match": "If-None-Match"}
 """Metadata key → header. These are stored because some clients send them only when they create the upload."""
 _DROP_CONCURRENCY: Final = 8
-_RANGE_PATTERN: Final = re.compile(r"bytes=([0-9]{1,18})-([0-9]{1,18})")
 
 
 class UploadedPart(NamedTuple):
@@ -248,10 +248,11 @@ async def upload_part_copy(call: S3Call) -> Response:
     entry = found.entry
     start, stop = 0, entry.size
     if text := call.request.header("x-amz-copy-source-range"):
-        match = _RANGE_PATTERN.fullmatch(text)
-        if match is None or not int(match[1]) <= int(match[2]) < entry.size:
+        first, last = parse_byte_range_leniently(text) or (None, None)
+        if first is None or last is None or last >= entry.size:
             raise S3Error("InvalidArgument", f"Range specified is not valid for source object of size: {entry.size}")
-        start, stop = int(match[1]), int(match[2]) + 1
+        start = first
+        stop = last + 1
     if stop - start > PART_BYTES_MAX:
         raise S3Error("InvalidRequest", "The specified copy source is larger than the maximum allowable size")
     part = source.byte_range_reference(found, start, stop)
@@ -345,7 +346,7 @@ async def abort_upload(call: S3Call) -> Response:
         created = datetime.fromtimestamp(upload.created_ms // 1000, UTC)
         if parse_date(text) != created:
             raise S3Error("PreconditionFailed", Condition=header)
-    await call.store.discard_upload(f"s3u-{upload.id}")
+    await call.store.delete_upload(f"s3u-{upload.id}")  # unless this succeeds, the upload can still be completed
     await _discard_upload_parts(call, upload.id)
     return Response(status=204)
 

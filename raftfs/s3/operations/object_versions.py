@@ -13,12 +13,14 @@ from email.utils import formatdate
 from typing import Final, NamedTuple
 
 from raftfs import errors
-from raftfs.client.http.download import Download
+from raftfs.client.gateway_client import RangeDownload
 from raftfs.errors import RaftfsError
+from raftfs.http.conditions import ByteRange, if_range_matches
 from raftfs.limits import PAGE_ENTRIES_MAX, REVISIONS_MAX
 from raftfs.models import Entry, Removal, Version, VersionList
 from raftfs.s3.bucket_settings import NULL_ID, BucketSettings
 from raftfs.s3.call import S3Call
+from raftfs.s3.protocol import attributes
 from raftfs.s3.protocol.errors import S3Error, invalid_range_error, to_s3_error
 
 _AWS_VERSION_ID_PATTERN: Final = re.compile(r"[A-Za-z0-9._-]{32}")
@@ -204,21 +206,35 @@ def delete_marker_headers(version: str) -> dict[str, str]:
     return {"x-amz-delete-marker": "true", "x-amz-version-id": version}
 
 
-async def start_version_download(call: S3Call, byte_range: str | None) -> tuple[Entry, Download]:
-    """Start downloading the requested version of the object. ``byte_range`` is a Range header value, or None."""
-    revision = None
-    if call.request.query.get("versionId") is not None:
-        entry = await stat_version(call)
-        revision = entry.at if isinstance(entry, Version) else None
+async def start_version_download(
+    call: S3Call, byte_range: ByteRange | None, *, if_range: bool = False
+) -> RangeDownload:
+    """Start downloading the requested version of the object. With ``if_range``, download all of it instead of
+    ``byte_range`` unless it has the ETag in the If-Range header."""
+
+    def is_unchanged(entry: Entry) -> bool:
+        return if_range_matches(call.request.headers, attributes.stored_checksums(entry).etag)
+
+    version = None
+    if "versionId" in call.request.query and isinstance(found := await stat_version(call), Version):
+        version = found
     try:
-        return await call.store.open_file_download(
-            call.path, byte_range=byte_range, revision=revision, pending=call.request.pending_read
+        opened = await call.store.open_range_download(
+            call.path,
+            byte_range,
+            if_range=is_unchanged if if_range else None,
+            revision=None if version is None else version.at,
+            pending=call.request.pending_read,
         )
     except (errors.NotFound, errors.NotADirectory, errors.IsADirectory):
         raise await _missing_key_error(call, call.path, call.bucket) from None
     except errors.RangeNotSatisfiable as error:
-        raise invalid_range_error(error.size or 0, byte_range or "") from None
-    except (errors.Pruned, errors.InvalidRequest):
-        raise S3Error("NoSuchVersion", Key=call.key) from None
+        raise invalid_range_error(error.size or 0, call.request.header("Range")) from None
     except RaftfsError as error:
+        if version is not None and isinstance(error, errors.Pruned | errors.InvalidRequest):
+            raise S3Error("NoSuchVersion", Key=call.key) from None
         raise to_s3_error(error) from None
+    if version is not None and opened.entry.contents_revision != version.contents_revision:  # deleted since the lookup
+        await opened.download.aclose()
+        raise S3Error("NoSuchVersion", Key=call.key)
+    return opened

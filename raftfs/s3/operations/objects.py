@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
-import re
 from typing import Final, NamedTuple
 
 from raftfs import errors, limits
+from raftfs.client.gateway_client import RangeDownload
 from raftfs.client.http.pending_write import PendingWrite
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
+from raftfs.http.conditions import ByteRange, has_conditions, if_range_matches, parse_byte_range_leniently
 from raftfs.http.request import is_digits
 from raftfs.http.response import http_date
 from raftfs.models import Entry, Version
 from raftfs.s3.body import VerifiedBody
 from raftfs.s3.bucket_settings import NULL_ID, BucketSettings
 from raftfs.s3.call import S3Call, object_path, xml_response
-from raftfs.s3.conditions import WriteCondition, etag_matches, evaluate_read_conditions, write_condition
+from raftfs.s3.conditions import WriteCondition, evaluate_read_conditions, write_condition
 from raftfs.s3.operations import public_access, writing
 from raftfs.s3.operations.object_versions import start_version_download, stat_version
 from raftfs.s3.protocol import attributes, checksums, lock_headers
@@ -24,7 +25,6 @@ from raftfs.s3.protocol.errors import S3Error, invalid_range_error, not_implemen
 from raftfs.s3.protocol.request import S3Request
 from raftfs.s3.protocol.xml import Element, Value
 
-_RANGE_PATTERN: Final = re.compile(r"bytes=([0-9]{1,18})?-([0-9]{1,18})?")
 _RESPONSE_OVERRIDES: Final = {
     "response-cache-control": "Cache-Control", "response-content-disposition": "Content-Disposition",
     "response-content-encoding": "Content-Encoding", "response-content-language": "Content-Language",
@@ -105,10 +105,10 @@ def object_headers(request: S3Request, entry: StoredObject, settings: BucketSett
 
 
 class RequestedRange(NamedTuple):
-    """The requested part of an object. ``range`` is a Range header value, or None for the whole object. For a request
+    """The requested part of an object. ``range`` is None for the whole object. For a request
     by part number, ``part_count`` is the number of parts and ``sums`` holds the part's checksum."""
 
-    range: str | None = None
+    range: ByteRange | None = None
     part_count: int = 0
     sums: Checksums | None = None
 
@@ -119,15 +119,24 @@ _WHOLE_OBJECT: Final = RequestedRange()
 async def get_object(call: S3Call) -> Response:
     if call.is_directory_key:
         return await head_object(call)  # a directory has no content
-    part = await _parse_range_or_part_number(call)
-    entry, download = await start_version_download(call, part.range)
+    try:
+        part, (entry, download, _) = await _start_download(call)
+    except S3Error as error:
+        if error.status != 416 or not has_conditions(call.request.headers):
+            raise
+        # A failed condition takes precedence: a client that resumes a download takes 416 to mean that it is complete.
+        current = await stat_object(call)
+        if not evaluate_read_conditions(call.request.headers, current):
+            raise
+        settings = await call.bucket_settings_for(call.bucket_path)
+        return _not_modified_response(object_headers(call.request, current, settings))
     try:
         headers = object_headers(call.request, entry, await call.bucket_cache.read(call.bucket_path))
         if evaluate_read_conditions(call.request.headers, entry):
             await download.aclose()
             return _not_modified_response(headers)
         if part.range is not None and not entry.size:
-            raise invalid_range_error(0, part.range)
+            raise invalid_range_error(0, call.request.header("Range"))
     except BaseException:
         await download.aclose()
         raise
@@ -135,6 +144,33 @@ async def get_object(call: S3Call) -> Response:
     return Response(
         download.as_bytes_or_stream(takes_sockets=call.request.takes_sockets), status=status, headers=headers
     )
+
+
+async def _start_download(call: S3Call) -> tuple[RequestedRange, RangeDownload]:
+    """Start downloading the part of the object that the Range and If-Range headers or the part number select."""
+    if (number := _parse_part_number(call)) is not None:
+        return await _start_part_download(call, number)
+    requested = parse_range(call.request).range
+    opened = await start_version_download(call, requested, if_range="If-Range" in call.request.headers)
+    return RequestedRange(opened.byte_range), opened
+
+
+async def _start_part_download(call: S3Call, number: int) -> tuple[RequestedRange, RangeDownload]:
+    """Start downloading a part. Start over if the object is replaced by one with other parts after they were read."""
+    entry = await stat_object(call)
+    while True:
+        byte_range = _select_part(entry, number).range
+        try:
+            opened = await start_version_download(call, byte_range)
+        except S3Error as error:
+            if error.code != "InvalidRange":
+                raise
+            entry = await stat_object(call)
+            continue
+        if opened.entry.size == entry.size and attributes.part_sizes(opened.entry) == attributes.part_sizes(entry):
+            return _select_part(opened.entry, number), opened
+        await opened.download.aclose()
+        entry = opened.entry
 
 
 def apply_range_to_response(
@@ -185,57 +221,59 @@ async def stat_object(
 
 def parse_range(request: S3Request) -> RequestedRange:
     """Return the part that the Range header selects. Like AWS, ignore a header that is not a single valid range."""
-    text = request.headers.get("Range")
-    match = None if text is None else _RANGE_PATTERN.fullmatch(text.strip())
-    if match is None or (match[1] is None and match[2] is None):
-        return _WHOLE_OBJECT
-    if match[1] is not None and match[2] is not None and int(match[2]) < int(match[1]):
-        return _WHOLE_OBJECT
-    return RequestedRange(match[0])
+    return RequestedRange(parse_byte_range_leniently(request.headers.get("Range")))
 
 
-async def _parse_range_or_part_number(call: S3Call) -> RequestedRange:
-    if call.request.query.get("partNumber") is None:
-        requested = parse_range(call.request)
-        if_range = call.request.headers.get("If-Range")  # a date is too imprecise, so it never matches
-        if requested.range is None or if_range is None:
-            return requested
-        is_unchanged = etag_matches(if_range, attributes.stored_checksums(await stat_object(call)).etag)
-        return requested if is_unchanged else _WHOLE_OBJECT
+def _parse_part_number(call: S3Call) -> int | None:
+    if "partNumber" not in call.request.query:
+        return None
     if "Range" in call.request.headers:
         raise S3Error("InvalidRequest", "Cannot specify both Range header and partNumber query parameter")
-    number = call.part_number
-    entry = await stat_object(call)
+    return call.part_number
+
+
+def _select_part(entry: Entry, number: int) -> RequestedRange:
+    """Return the range of a part. An object that was not uploaded in parts has one."""
     sizes = attributes.part_sizes(entry)
     if number > max(1, len(sizes)):
         raise S3Error("InvalidPartNumber", ActualPartCount=str(max(1, len(sizes))), PartNumberRequested=str(number))
-    if not sizes or not entry.size:
-        return RequestedRange(None if not entry.size else f"bytes=0-{entry.size - 1}", len(sizes))
+    if not entry.size:
+        return RequestedRange(None, len(sizes))
+    if not sizes:
+        return RequestedRange(ByteRange(0, entry.size - 1))
     start = sum(sizes[: number - 1])
-    part = f"bytes={start}-{start + sizes[number - 1] - 1}"
-    return RequestedRange(part, len(sizes), attributes.part_checksums(entry, number))
+    stop = start + sizes[number - 1]
+    if not start < stop <= entry.size:  # the last part may be empty
+        raise invalid_range_error(entry.size)
+    return RequestedRange(ByteRange(start, stop - 1), len(sizes), attributes.part_checksums(entry, number))
 
 
 async def head_object(call: S3Call) -> Response:
-    part, entry = await _parse_range_or_part_number(call), await stat_object(call)
+    number = _parse_part_number(call)
+    entry = await stat_object(call)
     headers = object_headers(call.request, entry, await call.bucket_cache.read(call.bucket_path))
     if evaluate_read_conditions(call.request.headers, entry):
         return _not_modified_response(headers)
-    start, stop = (0, entry.size) if part.range is None else _resolve_range(part.range, entry)
+    if number is not None:
+        part = _select_part(entry, number)
+    elif if_range_matches(call.request.headers, headers["ETag"]):
+        part = parse_range(call.request)
+    else:
+        part = _WHOLE_OBJECT
+    start, stop = (0, entry.size) if part.range is None else _resolve_range(call, part.range, entry.size)
     status = apply_range_to_response(call.request, headers, part, start, stop, entry.size)
     return Response(status=status, headers=headers)
 
 
-def _resolve_range(byte_range: str, entry: Entry) -> tuple[int, int]:
-    """Return the offsets [start, stop) that a Range header value selects, or raise InvalidRange."""
-    match = _RANGE_PATTERN.fullmatch(byte_range)
-    assert match is not None
-    first, last, size = match[1], match[2], entry.size
-    start = max(0, size - int(last)) if first is None else int(first)
-    stop = size if first is None or last is None else min(size, int(last) + 1)
-    if start >= stop:
-        raise invalid_range_error(size, byte_range)
-    return start, stop
+def _resolve_range(call: S3Call, byte_range: ByteRange, size: int) -> tuple[int, int]:
+    """Return the offsets [start, stop) of a range, or raise InvalidRange. An empty object has no valid range."""
+    try:
+        offsets = byte_range.resolve(size)
+    except errors.RangeNotSatisfiable:
+        offsets = None
+    if offsets is None:
+        raise invalid_range_error(size, call.request.header("Range"))
+    return offsets
 
 
 async def get_object_attributes(call: S3Call) -> Response:
@@ -244,6 +282,8 @@ async def get_object_attributes(call: S3Call) -> Response:
     if not requested or requested - known:
         raise S3Error("InvalidArgument", "Invalid attribute name specified.")
     entry = await stat_object(call)
+    if evaluate_read_conditions(call.request.headers, entry):
+        raise S3Error("NotModified")
     sums, sizes = attributes.stored_checksums(entry), attributes.part_sizes(entry)
     content: dict[str, Value] = {}
     if "ETag" in requested:

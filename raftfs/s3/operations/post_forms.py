@@ -120,7 +120,9 @@ def _parse_content_disposition(head: bytes) -> tuple[str, str]:
     for line in decode_text(head.decode("utf-8", "surrogateescape")).split("\r\n"):
         name, _, value = line.partition(":")
         if name.strip().lower() == "content-disposition":
-            found = {key: text.replace('\\"', '"') or word for key, text, word in _PARAMETER_PATTERN.findall(value)}
+            found = {
+                key.lower(): text.replace('\\"', '"') or word for key, text, word in _PARAMETER_PATTERN.findall(value)
+            }
             if "name" in found:
                 return found["name"], found.get("filename", "").replace("\\", "/").rpartition("/")[2]
     raise S3Error("MalformedPOSTRequest")
@@ -148,7 +150,8 @@ class PostPolicy:
         seen = set()
         for kind, name, value in self._conditions:
             if kind == "content-length-range":
-                minimum, maximum = int(name), int(value)
+                minimum = max(minimum, int(name))  # every condition applies, not only the last
+                maximum = int(value) if maximum is None else min(maximum, int(value))
                 continue
             seen.add(name)
             actual = fields.get(name, "")

@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from raftfs import limits
 from raftfs.errors import NotFound, RaftfsError
+from raftfs.http.conditions import parse_range
 from raftfs.http.fast_path import FastPathCall, return_or_raise
 from raftfs.http.http11 import encode_response
 from raftfs.http.response import Response
 from raftfs.net.multiplexing_protocol import FramedEntry
 from raftfs.server.api.files.reading import exceeds_frame, file_response, head_response, may_exceed_frame
-from raftfs.server.api.protocol.ranges import parse_range
 from raftfs.server.service.options import ReadInfo, ReadOptions
 
 if TYPE_CHECKING:

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from raftfs import errors, models
 from raftfs.http import Request, Response, header_names, json_response, problem_response
+from raftfs.http.conditions import if_range_matches, parse_range
 from raftfs.http.request import QueryParameters
 from raftfs.limits import FILE_BYTES_MAX, PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX
 from raftfs.net import key_listing
@@ -24,7 +25,7 @@ from raftfs.server.api.protocol.authors import (
     author_headers,
     wants_authors,
 )
-from raftfs.server.api.protocol.conditions import if_range_matches, should_send_content
+from raftfs.server.api.protocol.conditions import should_send_content
 from raftfs.server.api.protocol.entry_fields import entry_json, stat_headers
 from raftfs.server.api.protocol.object_lock import OBJECT_LOCK_RESPONSE_HEADERS, object_lock_headers
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
@@ -44,7 +45,6 @@ from raftfs.server.api.protocol.parameters import (
     enum_schema,
     int_schema,
 )
-from raftfs.server.api.protocol.ranges import parse_range
 from raftfs.server.service.authorization import (
     has_role,
     is_share_visitor,
@@ -293,7 +293,7 @@ def file_response(opened: OpenFile, request: Request) -> Response:
     if not should_send_content(request.headers, stat):
         return _not_modified_response(headers)
     start, stop, status = 0, stat.size, 200
-    if if_range_matches(request.headers, stat):
+    if _may_send_range(opened, request):
         try:
             part = parse_range(request.headers.get("Range"), stat.size)
         except errors.RangeNotSatisfiable as error:
@@ -303,6 +303,14 @@ def file_response(opened: OpenFile, request: Request) -> Response:
             status = 206
             headers["Content-Range"] = f"bytes {start}-{stop - 1}/{stat.size}"
     return _content_response(opened, start, stop, status, headers, zero_copy=request.peer.supports_zero_copy)
+
+
+def _may_send_range(opened: OpenFile, request: Request) -> bool:
+    """Return False if If-Range may name another file than this one, to which the client would append the range."""
+    if "If-Range" not in request.headers:
+        return True
+    etag = header_names.etag(opened.stat.revision)
+    return if_range_matches(request.headers, etag) and not opened.has_ambiguous_revision()
 
 
 def _build_listing_reader(

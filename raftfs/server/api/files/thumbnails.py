@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Final
 from raftfs import limits
 from raftfs.errors import ChunkUnavailable, IsADirectory, NotADirectory, NotFound, NoThumbnail, Pruned
 from raftfs.http import Request, Response
+from raftfs.http.conditions import etag_matches
 from raftfs.server.api.files.reading import add_freshness_headers
-from raftfs.server.api.protocol.conditions import etag_matches
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import READ_HEADERS, READ_QUERY
@@ -50,7 +50,7 @@ class ThumbnailRoute(RouteGroup):
         )
         add_freshness_headers(response.headers, opened.info)
         known = request.headers.get("If-None-Match")
-        if known is not None and etag_matches("If-None-Match", known, tag, weakly=True):
+        if known is not None and etag_matches("If-None-Match", known, tag):
             response.status = 304
             return response
         response.body = await self._thumbnails.get(opened, request.remaining_s())

@@ -10,8 +10,9 @@ import aiohttp
 import pytest
 
 from raftfs.errors import InvalidRequest, PreconditionFailed
+from raftfs.http.conditions import etag_matches, parse_etags
 from raftfs.http.header_names import WRITE_METHODS
-from raftfs.server.api.protocol.conditions import etag_matches, parse_etags, parse_write_if_match
+from raftfs.server.api.protocol.conditions import parse_write_if_match
 from raftfs.server.api.protocol.operations import all_operations
 from tests.server.api.calls import ApiDriver
 
@@ -132,7 +133,7 @@ def test_etag_lists_are_parsed_strictly() -> None:
     for wrong in ("r1", '"a" "b"', '*, "a"', 'w/"a"', '"a', '"a", b'):
         with pytest.raises(InvalidRequest):
             parse_etags("If-Match", wrong)
-    assert not etag_matches("If-None-Match", '"r12"', '"r1"', weakly=True)
+    assert not etag_matches("If-None-Match", '"r12"', '"r1"')
 
 
 def test_if_match_of_a_write_is_parsed_into_a_revision() -> None:

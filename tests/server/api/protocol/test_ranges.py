@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftfs.errors import InvalidRequest, RangeNotSatisfiable
+from raftfs.http.conditions import parse_range
 from raftfs.limits import CHUNK_BYTES
-from raftfs.server.api.protocol.ranges import parse_range
 from tests.server.api.calls import ApiDriver
 
 numbers = st.integers(min_value=0, max_value=60)
@@ -66,7 +66,7 @@ def test_unsupported_range_selects_the_whole_file_and_malformed_range_is_rejecte
 
 
 def test_range_offsets_may_be_arbitrarily_large() -> None:
-    for large in (2**64, 10**1000):
+    for large in (2**64, 10**1000, "9" * 5000):
         assert parse_range(f"bytes=2-{large}", 10) == (2, 10)
         assert parse_range(f"bytes=-{large}", 10) == (0, 10)
         with pytest.raises(RangeNotSatisfiable):
