@@ -31,6 +31,7 @@ from raftfs.net.decoding import UNDECODABLE
 from raftfs.net.key_listing import KeyListingPage
 from raftfs.outgoing.sessions import NodeResponse, response_url
 from raftfs.paths import StorePath
+from raftfs.revisions import FileRevision, StoreRevision
 
 T = TypeVar("T")
 _POLICIES_SINCE_FORMAT: Final = 5
@@ -124,7 +125,7 @@ class GatewayClient(AsyncClient):
         path: StorePath,
         *,
         byte_range: str | None = None,
-        revision: int | None = None,
+        revision: StoreRevision | None = None,
         pending: PendingRead | None = None,
     ) -> tuple[Entry, Download]:
         """Return a file's entry and a download of its contents, using one request. Read the download fully or close it.
@@ -196,7 +197,7 @@ class GatewayClient(AsyncClient):
         return self._transport.start_write(encoding.file_url_path(path), {}, None, on_response)
 
     async def remove_file(
-        self, path: StorePath, *, if_match: int | None = None, pending: PendingWrite | None = None
+        self, path: StorePath, *, if_match: FileRevision | None = None, pending: PendingWrite | None = None
     ) -> bool:
         """Delete a file. Return True if its parent directory may now be empty, and False if it has other entries."""
 
@@ -235,7 +236,7 @@ class GatewayClient(AsyncClient):
 
     async def list_versions_page(
         self, path: StorePath, *, limit: int = limits.PAGE_ENTRIES_DEFAULT, prefix: str = "", after: str = "",
-        before: int | None = None,
+        before: StoreRevision | None = None,
     ) -> VersionList:  # fmt: skip
         """Return one page of the versions of all files below a directory, sorted by path and then newest first. To
         continue, pass the page's ``after`` as ``after`` and its ``next`` as ``before``."""

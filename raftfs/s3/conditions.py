@@ -23,6 +23,7 @@ from raftfs.http.conditions import (
 from raftfs.http.proxies import Headers
 from raftfs.http.request import is_digits
 from raftfs.models import Entry
+from raftfs.revisions import FileRevision
 from raftfs.s3.call import S3Call
 from raftfs.s3.protocol import attributes
 from raftfs.s3.protocol.attributes import StoredObject
@@ -36,7 +37,7 @@ class WriteCondition(NamedTuple):
     """A write precondition: the object must not exist (``if_absent``) or must have the revision ``if_match``."""
 
     if_absent: bool = False
-    if_match: int | None = None
+    if_match: FileRevision | None = None
 
 
 class DeleteCondition(NamedTuple):

@@ -31,6 +31,7 @@ from raftfs.net.buffers import new_bytes_writer
 from raftfs.net.file_parts import SocketPart
 from raftfs.outgoing.sessions import NodeResponse, detach_socket, read_next_body_bytes, response_url
 from raftfs.paths import StorePath
+from raftfs.revisions import StoreRevision
 
 if TYPE_CHECKING:
     from raftfs.client.http.pending_read import PendingRead
@@ -49,7 +50,7 @@ class PinnedVersion:
     query: Mapping[str, str]
     size: int  # in bytes
     etag: str
-    revision: int  # the store revision at which the version is read
+    revision: StoreRevision  # the store revision at which the version is read
     is_executable: bool = False  # according to its metadata
 
 
@@ -293,7 +294,7 @@ def _version_from_headers(
 ) -> PinnedVersion:
     """Return the version that a response describes, pinned at the revision in ``query``, or else in the headers."""
     revision = (
-        int(query["revision"]) if "revision" in query else responses.parse_int_header(headers, "Raftfs-Revision", url)
+        StoreRevision(int(query["revision"])) if "revision" in query else responses.parse_store_revision(headers, url)
     )
     executable = is_executable({MODE: headers.get(_MODE_HEADER, "")})
     return PinnedVersion(target, query, size, responses.parse_etag(headers, url), revision, executable)

@@ -28,6 +28,7 @@ from raftfs.http.request import is_digits
 from raftfs.models import ObjectLockRequest, UploadEntry
 from raftfs.models.transactions import ComposeOperation, FilePart
 from raftfs.net.tokens import make_upload_name
+from raftfs.revisions import FileRevision
 from raftfs.s3.call import (
     OWNER_ELEMENT,
     PARTS_MAX,
@@ -150,7 +151,7 @@ def _decode_uploaded_part(entry: UploadEntry) -> UploadedPart:
     fields = entry.metadata
     part, sums = FilePart.model_validate_json(fields["part"]), Checksums(*fields["sums"].split(" "))
     if "version" in fields:
-        part.version = int(fields["version"])
+        part.version = FileRevision(int(fields["version"]))
     return UploadedPart(int(fields["number"]), int(fields["size"]), sums, part, int(fields["made"]), entry.expires_ms)
 
 

@@ -18,6 +18,7 @@ from raftfs.errors import RaftfsError
 from raftfs.http.conditions import ByteRange, if_range_matches
 from raftfs.limits import PAGE_ENTRIES_MAX, REVISIONS_MAX
 from raftfs.models import Entry, Removal, Version, VersionList
+from raftfs.revisions import StoreRevision
 from raftfs.s3.bucket_settings import NULL_ID, BucketSettings
 from raftfs.s3.call import S3Call
 from raftfs.s3.protocol import attributes
@@ -34,10 +35,10 @@ class KeyHistoryEntry(NamedTuple):
     """The S3 version id. Empty if the entry is hidden: it is superseded by a newer "null" version or by newer metadata
     for the same data, or it was removed and restored."""
     revision: int
-    """The revision that identifies the entry in the store."""
+    """The revision that identifies the entry: the file revision of a version, or the store revision of a removal."""
     origin_revision: int
     """The revision at which the data was written, or that of the removal."""
-    start_revision: int
+    start_revision: StoreRevision
     """The revision at which the entry appeared at this key."""
     is_null: bool
     """Whether the entry was created while versioning was not enabled."""
@@ -70,7 +71,7 @@ def _object_key_bytes(item: Version | Removal) -> bytes:
     return (f"{item.path}/" if isinstance(item, Version) and item.type == "directory" else item.path).encode()
 
 
-def _first_visible_revision(item: Version | Removal) -> int:
+def _first_visible_revision(item: Version | Removal) -> StoreRevision:
     return item.since if isinstance(item, Version) else item.revision
 
 
@@ -141,7 +142,7 @@ async def _find_version(call: S3Call, path: str, version: str, settings: BucketS
 async def _version_at(call: S3Call, path: str, revision: int) -> Version | None:
     """Return the newest version of ``path`` up to ``revision``, if it is a file."""
     try:
-        newest = (await call.store.history(path, limit=1, before=revision + 1)).versions
+        newest = (await call.store.history(path, limit=1, before=StoreRevision(revision + 1))).versions
     except RaftfsError as error:
         raise to_s3_error(error) from None
     return newest[0] if newest and newest[0].type == "file" else None

@@ -20,6 +20,7 @@ from raftfs.http.fast_path import FastPathCall, return_or_raise
 from raftfs.http.http11 import encode_response
 from raftfs.http.response import Response
 from raftfs.net.multiplexing_protocol import FramedEntry
+from raftfs.revisions import StoreRevision
 from raftfs.server.api.files.reading import exceeds_frame, file_response, head_response, may_exceed_frame
 from raftfs.server.service.options import ReadInfo, ReadOptions
 
@@ -106,7 +107,7 @@ class FastPathReads:
         with self._service.reader.transaction():
             for call, caller in reads:
                 query = call.request.target.partition("?")[2]
-                revision = int(query.removeprefix("revision=").partition("&")[0]) if query else None
+                revision = StoreRevision(int(query.removeprefix("revision=").partition("&")[0])) if query else None
                 key = 0 if caller is None else caller.token, revision
                 try:
                     if (info := infos.get(key)) is None:
@@ -124,7 +125,7 @@ class FastPathReads:
         with nullcontext() if caller is None else self._service.access.acting_as(caller, counted=False):
             return self._service.read_gate.build_read_info(self._service.reader, options, age_ms)
 
-    def _respond_to_head(self, call: FastPathCall, info: ReadInfo, revision: int | None) -> None:
+    def _respond_to_head(self, call: FastPathCall, info: ReadInfo, revision: StoreRevision | None) -> None:
         if (stat := self._service.reader.stat(call.request.path, revision)) is None:
             raise NotFound(f"{call.request.path} does not exist")
         info = self._service.files.with_object_lock(info, stat)

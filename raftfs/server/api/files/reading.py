@@ -17,6 +17,7 @@ from raftfs.net import key_listing
 from raftfs.net.file_parts import LocalPart
 from raftfs.net.key_listing import KeyListingEntry, KeyListingPage
 from raftfs.paths import ROOT, normalize
+from raftfs.revisions import StoreRevision
 from raftfs.server import state
 from raftfs.server.api.protocol.authors import (
     AUTHOR_HEADER,
@@ -314,7 +315,7 @@ def _may_send_range(opened: OpenFile, request: Request) -> bool:
 
 
 def _build_listing_reader(
-    path: str, query: QueryParameters, revision: int | None, tops: Sequence[str]
+    path: str, query: QueryParameters, revision: StoreRevision | None, tops: Sequence[str]
 ) -> Callable[[Reader], Page]:
     """Return a function that lists the requested page, limited to the roots ``tops``. Raises InvalidRequest."""
     limit, recursive = query.get("limit"), query.get("recursive")
@@ -385,11 +386,11 @@ def _compact_listing_response(page: Page, info: ReadInfo) -> Response:
     entries = [
         KeyListingEntry(
             one.path, "directory" if one.is_directory else "file", one.size, one.revision, one.modified_ms,
-            one.metadata, one.contents_rev or one.revision,
+            one.metadata, one.contents_revision,
         )
         for one in page.entries
     ]  # fmt: skip
-    body = key_listing.encode_page(KeyListingPage(entries, page.next, page.revision))
+    body = key_listing.encode_page(KeyListingPage(entries, page.next, StoreRevision(page.revision)))
     response = Response(body, headers={"Cache-Control": "no-store"}, content_type=key_listing.MEDIA_TYPE)
     add_freshness_headers(response.headers, info)
     return response
