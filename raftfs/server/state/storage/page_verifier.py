@@ -88,22 +88,28 @@ class PageVerifier:
 
     def hook_reads(self, files: OpenedFiles, *, is_writer: bool) -> tuple[FileHook, FileHook]:
         """Verify all further reads from these files of a connection."""
-        database = PageCheck(self._matches, self._recheck_for_writer if is_writer else self._recheck)
-        wal = PageCheck(self.wal.matches, self.wal.recheck)
+        database = PageCheck(self._read_if_intact, self._recheck_for_writer if is_writer else self._recheck)
+        wal = PageCheck(self.wal.read_if_intact, self.wal.recheck)
         return FileHook(files.database, database, is_database=True), FileHook(files.wal, wal, is_database=False)
 
-    def _matches(self, data: bytes, offset: int) -> bool:
+    def _read_if_intact(self, offset: int) -> bytes | None:
         index = offset // PAGE_BYTES
-        return index < len(self._checksums) and google_crc32c.value(data) ^ (index + 1) == self._checksums[index]
+        try:
+            data = os.pread(self.fd, PAGE_BYTES, offset)
+            return data if google_crc32c.value(data) ^ (index + 1) == self._checksums[index] else None
+        except (IndexError, OSError):
+            return None
 
-    def _recheck_for_writer(self, read_again: Callable[[], bytes], offset: int) -> bool:
-        # SQLite may read a page that it is adding to the database, and then overwrites it.
-        return offset // PAGE_BYTES >= self.wal.database_pages or self._recheck(read_again, offset)
+    def _recheck_for_writer(self, read: Callable[[], bytes], offset: int) -> bool:
+        if offset // PAGE_BYTES < self.wal.database_pages:
+            return self._recheck(read, offset)
+        read()  # SQLite reads some pages that it is adding to the database, and then overwrites them
+        return True
 
-    def _recheck(self, read_again: Callable[[], bytes], offset: int) -> bool:
+    def _recheck(self, read: Callable[[], bytes], offset: int) -> bool:
         page = offset // PAGE_BYTES + 1
         with self.rewrite_lock:
-            data = read_again()
+            data = read()
         if self._is_known_version(page, data):
             return True
         self.report(CorruptPage.at_offset(self._database, page, offset))
@@ -112,7 +118,10 @@ class PageVerifier:
     def _is_known_version(self, page: int, data: bytes) -> bool:
         # An unfinished checkpoint may have copied any frame of the page. The WAL comes first: its checksums are
         # dropped only after ``record_checkpoint`` has taken them over.
-        return self.wal.has_version(page, page_checksum(page, data)) or self._matches(data, (page - 1) * PAGE_BYTES)
+        checksum = page_checksum(page, data)
+        if self.wal.has_version(page, checksum):
+            return True
+        return page <= len(self._checksums) and checksum == self._checksums[page - 1]
 
     def verify_before_checkpoint(self) -> None:
         """Verify the frames that a checkpoint would copy. Raises StateCorrupt."""

@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from ctypes import CFUNCTYPE, c_char, c_char_p, c_int, c_int64, c_void_p
 from dataclasses import dataclass
-from functools import cache, partial
+from functools import cache
 from typing import Any, Final, NamedTuple
 
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES
@@ -64,10 +64,11 @@ class HooksUnavailable(Exception):
 class PageCheck(NamedTuple):
     """Decides whether SQLite may use the page at an offset of a file."""
 
-    matches: Callable[[bytes, int], bool]
-    """Returns True if these bytes are certainly intact. Called for every read, so it must be fast."""
+    read_if_intact: Callable[[int], bytes | None]
+    """The fast path: returns the page, or None unless it is certainly intact. ``os.pread`` is cheaper than calling
+    SQLite's ``xRead`` through ``ctypes``."""
     recheck: Callable[[Callable[[], bytes], int], bool]
-    """Decides about a page that did not match, given a function that reads it into SQLite's buffer again."""
+    """The slow path: returns True if the page is intact, given a function that reads it into SQLite's buffer."""
 
 
 @dataclass
@@ -120,11 +121,21 @@ class FileHook:
         self._methods.value = self._native_methods
         del _hooks[self._file]
 
-    def read_again(self, buffer: int, offset: int) -> bytes:
-        """Read a page into ``buffer`` and return it. SQLite fills the part past the end of the file with zeros."""
-        if self.native_read(self._file, buffer, PAGE_BYTES, offset) not in (0, sqlite3.SQLITE_IOERR_SHORT_READ):
-            raise OSError(f"cannot read the page at offset {offset}")
-        return _Page.from_address(buffer).raw
+    def read_slowly(self, buffer: int, offset: int) -> int:
+        """Read a page with SQLite's own ``xRead``, check it thoroughly, and return SQLite's status."""
+        status = 0
+
+        def read() -> bytes:
+            nonlocal status
+            status = self.native_read(self._file, buffer, PAGE_BYTES, offset)
+            if status not in (0, sqlite3.SQLITE_IOERR_SHORT_READ):  # the zeros of a short read are checked too
+                raise OSError(f"cannot read the page at offset {offset}")
+            return _Page.from_address(buffer).raw
+
+        try:
+            return 0 if self.check.recheck(read, offset) else sqlite3.SQLITE_CORRUPT
+        except OSError:
+            return status or sqlite3.SQLITE_IOERR_READ
 
     def read_other_size(self, buffer: int, size: int, offset: int) -> int:
         """Serve a read that is not of one whole page, and return SQLite's status."""
@@ -146,14 +157,13 @@ def _read_page(file: int, buffer: int, size: int, offset: int, failed: int = sql
         hook = _hooks[file]
         if size != PAGE_BYTES:
             return hook.read_other_size(buffer, size, offset)
-        status: int = hook.native_read(file, buffer, size, offset)
-        if status and status != sqlite3.SQLITE_IOERR_SHORT_READ:  # SQLite would accept the zeros of a short read
-            return status
-        if hook.check.matches(_Page.from_address(buffer).raw, offset):
-            return 0
-        return 0 if hook.check.recheck(partial(hook.read_again, buffer, offset), offset) else sqlite3.SQLITE_CORRUPT
+        data = hook.check.read_if_intact(offset)
+        if data is None:
+            return hook.read_slowly(buffer, offset)
+        _Page.from_address(buffer).raw = data
     except BaseException:
         return failed
+    return 0
 
 
 @cache

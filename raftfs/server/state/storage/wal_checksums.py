@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import mmap
 import os
+import struct
 import threading
 from collections.abc import Callable, Iterable
 from pathlib import Path
+from typing import Final
 
 import google_crc32c
 
@@ -31,6 +33,8 @@ from raftfs.server.state.storage.page_checksums import (
     sidecar_path,
 )
 
+_FRAME: Final = struct.Struct(f">I{FRAME_HEADER.size - 4}x{PAGE_BYTES}s")  # page number, data
+
 
 class WalChecksums:
     """The checksums of one database's committed WAL frames. Thread-safe. The writer's connection must be open from
@@ -43,7 +47,8 @@ class WalChecksums:
         self._lock = threading.RLock()
         self._salts = b""
         self._frames: list[tuple[int, int]] = []  # (page, checksum), in the order of the file
-        self._versions: set[tuple[int, int]] = set()  # the same, for lookups
+        self._versions: set[tuple[int, int]] = set()  # the first ``_indexed_frames`` of them, for lookups
+        self._indexed_frames = 0
         self._verified_frames = 0  # see ``verify_new_frames``
         self.database_pages = database_pages
         """The size of the database after the last frame."""
@@ -66,7 +71,7 @@ class WalChecksums:
             if wal.salts != self._salts:
                 self._frames = []
                 self._versions = set()
-                self._verified_frames = 0
+                self._indexed_frames = self._verified_frames = 0
                 self._salts = wal.salts
             if wal.frames < len(self._frames):
                 raise CorruptData(f"{self._path} has lost its frames from offset {_page_offset(wal.frames)} on")
@@ -78,12 +83,9 @@ class WalChecksums:
         block = os.pread(self._fd, count * FRAME_BYTES, WAL_HEADER_BYTES + first * FRAME_BYTES)
         if len(block) < count * FRAME_BYTES:
             raise CorruptData(f"{self._path} is truncated after offset {_page_offset(first)}")
-        for at in range(0, len(block), FRAME_BYTES):
-            page, database_pages = FRAME_HEADER.unpack_from(block, at)
-            self._frames.append((page, google_crc32c.value(block[at + FRAME_HEADER.size : at + FRAME_BYTES]) ^ page))
-            if database_pages:  # only in the last frame of a transaction
-                self.database_pages = database_pages
-        self._versions.update(self._frames[first:])
+        checksum = google_crc32c.value  # this runs for every write, so it is ``page_checksum`` inlined
+        self._frames += [(page, checksum(data) ^ page) for page, data in _FRAME.iter_unpack(block)]
+        self.database_pages = FRAME_HEADER.unpack_from(block, len(block) - FRAME_BYTES)[1] or self.database_pages
 
     def _read_index(self) -> WalState:
         """Read the header of the WAL's index. During a commit, its number of frames is the old or the new one."""
@@ -91,25 +93,32 @@ class WalChecksums:
 
     def has_version(self, page: int, checksum: int) -> bool:
         """Return True if some frame holds ``page`` with this checksum."""
-        return (page, checksum) in self._versions
+        with self._lock:
+            self._versions.update(self._frames[self._indexed_frames :])
+            self._indexed_frames = len(self._frames)
+            return (page, checksum) in self._versions
 
     def newest_checksums(self) -> dict[int, int]:
         """Return the checksum that each page in the WAL will have after a complete checkpoint."""
         with self._lock:
             return dict(self._frames)
 
-    def matches(self, data: bytes, offset: int) -> bool:
-        frames, position = self._frames, offset // FRAME_BYTES
-        if position >= len(frames):
-            return False
-        page, checksum = frames[position]
-        return bool(google_crc32c.value(data) ^ page == checksum)
-
-    def recheck(self, read_again: Callable[[], bytes], offset: int) -> bool:
-        position = offset // FRAME_BYTES
+    def read_if_intact(self, offset: int) -> bytes | None:
         try:
-            # Only the writer reads an uncommitted frame: its transaction has outgrown its cache.
-            if position >= self.update().frames or self.matches(read_again(), offset):
+            page, checksum = self._frames[offset // FRAME_BYTES]
+            data = os.pread(self._fd, PAGE_BYTES, offset)
+        except (IndexError, OSError):
+            return None
+        return data if google_crc32c.value(data) ^ page == checksum else None
+
+    def recheck(self, read: Callable[[], bytes], offset: int) -> bool:
+        position = offset // FRAME_BYTES
+        data = read()
+        try:
+            if position >= self.update().frames:
+                return True  # only the writer reads an uncommitted frame: its transaction has outgrown its cache
+            page, checksum = self._frames[position]
+            if page_checksum(page, data) == checksum:
                 return True
             self._report(self._corrupt_frame_error(position))
         except CorruptData as error:
