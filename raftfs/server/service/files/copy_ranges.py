@@ -46,7 +46,9 @@ class RangeCopier:
 
     def read(self, source: SourceRange, start: int, stop: int) -> AsyncGenerator[bytes, None]:
         info = ReadInfo(0, False, None)
-        return OpenFile(source.version, info, self.reader, self._replicas, self._memory, self._repair).read(start, stop)
+        file = OpenFile(source.version, info, self.reader, self._replicas, self._memory, self._repair)
+        file.verifies_again = True  # the bytes get a new digest
+        return file.read(start, stop)
 
     async def copy_to_upload(
         self, upload: int, ranges: Sequence[SourceRange], write: WriteOptions, written_max: int

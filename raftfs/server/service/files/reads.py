@@ -143,6 +143,8 @@ class OpenFile:
     ) -> None:  # fmt: skip
         self.stat: Stat = version.stat
         self.info = info
+        self.verifies_again = False
+        """Whether to verify chunks even if ``verify = "once"`` has verified them before."""
         self._version, self._reader, self._repair = version, reader, repair
         self._replicas, self._memory, self._hold = replicas, memory, hold
 
@@ -252,6 +254,9 @@ class OpenFile:
                 partial(self._find_piece_ranges, start, end), self.stat.path or "the file"
             )
             digests = [part.piece.digest for part in found if part.piece.digest is not None]
+            if self.verifies_again:
+                for digest in digests:
+                    self._replicas.store.clear_verified_mark(digest)
             self._replicas.store.pin(*digests)
             protected.callback(self._replicas.store.unpin, *digests)
             parts += found

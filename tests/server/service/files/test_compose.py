@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+import mmap
 import os
 import random
+from functools import partial
+from pathlib import Path
 
 import pytest
 
 from raftfs import errors, limits
+from raftfs.server.chunks import ChunkStore, hash_chunk
+from raftfs.server.chunks.store import chunk_path
 from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.files.body import UploadBody
 from raftfs.server.service.files.compose import ComposePart, StagedUpload
 from raftfs.server.service.files.slices import Slice
 from raftfs.server.state import Append, CommitFile, MakeDirectory, SetSettings, Transaction
 from tests.support.stages import quick_first
-from tests.support.three_services import FakeCluster, pieces
+from tests.support.three_services import FakeCluster, fake_cluster, pieces
 
 CHUNK = limits.CHUNK_BYTES
 BIG = os.urandom(2 * CHUNK + CHUNK // 2)
@@ -42,6 +47,19 @@ async def test_whole_chunks_are_not_written_again(three: FakeCluster) -> None:
     await compose(three, Slice("/a"), Slice("/b", 0, 2 * CHUNK), Slice("/a", CHUNK))
     assert await three.read("n3", "/made") == BIG + BIG[::-1][: 2 * CHUNK] + BIG[CHUNK:]
     assert three.digests("n1") == before
+
+
+async def test_verify_once_gives_corrupt_bytes_no_new_digest(tmp_path: Path) -> None:
+    data = BIG[:200_000]
+    async with fake_cluster(tmp_path, store=partial(ChunkStore, verify_once=True)) as three:
+        await three.put("/a", data)
+        path = chunk_path(three.leader.context.config.data_dir / "chunks", hash_chunk(data))
+        with path.open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
+            mapped[1000] = data[1000]  # further writes to this page leave the file's times unchanged
+            assert await three.read("n1", "/a") == data
+            mapped[1000] ^= 1
+        await compose(three, Slice("/a", 1, 100_000))
+        assert await three.read("n2", "/made") == data[1:100_001]
 
 
 async def test_repeated_small_overwrites_leave_no_tiny_chunks(three: FakeCluster) -> None:
