@@ -421,3 +421,30 @@ def test_put_many_on_a_full_disk_raises_and_leaves_no_file(small_disk: Path) -> 
     fitting = small_chunks(10)
     store.put_many(fitting)
     assert set(store.digests()) == set(fitting)
+
+
+def test_chunk_without_read_permission_is_not_called_corrupt(tmp_path: Path) -> None:
+    script = f"""
+import os
+from pathlib import Path
+from raftfs.server.chunks import ChunkCorrupt, ChunkStore, hash_chunk, is_whole
+os.chdir({str(tmp_path)!r})
+if os.geteuid() == 0:
+    os.chown(".", 65534, 65534)
+    os.setuid(65534)
+root, digest = Path("chunks"), hash_chunk(b"data")
+store = ChunkStore(root)
+store.put(digest, b"data")
+next(root.glob("*/" + digest.hex())).chmod(0)
+for check in (lambda: is_whole(root, digest, 4, read=True), lambda: store.get(digest)):
+    try:
+        check()
+    except (PermissionError, ChunkCorrupt) as error:
+        print(type(error).__name__)
+next(root.glob("*/" + digest.hex())).chmod(0o600)
+print(store.try_restore_replica(digest), store.get(digest))
+"""
+    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, timeout=120)
+    assert done.stdout.split() == ["PermissionError", "ChunkCorrupt", "True", "b'data'"], done.stderr
+    assert "cannot be read (Permission denied)" in done.stderr
+    assert "is corrupt" not in done.stderr

@@ -22,7 +22,7 @@ from tests.server.state.driver import Driver
 from tests.support.corruption import flip_bit_in_place, flip_bit_of_marker
 
 ORDER = b"account=4711 amount=1000"
-LONG = random.Random(1).randbytes(20_000)  # fills overflow pages
+LONG = random.Random(1).randbytes(20_470)  # its last overflow page is not full, so newer SQLite reads only part of it
 
 
 def open_without_packs(path: Path, *, verify_reads: bool = True) -> StateMachine:
