@@ -15,6 +15,7 @@ import msgspec
 
 from raftfs import limits
 from raftfs.errors import TooLarge
+from raftfs.revisions import FileRevision
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.files.chunk_writer import ChunkSender
 from raftfs.server.service.files.reads import DownloadMemoryLimits, OpenFile
@@ -34,7 +35,7 @@ class SourceRange(msgspec.Struct, frozen=True):
     @classmethod
     def whole(cls, content: int, size: int, data: bytes | None = None) -> SourceRange:
         """Return a range that covers a whole content, given its id. For new bytes, pass ``data`` and the id 0."""
-        return cls(FileVersion(Stat("", False, 0, size, 0, 0, 0), content, data), 0, size)
+        return cls(FileVersion(Stat("", False, 0, size, FileRevision(0), 0, 0), content, data), 0, size)
 
 
 class RangeCopier:
