@@ -232,6 +232,21 @@ class MountClient(AsyncClient):
         """Send or resend a request from ``prepare_append``."""
         return await self._fetch_json(prepared.request, TransactionResult)
 
+    async def append_all(
+        self,
+        appends: list[AppendOperation],
+        revision: FileRevision,
+        changes: MetadataChanges,
+        lease: HeldLease | None,
+    ) -> TransactionResult:
+        """Atomically apply appends to one file and ``changes`` to its metadata, if it still has ``revision``."""
+        first = appends[0].model_copy(update={"if_match": revision})
+        set_metadata = MetadataOperation(path=first.path, metadata=changes)
+        body = TransactionRequest(operations=[first, *appends[1:], set_metadata])
+        headers = encoding.condition_headers(None, lease=lease)
+        request = json_request("POST", "/v1/transactions", body, None, headers=headers)
+        return await self._fetch_json(request, TransactionResult)
+
     async def remove_entry(
         self, path: str, if_match: FileRevision | None, *, is_directory: bool, lease: HeldLease | None
     ) -> StoreRevision:

@@ -31,9 +31,11 @@ from raftfs.errors import (
     PreconditionFailed,
     Pruned,
     RaftfsError,
+    TooLarge,
     UploadNotFound,
 )
 from raftfs.models import Entry
+from raftfs.models.transactions import AppendOperation, TransactionResult
 from raftfs.mount.cache.inode_table import InodeTable
 from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode, new_random_file_id
 from raftfs.mount.cache.validation import CacheValidator
@@ -77,6 +79,10 @@ _ZERO_PARTS_MAX: Final = limits.COMPOSE_PARTS_MAX // 2  # parts per hole
 _ZERO_PART_BYTES_MAX: Final = 16 * limits.CHUNK_BYTES
 _REWRITE_BYTES_MAX: Final = EXTENT_BYTES_MAX // 4
 """Files up to this length are sent whole; for longer ones, only the new extents are sent."""
+
+_GROWTH_BY_APPEND_BYTES_MIN: Final = 16 * 1024**3
+"""From this length on, growth is saved with appends. Composing copies the file's chunk list, which would make periodic
+saves quadratic. Shorter files are composed, which is cheap for them and avoids small chunks."""
 
 HOLE_BYTES_MAX: Final = _ZERO_PARTS_MAX * _ZERO_PART_BYTES_MAX
 """The most that a file can be extended by at once, because a save lists every part of a hole."""
@@ -479,14 +485,48 @@ class FileContent:
                 self._pending_append = None
             raise
         self._pending_append = None
-        appended = result.results[0]
-        self._validator.note_local_change_revisions(appended.revision, result.revision)
         del self._dirty.appended[: prepared.size]
+        return self._entry_after_appends(path, result, prepared.changes)
+
+    def _entry_after_appends(self, path: str, result: TransactionResult, changes: MetadataChanges) -> Entry:
+        """Record a transaction of appends and a final metadata change, and return the file's new entry."""
+        version = self._version.entry
+        *appends, metadata_change = result.results
+        self._validator.note_local_change_revisions(appends[0].revision, result.revision)
         return version.model_copy(update={
-            "path": path, "size": appended.size, "revision": result.results[-1].revision,
-            "contents_revision": appended.revision,
-            "metadata": apply_metadata_changes(for_new_contents(version.metadata), prepared.changes),
+            "path": path, "size": appends[-1].size, "revision": metadata_change.revision,
+            "contents_revision": appends[-1].revision,
+            "metadata": apply_metadata_changes(for_new_contents(version.metadata), changes),
         })  # fmt: skip
+
+    async def _try_save_growth(self, path: str, changes: MetadataChanges) -> Entry | None:
+        """Save a very large file with appends if it has only grown. Return None if it must be composed instead."""
+        entry = self._version.entry
+        if entry.size < _GROWTH_BY_APPEND_BYTES_MIN or self._uncertain_save_base is not None:
+            return None
+        extents = list(self._dirty.extents_in_range(entry.size))
+        if not 1 < len(extents) < limits.TRANSACTION_OPERATIONS_MAX:
+            return None
+        if not (isinstance(extents[0], UnchangedExtent) and extents[0].stop == entry.size):
+            return None
+        last = extents[-1]
+        appends = []
+        for extent in extents[1:]:
+            size = extent.stop - extent.start
+            if isinstance(extent, RemoteExtent) and isinstance(extent.part, Held):
+                appends.append(AppendOperation(path=path, upload=extent.part.upload, size=size, create=False))
+            elif isinstance(extent, BufferedExtent) and extent is last and size <= limits.INLINE_BYTES_MAX:
+                appends.append(AppendOperation(path=path, data=bytes(extent.data), create=False))
+            elif isinstance(extent, BufferedExtent) and extent is last:
+                upload = await self._store.upload_part(path, extent.data)
+                appends.append(AppendOperation(path=path, upload=upload, size=size, create=False))
+            else:
+                return None
+        try:
+            result = await self._store.append_all(appends, entry.revision, changes, self._locks.lease_for_paths(path))
+        except (InvalidRequest, TooLarge):  # for example, it shares too many chunks with a copy that has grown
+            return None
+        return self._entry_after_appends(path, result, changes)
 
     async def _save_new_version(self, path: str, changes: MetadataChanges) -> Entry:
         """Save the in-place changes as a new version, and return its entry. A short file is sent whole; a longer one is
@@ -509,6 +549,8 @@ class FileContent:
                         self._start_upload(path, extent)
                 if self._uploads:
                     await asyncio.wait(self._uploads.values())
+                if (grown := await self._try_save_growth(path, changes)) is not None:
+                    return grown
                 entry = await self._store.compose(path, await self._parts_to_compose(path), **options)
         except RaftfsError as error:
             if may_have_been_applied(error) and self._uncertain_save_base is None:

@@ -110,6 +110,28 @@ def test_new_file_that_stays_open_is_saved_with_writeback(late_place: SharedDire
         assert late_place.fs.read(path).startswith(b"line\n")
 
 
+def test_growth_of_a_very_large_file_is_saved_with_appends(place: SharedDirectory) -> None:
+    """Composing it every few seconds would take time in proportion to its length."""
+    start = 16 * 1024 * _MIB
+    generator = random.Random(choose_seed())
+    pieces = [generator.randbytes(size) for size in (33 * _MIB, 5, _MIB)]
+    with (place.here / "huge").open("wb", buffering=0) as file:
+        file.truncate(start)
+        os.fsync(file.fileno())
+        file.seek(start)
+        for piece in pieces:
+            file.write(piece)
+            os.fsync(file.fileno())
+            entry = place.fs.stat(f"{place.path}/huge")
+            assert entry.contents_revision < entry.revision  # unlike a composition, appends set the metadata separately
+        os.pwrite(file.fileno(), b"overwritten", start - 11)
+        file.write(b"end")
+    with (place.there / "huge").open("rb") as file:
+        file.seek(start - 12)
+        assert file.read() == b"\0overwritten" + b"".join(pieces) + b"end"
+    (place.here / "huge").unlink()
+
+
 @pytest.mark.deep
 def test_large_file_can_stay_open_for_longer_than_uploads_last(tmp_path: Path) -> None:
     skip_unless_mountable()
