@@ -142,7 +142,7 @@ class GatewayClient(AsyncClient):
         byte_range: ByteRange | None,
         *,
         if_range: Callable[[Entry], bool] | None = None,
-        revision: int | None = None,
+        revision: StoreRevision | None = None,
         pending: PendingRead | None = None,
     ) -> RangeDownload:
         """Like ``open_file_download``, for a normalized path. With ``if_range``, download the range only from a version

@@ -115,7 +115,7 @@ class _RemoteSyncRun:
 
     def __init__(
         self, client: StoreCalls, source: str, other: StoreCalls, target: str, options: SyncOptions,
-        omissions: Omissions, *, since: int | None = None,
+        omissions: Omissions, *, since: StoreRevision | None = None,
     ) -> None:  # fmt: skip
         self._client, self._source = client, source
         self._target_client, self._target = other, target

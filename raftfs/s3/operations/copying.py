@@ -16,6 +16,7 @@ from raftfs.errors import Pruned, RaftfsError
 from raftfs.http import Response
 from raftfs.models import Entry, Version
 from raftfs.models.transactions import ComposeOperation, FilePart
+from raftfs.revisions import FileRevision, StoreRevision
 from raftfs.s3.call import S3Call, object_path, xml_response
 from raftfs.s3.conditions import evaluate_read_conditions, write_condition
 from raftfs.s3.operations import public_access, writing
@@ -128,10 +129,12 @@ async def copy_object(call: S3Call) -> Response:
     return xml_response("CopyObjectResult", content, headers=headers)
 
 
-async def _stat_copy(call: S3Call, revision: int) -> Entry:
+async def _stat_copy(call: S3Call, revision: FileRevision) -> Entry:
     """Return the object that was created at ``revision``, even if another client has replaced it since."""
+    if call.is_directory_key:  # an unchanged directory keeps its revision, which may predate a rename to this path
+        return await call.stat()
     try:
-        return await call.store.stat(call.path, revision=revision)
+        return await call.store.stat(call.path, revision=StoreRevision(revision))
     except Pruned:  # the cluster keeps no history
         return await call.stat()
 

@@ -15,7 +15,7 @@ import msgspec
 
 from raftfs import limits
 from raftfs.errors import TooLarge
-from raftfs.revisions import FileRevision
+from raftfs.revisions import FileRevision, StoreRevision
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.files.chunk_writer import ChunkSender
 from raftfs.server.service.files.reads import DownloadMemoryLimits, OpenFile
@@ -46,7 +46,7 @@ class RangeCopier:
         self._replicas, self._memory, self._repair = replicas, DownloadMemoryLimits(), repair
 
     def read(self, source: SourceRange, start: int, stop: int) -> AsyncGenerator[bytes, None]:
-        info = ReadInfo(0, False, None)
+        info = ReadInfo(StoreRevision(0), False, None)
         file = OpenFile(source.version, info, self.reader, self._replicas, self._memory, self._repair)
         file.verifies_again = True  # the bytes get a new digest
         return file.read(start, stop)
