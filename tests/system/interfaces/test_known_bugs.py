@@ -35,7 +35,7 @@ _AFTER_RENAME = {"wrong content", "unexpected error"}
 
 BUGS = {
     "put after a rename": Bug(
-        "--only Write:library Rename:library PutChanged:command --sizes 100 37748743 --faults",
+        "--only Write:library Rename:library PutChanged:command --sizes 33554432 --faults",
         {"wrong content"}, "PutChanged", 6,
     ),
     "edit after a rename": Bug(f"--only Write:library Rename:mount1 Edit {_SMALL}", _AFTER_RENAME, "Edit", 5),
@@ -58,9 +58,9 @@ BUGS = {
         f"--only Write:s3 Remove:s3 EnableVersioning ListVersions {_SMALL}",
         {"wrong order of versions"}, "ListVersions", 6,
     ),
-    "restore with a lost file": Bug(
-        f"--only Write:s3 Remove:s3 EnableVersioning DeleteVersion RestoreIncomplete:library {_SMALL}",
-        {"unexpected error"}, "RestoreIncomplete", 8,
+    "restore with a pruned file": Bug(
+        f"--only Write:library Remove:library RestoreAfterPruning {_SMALL}",
+        {"unexpected error"}, "RestoreAfterPruning", 6,
     ),
 }  # fmt: skip
 

@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import time
+
+from raftfs import LifecycleRule
 from raftfs.errors import Pruned
 from tests.system.interfaces.adapters import Interfaces
+from tests.system.interfaces.adapters.library import Library
 from tests.system.interfaces.model import PATHS, Deletion, Model, Version, content_of, files_in
 from tests.system.interfaces.operations.base import Operation, operation
 from tests.system.interfaces.outcomes import Difference, expect_content
+
+_PRUNE_S_MAX = 10.0  # the snapshot of an earlier restore can keep a version
 
 
 @operation
@@ -108,25 +114,36 @@ class Restore(Operation):
 
 
 @operation
-class RestoreIncomplete(Operation):
-    """Roll the bucket back to a state of which the history has lost a file. The other missing files must come back."""
+class RestoreAfterPruning(Operation):
+    """Prune the old versions of a file, and roll the bucket back to a state that had one of them. Each path must be
+    restored, or be reported and left as it is."""
 
-    interfaces = ("library", "command")
+    interfaces = ("library",)
     allows_faults = False
-    is_predictable = False  # a lost file is left as it is, under whichever name it has now
+    is_predictable = False  # pruning follows a file through its renames, which the model does not
+    path: str
     step: int
 
     def is_possible(self, model: Model) -> bool:
-        files = model.checkpoint(self.step).files
-        lost = {path for path, version in files.items() if model.may_be_lost(version)}
-        return bool(lost) and bool(files.keys() - lost - model.files.keys())
+        earlier = model.checkpoint(self.step).files
+        current = model.files
+        was_replaced = self.path in earlier and self.path in current and earlier[self.path] is not current[self.path]
+        return was_replaced and bool(earlier.keys() - current.keys())
 
     def run(self, interfaces: Interfaces, model: Model) -> None:
+        library = interfaces.library
         checkpoint = model.checkpoint(self.step)
-        is_complete = interfaces[self.via].restore(checkpoint.revision)
+        self._prune(library)
+        failed = library.fs.restore(library.root, revision=checkpoint.revision).failed
         for path in PATHS:
-            wanted = checkpoint.files.get(path)
-            allowed = [content_of(wanted)]
-            if not is_complete and (model.may_be_lost(wanted) or path in model.files):
-                allowed.append(model.content(path))
-            expect_content(path, interfaces.library.read(path), *allowed)
+            if library.absolute(path) in failed:
+                expect_content(f"{path}, which was reported,", library.read(path), model.content(path))
+            else:
+                expect_content(path, library.read(path), content_of(checkpoint.files.get(path)))
+
+    def _prune(self, library: Library) -> None:
+        library.fs.set_lifecycle(library.root, [LifecycleRule(id="prune", prefix=self.path, noncurrent_s=1)])
+        deadline = time.monotonic() + _PRUNE_S_MAX
+        while len(library.fs.history(library.absolute(self.path)).versions) > 1 and time.monotonic() < deadline:
+            time.sleep(0.1)
+        library.fs.set_lifecycle(library.root, [])
