@@ -18,7 +18,7 @@ from urllib.parse import urlsplit
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command
 
-BATCHES = 200
+BATCHES = 120
 FILES_PER_DIRECTORY = 500
 DATA = bytes(4096)
 METADATA = {"note": "x" * 500}  # makes the database large without many files
