@@ -22,6 +22,8 @@
   vars:
     raftfs_backup_states_now: "{{ raftfs_backup_states.stdout_lines | select | list }}"
     raftfs_backups_listed: "{{ (raftfs_backups_found.stdout | from_json).backups if raftfs_backups_found.rc == 0 else [] }}"
+    # Exit codes 2 and 3: the directory is not a backup directory yet, or does not exist.
+    raftfs_backups_unreadable: "{{ raftfs_backups_found.rc not in [0, 2, 3] }}"
     raftfs_backup_age_h: "{{ ((now().timestamp() - raftfs_backups_listed[-1].created_ms / 1000) / 3600) | round(1)
       if raftfs_backups_listed else 0 }}"
     raftfs_backup_problems: >-
@@ -30,6 +32,8 @@
       + (['raftfs-backup.timer on ' ~ inventory_hostname ~ ' is ' ~ raftfs_backup_states_now[1] ~ '. Run site.yml to start it.']
          if raftfs_backup_states_now[1] != 'active' else [])
       + (['There is no backup in ' ~ raftfs_backup_dir ~ ' on ' ~ inventory_hostname ~ ' yet. Run backup.yml to create one.']
-         if not raftfs_backups_listed else [])
+         if not raftfs_backups_listed and not raftfs_backups_unreadable else [])
+      + (['The backups in ' ~ raftfs_backup_dir ~ ' on ' ~ inventory_hostname ~ ' cannot be listed: '
+          ~ raftfs_backups_found.stdout ~ raftfs_backups_found.stderr] if raftfs_backups_unreadable else [])
       + (['The newest backup in ' ~ raftfs_backup_dir ~ ' on ' ~ inventory_hostname ~ ' is ' ~ raftfs_backup_age_h ~ ' hours old.']
          if raftfs_backup_age_h | float > raftfs_backup_age_h_max | float else []) }}
