@@ -144,6 +144,8 @@ READ_ONLY = {
     "queries/key_history",
     "queries/listing",
     "storage/page_checksums",
+    "storage/page_verifier",
+    "storage/read_hooks",
     "files/quota_list",
     "lifecycle/candidates",
     "lifecycle/scan",
