@@ -16,6 +16,7 @@ from raftfs.s3.bucket_settings import NULL_ID, BucketSettings
 from raftfs.s3.call import OWNER_ELEMENT, S3Call, directory_for_key_prefix, xml_response
 from raftfs.s3.operations.listing import KEYS_MAX, MAX_CHAR, KeyEncoder, list_page, object_listing_xml
 from raftfs.s3.operations.object_versions import (
+    KeyHistoryEntry,
     assign_version_ids,
     iter_key_history,
     merge_versions_and_removals,
@@ -24,21 +25,27 @@ from raftfs.s3.operations.object_versions import (
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.s3.protocol.xml import IN_SEQUENCE, RawXml, Value, escape, render_children, time_from_ms
 
-_MARKER_PATTERN: Final = re.compile(r"([0-9]{1,19})(-null)?")
+_MARKER_PATTERN: Final = re.compile(r"([0-9]{1,19})(-null)?((?:-[0-9]{1,16})*)")
+_REPEATED_VERSIONS_MAX: Final = 50  # in a marker; further ones are listed twice
 _HISTORY_PAGES_MAX: Final = 20
 
 
 class _Cursor(NamedTuple):
     """The point after which a page starts: the version of ``key`` created at ``start_revision``, or the whole key if
-    that is None. ``had_null`` is True if the key's "null" version was already listed."""
+    that is None. ``had_null`` is True if the key's "null" version was already listed. ``repeated`` has the ids of
+    listed versions that occur again in the key's older history, because they left the key and came back."""
 
     key: str
     start_revision: StoreRevision | None = None
     had_null: bool = False
+    repeated: tuple[int, ...] = ()
 
     @property
     def version_id_marker(self) -> str:
-        return NULL_ID if self.start_revision is None else f"{self.start_revision}{'-null' if self.had_null else ''}"
+        if self.start_revision is None:
+            return NULL_ID
+        null = [NULL_ID] if self.had_null else []
+        return "-".join(map(str, [self.start_revision, *null, *self.repeated]))
 
 
 class _ListedVersion(NamedTuple):
@@ -114,7 +121,8 @@ async def _parse_cursor(call: S3Call, settings: BucketSettings, key: str) -> _Cu
     if not marker or (marker == NULL_ID and key.endswith("/")):
         return _Cursor(key)
     if (match := _MARKER_PATTERN.fullmatch(marker)) is not None:
-        return _Cursor(key, StoreRevision(parse_version_id(match[1])), match[2] is not None)
+        repeated = tuple(map(int, match[3].split("-")[1:]))
+        return _Cursor(key, StoreRevision(parse_version_id(match[1])), match[2] is not None, repeated)
     if marker != NULL_ID:
         parse_version_id(marker)
         return _Cursor(key)
@@ -153,7 +161,8 @@ async def _list_version_page(
             is_continued = key == last.key and last.start_revision is not None
             had_null = is_continued and last.had_null
             if key != seen_key:
-                seen, seen_key = set(), key
+                seen = set(last.repeated if is_continued else ())
+                seen_key = key
             entries = list(assign_version_ids(settings, found, seen, had_null=had_null))
             head, is_common, _ = key[len(prefix) :].partition(delimiter) if delimiter else (key, "", "")
             if is_common:
@@ -165,9 +174,9 @@ async def _list_version_page(
                 last = _Cursor(prefixes[-1])
                 after, before = prefixes[-1] + MAX_CHAR, None
                 break
-            for one in entries:
+            for index, one in enumerate(entries):
                 if one.id and len(versions) + len(prefixes) >= limit:
-                    return _VersionPage(versions, prefixes, last)
+                    return _VersionPage(versions, prefixes, last._replace(repeated=_already_listed(entries[index:])))
                 if one.id:
                     is_latest = one.is_current if one.entry else not is_continued
                     versions.append(_ListedVersion(key, one.id, one.entry, is_latest, one.removed_ms))
@@ -178,6 +187,13 @@ async def _list_version_page(
                 return _VersionPage(versions, prefixes, None)
             after, before = page.after, page.next
     return _VersionPage(versions, prefixes, _Cursor(after, before, last.key == after and last.had_null))
+
+
+def _already_listed(remaining: list[KeyHistoryEntry]) -> tuple[int, ...]:
+    """Return the ids of the versions among a key's ``remaining`` entries that a newer, listed entry hides."""
+    numbered = [one for one in remaining if one.entry is not None and not one.is_null]
+    hidden = {one.origin_revision for one in numbered} - {one.origin_revision for one in numbered if one.id}
+    return tuple(sorted(hidden)[-_REPEATED_VERSIONS_MAX:])
 
 
 async def _directory_key_listing_entry(call: S3Call, prefix: str) -> _ListedVersion | None:

@@ -265,6 +265,20 @@ def test_versions_follow_remove_undelete_and_rename_by_other_clients(
     assert error_code(s3.head_object, Bucket=versioned, Key="moved") == "404"
 
 
+@pytest.mark.parametrize("size", [1, 2, 3])
+def test_version_that_came_back_is_listed_once_across_pages(
+    s3: Any, versioned: str, endpoint: Endpoint, size: int
+) -> None:
+    oldest, returned = put(s3, versioned, "one", "two")
+    endpoint.fs.rename(f"/{versioned}/k", f"/{versioned}/away")
+    (between,) = put(s3, versioned, "three")
+    endpoint.fs.rename(f"/{versioned}/away", f"/{versioned}/k", replace=True)
+    pages = s3.get_paginator("list_object_versions").paginate(
+        Bucket=versioned, Prefix="k", PaginationConfig={"PageSize": size}
+    )
+    assert [one["VersionId"] for page in pages for one in page.get("Versions", [])] == [returned, between, oldest]
+
+
 def test_directory_key_is_listed_under_its_own_prefix(s3: Any, versioned: str) -> None:
     s3.put_object(Bucket=versioned, Key="folder/")
     (inside,) = put(s3, versioned, "one", key="folder/k")
