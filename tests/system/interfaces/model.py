@@ -118,6 +118,14 @@ class Model:
                 has_doubtful_null |= is_null
         self.histories[path] = tuple(entries)
 
+    def allow_hiding(self, path: str, version_id: str) -> None:
+        """A draft may have this ID, and then hides the path's older version with the same ID."""
+        newest, *older = self.histories[path]
+        for index, entry in enumerate(older):
+            if isinstance(entry, Version) and entry.version_id == version_id:
+                older[index] = Drafts()
+        self.histories[path] = (newest, *older)
+
     def listed(self, path: str) -> list[HistoryEntry]:
         """Return the entries of a path that S3 lists, newest first."""
         entries: list[HistoryEntry] = []

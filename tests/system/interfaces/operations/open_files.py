@@ -55,10 +55,11 @@ class AppendAcrossRename(DataOperation):
         return self.path in model.files and self.path != self.target
 
     def predict(self, model: Model) -> None:
-        content = model.content(self.path)
+        renamed = model.files[self.path]
         model.allow_drafts(self.path)
         model.remove(self.path)
-        self.predict_write(model, self.target, content + self.data)
+        self.predict_write(model, self.target, renamed.content + self.data)
+        model.allow_hiding(self.target, renamed.version_id)
 
     def run(self, interfaces: Interfaces, model: Model) -> None:
         data = self.data

@@ -1,0 +1,45 @@
+"""A short run of the checker; ``python -m tests.system.interfaces`` runs it for longer."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.mount.conftest import skip_unless_mountable
+from tests.support.seeds import choose_seed
+from tests.system.interfaces.faults import FAULT_KINDS, Fault
+from tests.system.interfaces.generation import Mix
+from tests.system.interfaces.operations.names import Remove
+from tests.system.interfaces.search import Report, search
+from tests.system.interfaces.shrinking import shrink
+from tests.system.interfaces.steps import Step
+
+pytestmark = pytest.mark.cluster
+
+_STEPS_MIN = 400
+_STEPS_MAX = 3000
+
+
+def test_all_interfaces_match_the_model() -> None:
+    skip_unless_mountable()
+    mix = Mix(fault_rate=0.02)
+    wanted = {f"{name}:{via}" for name, via in mix.variants()} | set(FAULT_KINDS)
+
+    def is_done(report: Report) -> bool:
+        # The outcome of a fault depends on timing and changes the later steps, so their number cannot be exact.
+        return report.steps >= _STEPS_MAX or (report.steps >= _STEPS_MIN and wanted <= report.counts.keys())
+
+    report = search(choose_seed(), mix, is_done, shrink_s=120)
+    print(f"{report.episodes} episodes, {report.steps} steps: {dict(report.counts)}")
+    assert report.failure is None, str(report.failure)
+    assert wanted - report.counts.keys() == set()
+
+
+def test_shrinking_keeps_only_the_steps_and_faults_that_matter() -> None:
+    outage = Fault("outage", 0, 1)
+    steps = [Step(number, Remove(via="s3", path="a"), outage) for number in range(1, 61)]
+
+    def attempt(tried: list[Step]) -> list[Step] | None:
+        fails = {7, 31, 60} <= {step.number for step in tried} and tried[-1].fault is not None
+        return tried if fails else None
+
+    assert [(step.number, step.fault) for step in shrink(steps, attempt)] == [(7, None), (31, None), (60, outage)]
