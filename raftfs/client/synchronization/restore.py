@@ -13,6 +13,7 @@ import secrets
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing, contextmanager, suppress
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
 from raftfs import errors, limits, paths
@@ -157,7 +158,8 @@ async def _compare(client: StoreCalls, path: str, revision: StoreRevision, curre
         differences = [pair async for pair in pairs if not _is_unchanged(pair)]
     plan = _Plan(revision)
     if pruned:
-        differences = _leave_out_unknown_states(plan, differences, pruned)
+        unidentified = await _find_possibly_pruned_files(client, differences, pruned, revision)
+        differences = _leave_out_unknown_states(plan, differences, pruned, unidentified)
     for _, wanted, current in differences:
         if current is not None and (wanted is None or wanted.type != current.type):
             plan.add_removal(current)
@@ -180,13 +182,14 @@ def _is_unchanged(pair: _EntryPair) -> bool:
 
 
 def _leave_out_unknown_states(
-    plan: _Plan, differences: list[_EntryPair], pruned: list[PrunedTreeEntry]
+    plan: _Plan, differences: list[_EntryPair], pruned: list[PrunedTreeEntry], unidentified: dict[str, str]
 ) -> list[_EntryPair]:
     """Return the differences that can be applied without touching anything whose old state is unknown. Add the other
     paths to the plan's ``left_out``."""
     pruned_files = {one.path: one.inode for one in pruned if one.type == "file"}
     pruned_directories = {one.path for one in pruned if one.type == "directory"}
     kept = dict.fromkeys(pruned_files, f"its version at revision {plan.revision} was pruned from the history")
+    kept |= unidentified
     kept |= _find_renamed_pruned_files(differences, pruned_files, plan.revision)
     occupied = {one.path for one in differences if one.current is not None and one.path in kept}
     above_kept = {above for path in occupied for above in paths.ancestors(path)}
@@ -218,17 +221,53 @@ def _find_renamed_pruned_files(
     """Return the current paths of pruned files that have been renamed, such as a rotated log, each with an explanation.
     They look like new files, but removing or replacing one would leave no version of it in the tree."""
     old_paths = {inode: path for path, inode in pruned_files.items() if inode is not None}
-    has_unidentified_files = None in pruned_files.values()
-    restorable = {one.wanted.inode for one in differences if one.wanted is not None}
     found = {}
     for path, _, current in differences:
         if current is None or current.type != "file" or path in pruned_files:
             continue
         if current.inode is not None and current.inode in old_paths:
             found[path] = f"it was {old_paths[current.inode]} at revision {revision}, and that version was pruned"
-        elif has_unidentified_files and current.revision <= revision and current.inode not in restorable:
-            found[path] = f"it existed at revision {revision}, but its path at that time was pruned from the history"
     return found
+
+
+async def _find_possibly_pruned_files(
+    client: StoreCalls, differences: list[_EntryPair], pruned: list[PrunedTreeEntry], revision: StoreRevision
+) -> dict[str, str]:
+    """Like ``_find_renamed_pruned_files``, for pruned names of which even the inode is unknown. Any file that is not
+    known to have been created after ``revision`` may have had such a name."""
+    if not any(one.type == "file" and one.inode is None for one in pruned):
+        return {}
+    pruned_paths = {one.path for one in pruned if one.type == "file"}
+    restorable = {one.wanted.inode for one in differences if one.wanted is not None}
+    files = [one.current for one in differences if one.current is not None and one.current.type == "file"]
+    candidates = [one for one in files if one.path not in pruned_paths and one.inode not in restorable]
+    later_ms = await _find_first_time_after(client, revision, sorted({one.created_ms for one in candidates}))
+    found = {}
+    for file in candidates:
+        if file.revision <= revision or later_ms is None or file.created_ms < later_ms:
+            found[file.path] = f"it may have existed at revision {revision}, under a name that was pruned"
+    return found
+
+
+async def _find_first_time_after(client: StoreCalls, revision: StoreRevision, times_ms: list[int]) -> int | None:
+    """Bisect the sorted ``times_ms`` for the first one that is known to be later than ``revision``."""
+    found = None
+    while times_ms:
+        middle = len(times_ms) // 2
+        if await _is_known_to_be_later(client, times_ms[middle], revision):
+            found = times_ms[middle]
+            times_ms = times_ms[:middle]
+        else:
+            times_ms = times_ms[middle + 1 :]
+    return found
+
+
+async def _is_known_to_be_later(client: StoreCalls, time_ms: int, revision: StoreRevision) -> bool:
+    just_before = datetime.fromtimestamp((time_ms - 0.5) / 1000, UTC)  # is rounded down to the previous millisecond
+    try:
+        return await client.revision_at(just_before) >= revision
+    except (errors.Pruned, errors.Forbidden, errors.InvalidRequest):  # InvalidRequest: this machine's clock is behind
+        return False
 
 
 async def _pair_entries(left: RemoteTree, right: RemoteTree, path: str) -> AsyncGenerator[_EntryPair, None]:
