@@ -190,7 +190,7 @@ class DavLockManager:
         self._store, self._own_client = store, own
 
     async def list_locks(self) -> list[DavLock]:
-        """Return all locks that are visible to the caller or to the gateway."""
+        """Return all locks that are visible to the caller or to the gateway. Raises DavError if some may be missing."""
         leases, more = await asyncio.gather(self._store.lease_list(), self._list_leases_with_gateway_token())
         known = {lease.name: lease for lease in (*more, *leases)}
         seen = {lease.name for lease in leases}
@@ -200,8 +200,14 @@ class DavLockManager:
     async def _list_leases_with_gateway_token(self) -> list[LeaseEntry]:
         try:
             return [] if self._own_client is None else await self._own_client.lease_list()
-        except Unauthorized:  # the gateway's token was revoked or has expired, which must not fail the request
-            return []
+        except Unauthorized as error:  # the gateway's token was revoked or has expired
+            if await self._caller_sees_all_locks():
+                return []
+            raise DavError(503, f"the gateway cannot read the locks; check its token: {error.detail}") from None
+
+    async def _caller_sees_all_locks(self) -> bool:
+        identity = await self._store.whoami()
+        return any(grant.prefix == paths.ROOT for grant in identity.grants)
 
     async def acquire(self, lock: DavLock, ttl_s: float) -> DavLock:
         """Acquire a lock and return it. Raises DavError if it conflicts with an earlier lock."""
