@@ -10,14 +10,13 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from functools import partial
 from typing import Any, Final, TypeVar
 
 import msgspec
 
 from raftfs import limits, paths
-from raftfs.errors import NotFound, Pruned, RaftfsError, Unavailable
+from raftfs.errors import NotFound, Pruned, RaftfsError, Unavailable, UploadNotFound
 from raftfs.server.service.cluster.status import ClusterView
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.copy_ranges import RangeCopier, SourceRange
@@ -127,8 +126,12 @@ class ErasureCoordinator:
         while after is not None:
             pieces, after = await self._query_state(remnants.find_partially_used_chunks, after)
             for piece in pieces:
-                with suppress(NotFound, Pruned):  # deleted in the meantime
+                try:
                     await self._replace_partial_chunk(piece)
+                except UploadNotFound:  # the replacement has expired, so the old chunk is still in use
+                    raise
+                except (NotFound, Pruned):  # deleted in the meantime
+                    pass
 
     async def _replace_partial_chunk(self, piece: PartiallyUsedChunk) -> None:
         """Replace a reference to the start of a chunk with a new chunk that has only the referenced bytes."""
