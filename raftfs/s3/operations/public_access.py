@@ -92,11 +92,12 @@ async def make_private(call: S3Call, path: str) -> None:
 
 
 async def remove_public_share(call: S3Call, path: str) -> None:
-    """Remove the public share of exactly this path, if there is one."""
+    """Remove the public share of exactly this path, if there is one. This does nothing for a client that may not write
+    to the path, so callers must check the result, or also make a change that requires that permission."""
     try:
         await call.store.unshare(public_share_name(path))
     except (errors.NotFound, errors.Forbidden, errors.NoSuchRoute):
-        pass
+        pass  # without writer:/, revoking a share that does not exist is forbidden
     except RaftfsError as error:
         raise to_s3_error(error) from None
 
