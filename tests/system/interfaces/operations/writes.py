@@ -7,6 +7,8 @@ from tests.system.interfaces.adapters.s3 import PART_BYTES_MIN
 from tests.system.interfaces.model import Model, files_in
 from tests.system.interfaces.operations.base import DataOperation, Operation, offset_in, operation, patched
 
+_CHANGED_BYTES_MAX = 1024**2  # so that most chunks of a large file stay unchanged
+
 
 @operation
 class Write(DataOperation):
@@ -84,6 +86,10 @@ class PutChanged(Patch):
     """Upload a changed local copy of a file. For a large file, only the changed chunks are sent."""
 
     interfaces = ("library", "command")
+
+    @property
+    def data(self) -> bytes:
+        return super().data[:_CHANGED_BYTES_MAX]
 
     def run(self, interfaces: Interfaces, model: Model) -> None:
         interfaces[self.via].put(self.path, self.result(model))
