@@ -35,7 +35,7 @@ _AFTER_RENAME = {"wrong content", "unexpected error"}
 
 BUGS = {
     "put after a rename": Bug(
-        "--only Write:library Rename:library PutChanged:command --sizes 33554432 --faults",
+        "--only Write:library Rename:library PutChanged:command --sizes 33554432 --faults --shrink-seconds 900",
         {"wrong content"}, "PutChanged", 6,
     ),
     "edit after a rename": Bug(f"--only Write:library Rename:mount1 Edit {_SMALL}", _AFTER_RENAME, "Edit", 5),
