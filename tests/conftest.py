@@ -12,6 +12,7 @@ import pytest
 from hypothesis import settings
 
 from tests.support.durations import duration_table
+from tests.support.stages import cases_outside_samples
 
 TESTS_ROOT = Path(__file__).parent
 CLUSTER_TEST_DIRS = tuple(TESTS_ROOT / name for name in ("dashboard", "django", "follow", "fsspec", "mount"))
@@ -58,6 +59,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if any(folder in item.path.parents for folder in CLUSTER_TEST_DIRS):
             item.add_marker(pytest.mark.cluster)
+    for item in cases_outside_samples(items):
+        item.add_marker(pytest.mark.deep)
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

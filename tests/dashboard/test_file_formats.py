@@ -69,11 +69,13 @@ def blocked_requests(browser: Browser, pattern: str) -> Iterator[None]:
         browser.run("window.fetch = window.realFetch")
 
 
+@pytest.mark.deep
 def test_csv_separators_are_detected(browser: Browser, cluster: LocalCluster) -> None:
     log_in(browser, cluster)
     assert {text: call_js(browser, "viewer/csv", "parseTable", text, "a.csv") for text in TABLES} == TABLES
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
 def test_csv_from_excel_is_displayed_in_each_encoding(
     browser: Browser, cluster: LocalCluster, client: Client, encoding: str
@@ -92,6 +94,7 @@ def test_preserved_times_are_parsed_as_by_the_command_line(browser: Browser, clu
         assert (42 if found is None else found) == modification_ms(metadata, 42), metadata
 
 
+@pytest.mark.deep
 def test_the_list_shows_and_sorts_by_preserved_times(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     for name, text in (("nonsense", "999999999999"), ("2020", "1600000000"), ("2001", "1000000000")):
         client.write(f"/times/{name}", b"", metadata={"mtime": text}, parents=True)
@@ -121,6 +124,7 @@ def test_an_edit_keeps_the_owner_but_not_the_time(browser: Browser, cluster: Loc
     assert client.stat("/edited/a.txt").metadata == expected == for_new_contents(metadata)
 
 
+@pytest.mark.deep
 def test_file_count_is_hidden_while_an_error_is_shown(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     def assert_only_the_error_is_shown() -> None:
         browser.find("#files-problem:not([hidden])")
@@ -142,6 +146,7 @@ def test_file_count_is_hidden_while_an_error_is_shown(browser: Browser, cluster:
     assert_only_the_error_is_shown()
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("view", "target"),
     [("shared", "shares"), ("snapshots", "snapshots"), ("quotas", "quotas"), ("tokens", "tokens")],

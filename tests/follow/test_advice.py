@@ -137,6 +137,7 @@ async def test_advice_reseeds_a_target_that_is_not_empty(operator, clusters):
     await assert_is_standby(a, b, "/new")
 
 
+@pytest.mark.sample(1)
 @scenario_for(advice.target_not_empty_error, (0,), (1,))
 async def test_advice_fails_back_or_reseeds_a_target_that_was_the_source(operator, pair):
     a, b = pair
@@ -146,6 +147,7 @@ async def test_advice_fails_back_or_reseeds_a_target_that_was_the_source(operato
     await assert_is_standby(b, a, "/d/common", *["/d/late"] * (operator.remedy == (0,)))
 
 
+@pytest.mark.sample(1)
 @scenario_for(advice.source_mismatch_error, (0, 1), (2,))
 async def test_advice_for_a_different_source_fails_back_or_reseeds(operator, clusters, pair):
     a, b = pair
@@ -159,6 +161,7 @@ async def test_advice_for_a_different_source_fails_back_or_reseeds(operator, clu
         await assert_is_standby(b, restored, "/d/common", "/d/late")
 
 
+@pytest.mark.sample(1)
 @scenario_for(advice.paths_mismatch_error, (0,), (1,))
 async def test_advice_for_different_paths_keeps_or_changes_them(operator, pair):
     a, b = pair
@@ -167,6 +170,7 @@ async def test_advice_for_different_paths_keeps_or_changes_them(operator, pair):
     await assert_is_standby(a, b, "/d/common", *["/it's new/f"] * (operator.remedy == (1,)))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("words", [("--once", "/d"), ("--status",)])
 @scenario_for(advice.source_lost_changes_error, (0, 1), (2,))
 async def test_advice_keeps_or_discards_changes_that_the_source_lost(operator, clusters, pair, words):
@@ -183,6 +187,7 @@ async def test_advice_keeps_or_discards_changes_that_the_source_lost(operator, c
         await assert_is_standby(b, a, "/d/common", "/d/lost", "/d/new")
 
 
+@pytest.mark.sample(1)
 @scenario_for(advice.target_promoted_error, (0,), (1,))
 async def test_advice_for_a_promoted_target_fails_back_or_reseeds(operator, pair):
     a, b = pair
@@ -212,6 +217,7 @@ async def test_advice_promotes_the_standby_before_a_failback(operator, pair):
     await catch_up((b, a), await fail_back(b, a))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("is_promoted", [False, True])
 @scenario_for(advice.never_a_standby_error, (0,))
 async def test_advice_resolves_a_failback_from_a_cluster_that_was_never_a_standby(operator, pair, is_promoted):
@@ -323,6 +329,7 @@ async def test_bucket_stored_inside_the_source_is_rejected(operator, clusters, p
     )
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("is_legacy", [False, True])
 @scenario_for(advice.source_mismatch_error, (0,))
 async def test_advice_reseeds_a_bucket_from_a_different_source(operator, clusters, provider, is_legacy):
@@ -339,6 +346,7 @@ async def test_advice_reseeds_a_bucket_from_a_different_source(operator, cluster
     assert provider.files.keys() == {"/f", "/staging"}
 
 
+@pytest.mark.deep
 @scenario_for(advice.paths_mismatch_error, (0,), (1,))
 async def test_advice_keeps_or_changes_the_paths_of_a_bucket(operator, clusters, provider):
     a = await clusters.new("a", "/d/f", "/e/f")
@@ -347,6 +355,7 @@ async def test_advice_keeps_or_changes_the_paths_of_a_bucket(operator, clusters,
     assert provider.files.keys() == {"/d/f", *["/e/f"] * (operator.remedy == (1,))}
 
 
+@pytest.mark.deep
 @scenario_for(advice.source_lost_changes_error, (0,))
 async def test_advice_discards_changes_in_a_bucket_that_the_source_lost(operator, clusters, provider):
     original = await clusters.new("a", "/kept")
@@ -359,6 +368,7 @@ async def test_advice_discards_changes_in_a_bucket_that_the_source_lost(operator
     assert provider.files.keys() == {"/kept", "/new"}
 
 
+@pytest.mark.deep
 @scenario_for(advice.target_promoted_error, (0,))
 async def test_advice_reseeds_a_promoted_bucket(operator, clusters, provider):
     a = await clusters.new("a", "/old")

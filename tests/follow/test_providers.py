@@ -54,6 +54,7 @@ def rejecting(applies, status=400, code="InvalidArgument"):
     return rule
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("conditions", ["enforced", *WEAK_CONDITIONS])
 async def test_rotated_and_swapped_files_never_get_another_files_bytes(source, target, provider, conditions):
     provider.conditions = conditions
@@ -74,6 +75,7 @@ async def test_rotated_and_swapped_files_never_get_another_files_bytes(source, t
         assert provider.uploaded_bytes <= MEDIUM
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("conditions", WEAK_CONDITIONS)
 async def test_copy_is_not_completed_if_its_source_object_is_replaced(source, target, provider, conditions):
     provider.conditions = conditions
@@ -131,6 +133,7 @@ async def test_comparison_repairs_corrupt_objects_and_rewrites_nothing_else(sour
     assert downloaded == {"good-small", "good-encrypted"}
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("status", "code"),
     [(400, "InvalidObjectName"), (403, "AccessDenied"), (409, "ParentIsObject"), (412, "PreconditionFailed"),
@@ -155,6 +158,7 @@ async def test_a_rejected_key_is_skipped_reported_and_retried(source, target, pr
     assert (provider.files, "bad-directory/" in provider.objects) == (await read_files(source), True)
 
 
+@pytest.mark.deep
 async def test_a_rejected_deletion_is_retried(source, target, provider):
     await source.write("/d/locked", b"1", parents=True)
     await source.write("/d/other", b"2")
@@ -166,6 +170,7 @@ async def test_a_rejected_deletion_is_retried(source, target, provider):
     assert ((await catch_up(source, target)).left_out, provider.files) == ({}, {})
 
 
+@pytest.mark.deep
 async def test_all_failures_are_retried_even_if_the_failure_list_overflows(source, target, provider):
     txn, count = Transaction(), limits.FAILED_PATHS_MAX + 5
     for number in range(count):
@@ -179,6 +184,7 @@ async def test_all_failures_are_retried_even_if_the_failure_list_overflows(sourc
     assert ((await catch_up(source, target)).left_out, len(provider.files)) == ({}, count + 1)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     "rule",
     [

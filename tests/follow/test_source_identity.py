@@ -16,6 +16,7 @@ from tests.follow.standby_checker import catch_up, read_tree, wait_for_status
 FORMATS = pytest.mark.parametrize("formats", [(5, 5), (4, 5), (5, 4), (4, 4)])
 
 
+@pytest.mark.sample(1)
 @FORMATS
 async def test_different_cluster_with_the_same_id_is_rejected_as_the_source(clusters, formats):
     older = await clusters.new("files", "/invoice", "/s1", "/s2", version=formats[0])
@@ -65,6 +66,7 @@ async def test_format_4_marker_gets_identity_and_timeline_after_the_upgrade(clus
     assert marker.bookmark == await source.bookmark()
 
 
+@pytest.mark.sample(1)
 @FORMATS
 async def test_replication_from_a_source_that_lost_changes_requires_compare(clusters, formats):
     original = await clusters.new("files", "/kept", version=formats[0])

@@ -1,4 +1,4 @@
-"""Runs fsspec's complete conformance suite against a real cluster."""
+"""Runs fsspec's conformance suite against a real cluster."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ import pytest
 from fsspec.tests import abstract
 
 from raftfs.fsspec import RaftfsFileSystem
+
+pytestmark = pytest.mark.sample(8)
 
 
 class Fixtures(abstract.AbstractFixtures):

@@ -157,6 +157,7 @@ def test_programs_block_during_server_failures_and_then_continue(
         assert all(fs.read(f"/waiting/{number}") == expected_contents(number) for number in range(60))
 
 
+@pytest.mark.deep
 def test_writeback_batches_survive_leader_failures(cluster: LocalCluster, mount: Callable[..., MountProcess]) -> None:
     """Their transactions are interrupted by leader failures, and are applied exactly once."""
     folder = mount("-o", "writeback").directory / "together"
@@ -225,6 +226,7 @@ def test_soft_mount_returns_errors_without_a_quorum(cluster: LocalCluster, mount
     assert (soft / "file").read_bytes() in (b"before", b"")
 
 
+@pytest.mark.deep
 def test_program_killed_during_a_lock_request_leaves_no_lock(
     cluster: LocalCluster, mount: Callable[..., MountProcess]
 ) -> None:
@@ -305,6 +307,7 @@ def test_synced_files_survive_a_crash_of_the_mount_and_the_cluster(
         assert os.listdir(first.directory) == []  # no program reached the underlying directory
 
 
+@pytest.mark.deep
 def test_mount_killed_while_its_root_changes_returns_errors(
     cluster: LocalCluster, mount: Callable[..., MountProcess]
 ) -> None:
@@ -390,6 +393,7 @@ def asking() -> Iterator[LocalCluster]:
         yield cluster
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("options", ["", ",writeback"])
 def test_writes_outside_the_token_scope_are_rejected(asking: LocalCluster, tmp_path: Path, options: str) -> None:
     """The calls fail immediately, and the modes show that the files are read-only."""
@@ -433,6 +437,7 @@ def test_writes_outside_the_token_scope_are_rejected(asking: LocalCluster, tmp_p
         mounted.stop()
 
 
+@pytest.mark.deep
 def test_a_scoped_token_locks_only_its_own_files(asking: LocalCluster, tmp_path: Path) -> None:
     """It can lock its own files after a rename or deletion, but other files not even by inode number."""
     with asking.client() as fs:

@@ -356,6 +356,7 @@ PATH_CALLS: dict[str, Callable[[str], Any]] = {
 }
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("call", quick_first(4, PATH_CALLS))
 def test_invalid_paths_fail_as_on_a_local_disk(compare: Callable[..., None], call: str) -> None:
     def scenario(do: CallRecorder) -> None:
@@ -374,6 +375,7 @@ def test_invalid_paths_fail_as_on_a_local_disk(compare: Callable[..., None], cal
     compare(scenario)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("kind", CREATE_BY_KIND)
 def test_sticky_directories_match_a_local_disk(compare: Callable[..., None], kind: str) -> None:
     def scenario(do: CallRecorder) -> None:
@@ -394,6 +396,7 @@ def test_sticky_directories_match_a_local_disk(compare: Callable[..., None], kin
     compare(scenario)
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize("mode", [0o000, 0o400, 0o200, 0o100, 0o700, 0o070, 0o007])
 def test_permission_checks_match_a_local_disk(compare: Callable[..., None], mode: int) -> None:
     def scenario(do: CallRecorder) -> None:

@@ -70,6 +70,7 @@ def stop_process(process: subprocess.Popen[bytes], number: signal.Signals = sign
     return process.communicate(timeout=WAIT_S_MAX)[1]
 
 
+@pytest.mark.sample(1)
 def test_node_reports_readiness_leadership_watchdog_pings_and_shutdown(manager: FakeSystemd, tmp_path: Path) -> None:
     url = f"http://{free_address()}"
     config = tmp_path / "node.toml"
@@ -100,6 +101,7 @@ def test_node_reports_readiness_leadership_watchdog_pings_and_shutdown(manager: 
     manager.receive_until(lambda line: line == "STOPPING=1")
 
 
+@pytest.mark.sample(1)
 def test_frontend_reports_readiness_and_status(manager: FakeSystemd) -> None:
     words = [*raftfs_command(), "frontend", "run", "--listen", free_address(), "--node", f"http://{free_address()}"]
     process = start_process(words, manager)
@@ -245,6 +247,7 @@ def test_invalid_notify_socket_is_a_config_error(name: str) -> None:
         SystemdNotifier({"NOTIFY_SOCKET": name})
 
 
+@pytest.mark.sample(1)
 def test_full_notify_socket_does_not_block_the_server(manager: FakeSystemd) -> None:
     notifier = SystemdNotifier({"NOTIFY_SOCKET": manager.name})
 

@@ -55,6 +55,7 @@ def there(cluster: LocalCluster) -> None:
         fs.write("/there/f", b"two")
 
 
+@pytest.mark.sample(9)
 @pytest.mark.parametrize("line", USER_ERRORS)
 def test_user_error_is_reported_in_one_line_with_a_hint(raftfs: Raftfs, there: None, line: str) -> None:
     code, step = USER_ERRORS[line]

@@ -89,6 +89,7 @@ def test_kernel_serves_stale_attributes_from_its_cache(place: SharedDirectory, k
     assert False in sizes
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize("size", [10, 100_000])
 @pytest.mark.parametrize("how", ["written anew", "appended", "renamed over", "put", "rotated"])
 def test_open_sees_the_last_closed_version_despite_the_kernel_cache(
@@ -116,6 +117,7 @@ def test_open_sees_the_last_closed_version_despite_the_kernel_cache(
         assert read_once(keeping / "file")[: 1 << 20] == expected[: 1 << 20]
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("how", ["moved", "removed"])
 @pytest.mark.parametrize("call", ["open", "stat", "list"])
 def test_cached_directory_name_resolves_to_its_replacement(
@@ -139,6 +141,7 @@ def test_cached_directory_name_resolves_to_its_replacement(
         assert sorted(os.listdir(keeping / "folder")) == ["file", "other"]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("call", ["mkdir", "create"])
 @pytest.mark.parametrize("by", ["folder", "moved"])
 def test_create_resolves_a_cached_path_to_its_current_directory(
@@ -192,6 +195,7 @@ def test_many_lookups_in_a_directory_trigger_a_listing(place: SharedDirectory, k
     assert 0 < count_head_requests(place.fs) - before < 30
 
 
+@pytest.mark.deep
 def test_spilled_inodes_keep_their_numbers_and_see_remote_changes(place: SharedDirectory, small: Path) -> None:
     names = create_files(place, "a", 10)
     create_files(place, "b", 600)

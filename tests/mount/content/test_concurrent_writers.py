@@ -183,6 +183,7 @@ def test_concurrent_writes_to_different_pages_are_merged(place: SharedDirectory)
             assert (found[:6], found[8192:8198]) == (mark, mark), number
 
 
+@pytest.mark.deep
 def test_truncate_right_after_close_sets_the_length(place: SharedDirectory) -> None:
     for number in range(40):
         path = place.here / f"{number}"
@@ -191,6 +192,7 @@ def test_truncate_right_after_close_sets_the_length(place: SharedDirectory) -> N
         assert path.stat().st_size == (place.there / f"{number}").stat().st_size == 1_234_567
 
 
+@pytest.mark.deep
 def test_rename_during_a_remote_chmod_loses_no_writes(place: SharedDirectory) -> None:
     """A failed request for the old name must not affect the file under its new name."""
     (place.here / "0").write_bytes(b"")
@@ -207,6 +209,7 @@ def test_rename_during_a_remote_chmod_loses_no_writes(place: SharedDirectory) ->
         assert (place.there / f"{number + 1}").read_bytes() == written
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("how", ["removed", "replaced"])
 def test_open_succeeds_while_the_name_is_repeatedly_deleted_or_replaced(place: SharedDirectory, how: str) -> None:
     """As with a lock file, each open finds a complete file or creates one."""
@@ -253,6 +256,7 @@ def test_attributes_of_a_remotely_deleted_open_file_can_be_changed(place: Shared
     assert not (place.here / "file").exists()
 
 
+@pytest.mark.deep
 def test_files_in_a_just_renamed_directory_can_be_read_and_written(place: SharedDirectory) -> None:
     for number in range(2 * ROUNDS):
         (place.here / f"old-{number}").mkdir()

@@ -65,6 +65,7 @@ def pair(store: Client, mounted: MountProcess, mounts: tuple[Path, Path]) -> Fre
     return FreezableMountPair(store, mounted, here, mounts[1] / here.name)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("kind", LOCK_FUNCTIONS)
 def test_a_file_is_fenced_until_the_last_descriptor_is_closed(pair: FreezableMountPair, kind: str) -> None:
     file = os.open(pair.here / "file", os.O_RDWR)
@@ -169,12 +170,14 @@ def test_fsync_of_a_directory_reports_discarded_files_once(late_place: SharedDir
     assert [result_or_errno(lambda: fsync_directory(late_place.here)) for _ in range(2)] == ["EEXIST", None]
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", quick_first(1, range(10)))
 @pytest.mark.parametrize("journal_mode", JOURNAL_MODES)
 def test_sqlite_on_a_frozen_machine_loses_no_commit(pair: FreezableMountPair, journal_mode: str, seed: int) -> None:
     FrozenHolderCheck(*pair, seed).check_lost_database_lock("db", journal_mode)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", quick_first(1, range(20)))
 def test_random_operations_of_a_frozen_lock_holder_are_fenced(pair: FreezableMountPair, seed: int) -> None:
     run_frozen_holder_check(seed, pair.fs, pair.mounted, pair.there.parent)

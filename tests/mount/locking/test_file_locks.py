@@ -221,6 +221,7 @@ def test_locks_beyond_the_delegation_limit_still_exclude_other_machines(place: S
                 fcntl.lockf(other, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, start)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(6))
 def test_random_locks_on_two_machines_match_a_local_disk(place: SharedDirectory, tmp_path: Path, seed: int) -> None:
     """Locking starts on one machine, whose delegation the other machine later recalls."""
@@ -251,6 +252,7 @@ def test_random_locks_on_two_machines_match_a_local_disk(place: SharedDirectory,
                 os.close(file)
 
 
+@pytest.mark.deep
 def test_sqlite_transaction_causes_four_file_changes(place: SharedDirectory) -> None:
     with closing(sqlite3.connect(place.here / "db", isolation_level=None)) as db:
         db.execute("CREATE TABLE line (text TEXT)")

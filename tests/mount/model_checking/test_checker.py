@@ -14,6 +14,7 @@ from tests.mount.model_checking.two_mounts import TwoMountCheck
 from tests.support.stages import quick_first
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", quick_first(2, range(40)))
 @pytest.mark.parametrize("kind", CHECK_KINDS)
 def test_random_operations_on_mounts_match_the_model(
@@ -29,6 +30,7 @@ def folders(tmp_path: Path) -> tuple[str, str]:
     return str(tmp_path / "one"), str(tmp_path / "other")
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", range(10))
 def test_checker_accepts_a_local_disk(folders: tuple[str, str], seed: int) -> None:
     one, other = folders

@@ -33,6 +33,7 @@ def top(raftfs: Raftfs, home: Path) -> str:
     return top
 
 
+@pytest.mark.deep
 def test_store_paths_accept_the_raftfs_prefix(raftfs: Raftfs, home: Path, top: str) -> None:
     bare, prefixed = f"{top}/a.txt", f"raftfs:{top}/a.txt"
     for words in (["cat"], ["ls"], ["stat"], ["history"], ["meta"], ["du"], ["find"]):
@@ -97,6 +98,7 @@ def test_du_totals_directories_to_the_requested_depth(raftfs: Raftfs, top: str) 
     assert json.loads(raftfs("du", "-s", "--json", top).out)["entries"] == [{"path": top, "files": 6, "bytes": 2025}]
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize(
     ("words", "found"),
     [

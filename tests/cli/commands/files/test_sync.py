@@ -105,6 +105,7 @@ def test_diff_fails_if_a_local_file_cannot_be_compared(raftfs: Raftfs, photos: P
     )  # fmt: skip
 
 
+@pytest.mark.deep
 def test_killed_sync_resumes_when_run_again(raftfs: Raftfs, home: Path) -> None:
     (home / "many").mkdir()
     for number in range(400):

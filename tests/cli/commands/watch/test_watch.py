@@ -150,6 +150,7 @@ def test_old_position_format_is_read_and_a_corrupt_position_is_reported(raftfs: 
     assert "set a new position with --since" in raftfs(*words).err
 
 
+@pytest.mark.deep
 def test_only_the_interrupted_command_is_run_again(home: Path) -> None:
     """One transaction has two changes, and the watch is terminated during the command for the second."""
     command = 'echo "$RAFTFS_PATH" >> notes; [ ! -e "$(basename $RAFTFS_PATH)" ] || sleep 60'
