@@ -3,9 +3,11 @@ here; tests/system/operations/test_erasure.py covers it."""
 
 from __future__ import annotations
 
+import asyncio
 import os
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -27,6 +29,7 @@ from raftfs.server.state import (
     SnapshotCreate,
     SnapshotDelete,
     SwitchFormat,
+    UploadAbort,
 )
 from tests.support.byte_search import files_containing
 from tests.support.three_services import GRACE_S, FakeCluster, fake_cluster, pieces, until
@@ -295,6 +298,28 @@ async def test_full_disks_delay_only_erasures_that_need_a_new_chunk(three: FakeC
     assert files_containing(other, three.folder) == []
     assert "cannot rewrite" in (await pending_erasures(three))[three.log.leader]
     await set_free_space(three, 2**40)
+    await run_erasure_rounds(three)
+    assert (files_containing(SECRET, three.folder), await pending_erasures(three)) == ([], {})
+
+
+async def test_erasure_stays_pending_if_the_upload_of_a_new_chunk_is_lost(three: FakeCluster) -> None:
+    async def abort_uploads() -> None:
+        while True:
+            for upload in filter(None, map(three.leader.reader.upload, range(1, 20))):
+                with suppress(errors.UploadNotFound):
+                    await three.leader.proposer.propose(UploadAbort(upload.id))
+            await asyncio.sleep(0)
+
+    wrong = await compacted_append(three)
+    file = three.leader.reader.stat("/f")
+    await until(lambda: three.leader.reader.find_compactable_inline_bytes(file.inode, file.size - LARGE) is None)
+    await forget(three, *wrong)
+    aborting = asyncio.create_task(abort_uploads())
+    try:
+        await run_erasure_rounds(three)
+    finally:
+        aborting.cancel()
+    assert "cannot rewrite" in (await pending_erasures(three))[three.log.leader]
     await run_erasure_rounds(three)
     assert (files_containing(SECRET, three.folder), await pending_erasures(three)) == ([], {})
 
