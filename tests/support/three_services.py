@@ -54,9 +54,10 @@ class FakeCluster:
 
     def __init__(
         self, folder: Path, count: int = 3, *, version: int = FORMAT_VERSION, store: type[ChunkStore] = ChunkStore,
-        **settings: Any,
+        verify_reads: bool = True, **settings: Any,
     ) -> None:  # fmt: skip
         self.folder = folder
+        self._verify_reads = verify_reads
         self.names = [f"n{n}" for n in range(1, count + 1)]
         members = [
             MemberConfig(id=name, peer=f"127.0.0.1:{7410 + n}", url=f"http://127.0.0.1:{7400 + n}")
@@ -66,7 +67,10 @@ class FakeCluster:
         self.network = FakeNetwork(self.names)
         for name in self.names:
             (folder / name).mkdir(exist_ok=True)
-        self.machines = {name: StateMachine(folder / name / "state.db", version=version) for name in self.names}
+        self.machines = {
+            name: StateMachine(folder / name / "state.db", version=version, verify_reads=verify_reads)
+            for name in self.names
+        }
         self.log = FakeLog(self.network, self.machines, "n1", initial_configuration(members))
         self.volumes = {name: FakeVolume() for name in self.names}
         self.spaces = {name: Space(folder / name, volume=self.volumes[name]) for name in self.names}
@@ -87,6 +91,7 @@ class FakeCluster:
             open_reader=lambda: Reader(data_dir / "state.db"),
             clock=self.clock,
             space=self.spaces[name],
+            verify_pages=(lambda first, count: 0) if self._verify_reads else self.machines[name].verify_pages,
             hashes=lambda: self.machines[name].recent_state_hashes,
         )
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import threading
 from array import array
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from concurrent.futures import Future, InvalidStateError
 from contextlib import suppress
 from pathlib import Path
@@ -20,7 +20,7 @@ import google_crc32c
 
 from raftfs import limits
 from raftfs.errors import CorruptData, Unavailable
-from raftfs.server.state.storage.page_checksums import PAGE_BYTES, CorruptPage, PageChecksums, page_checksum
+from raftfs.server.state.storage.page_checksums import LOCK_PAGE, PAGE_BYTES, CorruptPage, PageChecksums, page_checksum
 from raftfs.server.state.storage.read_hooks import FileHook, OpenedFiles, PageCheck
 from raftfs.server.state.storage.wal_checksums import WalChecksums
 
@@ -130,13 +130,14 @@ class PageVerifier:
             if self.corruption.done():  # a frame may have become corrupt after it was verified
                 self.wal.verify_on_disk()
             if self.vfs is None:
-                self._verify_pages_to_overwrite(pages)
+                self.verify_source_pages(pages)
         except CorruptData as error:
             raise self.report_and_wrap(error) from error
 
-    def _verify_pages_to_overwrite(self, pages: list[int]) -> None:
-        """Verify the pages that the frames were derived from, which may have been corrupt when they were read."""
-        for page in set(pages) - self._possibly_torn:
+    def verify_source_pages(self, pages: Iterable[int]) -> None:
+        """Verify pages of the database file even if the WAL has newer copies. Without verified reads, such a copy may
+        derive from a corrupt page. No checkpoint may run meanwhile. Raises CorruptPage."""
+        for page in set(pages) - self._possibly_torn - {LOCK_PAGE}:
             offset = (page - 1) * PAGE_BYTES
             data = os.pread(self.fd, PAGE_BYTES, offset)
             if data and page <= len(self._checksums) and not self._is_known_version(page, data):

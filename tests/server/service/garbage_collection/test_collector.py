@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import random
+import re
 from contextlib import aclosing, suppress
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from raftfs import errors, limits
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.chunks.store import Data
 from raftfs.server.service import WriteOptions
+from tests.support.corruption import flip_bit_in_place
 from tests.support.seeds import choose_seed
 from tests.support.three_services import GRACE_S, LINEAR, FakeCluster, fake_cluster, pieces, until
 
@@ -161,3 +163,22 @@ async def test_nothing_is_collected_by_a_node_that_may_lag(three: FakeCluster) -
     with pytest.raises(errors.Unavailable):
         await three.services["n3"].collector.run_round()
     assert three.stores["n3"].has(hash_chunk(data))
+
+
+@pytest.mark.parametrize("is_rewritten", [False, True], ids=["in the database", "rewritten into the WAL"])
+async def test_without_verified_reads_a_corrupt_page_deletes_no_chunk(tmp_path: Path, is_rewritten: bool) -> None:
+    data = random.Random(1).randbytes(limits.INLINE_BYTES_MAX + 1)
+    digest = hash_chunk(data)
+    database = tmp_path / "n1" / "state.db"
+    async with fake_cluster(tmp_path, 1, verify_reads=False) as single:
+        await single.put("/file", data)
+        single.machines["n1"].checkpoint()
+        with single.machines["n1"].node_local_transaction() as (db, _):
+            db.execute("PRAGMA shrink_memory")  # so that the writer reads its pages from the file again
+        for found in re.finditer(re.escape(digest), database.read_bytes()):
+            flip_bit_in_place(database, found.end() - 1)
+        if is_rewritten:
+            await single.put("/neighbor", data[::-1])
+        with pytest.raises(errors.CorruptData, match=r"state\.db: page"):
+            await single.collect_garbage()
+        assert single.stores["n1"].has(digest)
