@@ -16,9 +16,9 @@ import os
 import struct
 import sys
 from array import array
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from itertools import groupby, product
+from itertools import product
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
@@ -35,6 +35,7 @@ _MAGIC: Final = b"RFSPAGE1"
 _HEADER_SLOT_BYTES: Final = 512
 _CHECKSUMS_OFFSET: Final = 4096
 _CHECKSUM: Final = struct.Struct("<I")
+_CHECKSUMS_PER_BLOCK: Final = 4096 // _CHECKSUM.size
 
 # https://www.sqlite.org/walformat.html and https://www.sqlite.org/fileformat2.html#the_write_ahead_log
 WAL_HEADER_BYTES: Final = 32
@@ -44,10 +45,7 @@ _WHOLE_FRAME: Final = struct.Struct(f"{FRAME_HEADER.format}{PAGE_BYTES}x")
 FRAMES_PER_READ: Final = 24  # a larger buffer would need fresh memory for each read
 _FRAME_SALTS: Final = slice(8, 16)
 _WAL_SALTS: Final = slice(16, 24)
-_INDEX_FRAMES: Final = struct.Struct("=I")
-_INDEX_FRAMES_OFFSET: Final = 16
-_INDEX_SALTS: Final = slice(32, 40)
-INDEX_HEADER_BYTES: Final = 48
+INDEX_HEADER: Final = struct.Struct("=16xI12x8s8x")  # number of frames, salts
 _PAGES_PER_READ: Final = 256
 
 
@@ -98,14 +96,11 @@ def read_wal_state(database: Path) -> WalState:
     wal = sidecar_path(database, "-wal")
     if not wal.exists() or wal.stat().st_size == 0:
         return WalState(b"", 0)
-    index = sidecar_path(database, "-shm").read_bytes()[:INDEX_HEADER_BYTES]
-    if len(index) < INDEX_HEADER_BYTES:
+    index = sidecar_path(database, "-shm").read_bytes()
+    if len(index) < INDEX_HEADER.size:
         raise RuntimeError(f"{wal} has no index")
-    return decode_wal_index(index)
-
-
-def decode_wal_index(header: bytes) -> WalState:
-    return WalState(header[_INDEX_SALTS], _INDEX_FRAMES.unpack_from(header, _INDEX_FRAMES_OFFSET)[0])
+    frames, salts = INDEX_HEADER.unpack_from(index)
+    return WalState(salts, frames)
 
 
 class PageChecksums:
@@ -184,7 +179,7 @@ class PageChecksums:
         offset = (page - 1) * PAGE_BYTES
         data = _read_uncached(self._database, fd, offset, PAGE_BYTES)
         if ((found := page_checksum(page, data)) ^ stored).bit_count() == 1:  # the bit is in the checksum
-            self._write_checksums_and_header(header, {page: found})
+            self._write_checksums_and_header(header, [(page, _CHECKSUM.pack(found))])
             return True
         flip = find_flipped_bit(page, data, stored)
         if flip is None:
@@ -238,13 +233,14 @@ class PageChecksums:
         finally:
             os.close(fd)
 
-    def record_checkpoint(self, wal: WalState, pages: int, sums: dict[int, int]) -> None:
-        """Durably store ``sums``, the checksums of the pages in the WAL, after which the database has ``pages`` pages.
-        They must include the pages from earlier checkpoints of the same WAL, because a crash may have preserved the
-        earlier header but not its checksums."""
+    def record_checkpoint(self, wal: WalState, checksums: array[int], changed: Iterable[int]) -> None:
+        """Durably store the ``checksums`` of all pages, of which only the pages in the WAL have ``changed``. These must
+        include the pages from earlier checkpoints of the same WAL, because a crash may have preserved the earlier
+        header but not its checksums."""
         with self.path.open("rb") as file:
             old = self._newest_header(file.read(_CHECKSUMS_OFFSET))
-        self._write_checksums_and_header(_ChecksumFileHeader(old.generation + 1, wal.salts, wal.frames, pages), sums)
+        header = _ChecksumFileHeader(old.generation + 1, wal.salts, wal.frames, len(checksums))
+        self._write_checksums_and_header(header, _encode_changed_blocks(checksums, changed))
 
     def _newest_header(self, raw: bytes) -> _ChecksumFileHeader:
         """Return the newer of the two headers. Both must be valid, because a crash never tears a single sector."""
@@ -258,12 +254,12 @@ class PageChecksums:
                 return header
         raise CorruptData(f"{self.path} is corrupt at offset {at}")
 
-    def _write_checksums_and_header(self, header: _ChecksumFileHeader, sums: dict[int, int]) -> None:
+    def _write_checksums_and_header(self, header: _ChecksumFileHeader, runs: Iterable[tuple[int, bytes]]) -> None:
         fd = os.open(self.path, os.O_RDWR)
         try:
             # A crash may persist only part of this write. The WAL still has every affected page.
             with fsync.guard_write(self.path):
-                for first, run in _encode_checksum_runs(sums):
+                for first, run in runs:
                     os.pwrite(fd, run, _CHECKSUMS_OFFSET + (first - 1) * _CHECKSUM.size)
                 os.pwrite(fd, _encode_header(header), header.generation % 2 * _HEADER_SLOT_BYTES)
             fsync.sync_data(fd, self.path)
@@ -327,8 +323,12 @@ def _read_uncached(path: Path, fd: int, offset: int, size: int) -> bytes:
         return os.pread(fd, size, offset)
 
 
-def _encode_checksum_runs(sums: dict[int, int]) -> Iterator[tuple[int, bytes]]:
-    """Yield (first page, encoded checksums) for each run of adjacent pages."""
-    for _, group in groupby(enumerate(sorted(sums)), key=lambda pair: pair[1] - pair[0]):
-        pages = [page for _, page in group]
-        yield pages[0], b"".join(_CHECKSUM.pack(sums[page]) for page in pages)
+def _encode_changed_blocks(checksums: array[int], changed: Iterable[int]) -> Iterator[tuple[int, bytes]]:
+    """Yield (first page, encoded checksums) for each block of the file that covers a ``changed`` page. The kernel
+    writes whole blocks anyway, and this takes far fewer system calls than writing each checksum."""
+    for number in sorted({(page - 1) // _CHECKSUMS_PER_BLOCK for page in changed}):
+        start = number * _CHECKSUMS_PER_BLOCK
+        block = checksums[start : start + _CHECKSUMS_PER_BLOCK]
+        if sys.byteorder == "big":
+            block.byteswap()
+        yield start + 1, block.tobytes()

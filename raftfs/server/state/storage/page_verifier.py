@@ -146,11 +146,11 @@ class PageVerifier:
     def record_checkpoint(self) -> None:
         """Durably store the checksums of the pages in the WAL, which were all just checkpointed. The WAL must not be
         reused until this returns."""
-        wal = self.wal.update()
+        wal = self.wal.state()
         checksums = self.wal.newest_checksums()
         self._checksums.extend([0] * (max(self.wal.database_pages, *checksums) - len(self._checksums)))
         for page, checksum in checksums.items():
             self._checksums[page - 1] = checksum
         del self._checksums[self.wal.database_pages :]  # no reader can still see the larger database
         self._possibly_torn.clear()
-        self._file.record_checkpoint(wal, self.wal.database_pages, checksums)
+        self._file.record_checkpoint(wal, self._checksums, checksums.keys())

@@ -22,18 +22,17 @@ from raftfs.server.state.storage.page_checksums import (
     FRAME_BYTES,
     FRAME_HEADER,
     FRAMES_PER_READ,
-    INDEX_HEADER_BYTES,
+    INDEX_HEADER,
     PAGE_BYTES,
     WAL_HEADER_BYTES,
     CorruptPage,
     WalState,
-    decode_wal_index,
     find_flipped_bit,
     page_checksum,
     sidecar_path,
 )
 
-_FRAME: Final = struct.Struct(f">I{FRAME_HEADER.size - 4}x{PAGE_BYTES}s")  # page number, data
+_FRAME: Final = struct.Struct(f"{FRAME_HEADER.format}{PAGE_BYTES}s")
 
 
 class WalChecksums:
@@ -54,7 +53,7 @@ class WalChecksums:
         """The size of the database after the last frame."""
         # Not closed before ``close``, because closing a descriptor drops SQLite's locks on that file.
         self._index_fd = os.open(sidecar_path(database, "-shm"), os.O_RDONLY)
-        self._index = mmap.mmap(self._index_fd, INDEX_HEADER_BYTES, access=mmap.ACCESS_READ)
+        self._index = mmap.mmap(self._index_fd, INDEX_HEADER.size, access=mmap.ACCESS_READ)
         self._fd = os.open(self._path, os.O_RDWR)
         self.update()
 
@@ -63,33 +62,39 @@ class WalChecksums:
         os.close(self._index_fd)
         os.close(self._fd)
 
-    def update(self) -> WalState:
-        """Compute the checksums of the frames that were committed since the last call. Only for the writer, and for a
-        reader that is using the WAL, because no other can be sure that the WAL is not reused meanwhile."""
+    def update(self) -> int:
+        """Compute the checksums of the frames that were committed since the last call, and return the number of all
+        frames. Only for the writer, and for a reader that is using the WAL, because no other can be sure that the WAL
+        is not reused meanwhile. This runs for every write, so it avoids calls and temporary objects."""
         with self._lock:
-            wal = self._read_index()
-            if wal.salts != self._salts:
+            count: int
+            count, salts = INDEX_HEADER.unpack(self._index)  # during a commit, the old or the new count
+            if salts != self._salts:
                 self._frames = []
                 self._versions = set()
                 self._indexed_frames = self._verified_frames = 0
-                self._salts = wal.salts
-            if wal.frames < len(self._frames):
-                raise CorruptData(f"{self._path} has lost its frames from offset {_page_offset(wal.frames)} on")
-            for first in range(len(self._frames), wal.frames, FRAMES_PER_READ):
-                self._add_frames(first, min(FRAMES_PER_READ, wal.frames - first))
-            return wal
+                self._salts = salts
+            frames = self._frames
+            if count < len(frames):
+                raise CorruptData(f"{self._path} has lost its frames from offset {_page_offset(count)} on")
+            while (first := len(frames)) < count:
+                size = min(FRAMES_PER_READ, count - first) * FRAME_BYTES
+                block = os.pread(self._fd, size, WAL_HEADER_BYTES + first * FRAME_BYTES)
+                if len(block) < size:
+                    raise CorruptData(f"{self._path} is truncated after offset {_page_offset(first)}")
+                for page, database_pages, data in _FRAME.iter_unpack(block):
+                    frames.append((page, google_crc32c.value(data) ^ page))
+                    if database_pages:  # the last frame of a commit
+                        self.database_pages = database_pages
+            return count
 
-    def _add_frames(self, first: int, count: int) -> None:
-        block = os.pread(self._fd, count * FRAME_BYTES, WAL_HEADER_BYTES + first * FRAME_BYTES)
-        if len(block) < count * FRAME_BYTES:
-            raise CorruptData(f"{self._path} is truncated after offset {_page_offset(first)}")
-        checksum = google_crc32c.value  # this runs for every write, so it is ``page_checksum`` inlined
-        self._frames += [(page, checksum(data) ^ page) for page, data in _FRAME.iter_unpack(block)]
-        self.database_pages = FRAME_HEADER.unpack_from(block, len(block) - FRAME_BYTES)[1] or self.database_pages
+    def state(self) -> WalState:
+        """Return the WAL's salts and number of frames, after an ``update``. Only for the writer."""
+        count = self.update()
+        return WalState(self._salts, count)
 
-    def _read_index(self) -> WalState:
-        """Read the header of the WAL's index. During a commit, its number of frames is the old or the new one."""
-        return decode_wal_index(self._index[:])
+    def file_bytes(self) -> int:
+        return os.lseek(self._fd, 0, os.SEEK_END)  # much cheaper than ``stat``
 
     def has_version(self, page: int, checksum: int) -> bool:
         """Return True if some frame holds ``page`` with this checksum."""
@@ -115,7 +120,7 @@ class WalChecksums:
         position = offset // FRAME_BYTES
         data = read()
         try:
-            if position >= self.update().frames:
+            if position >= self.update():
                 return True  # only the writer reads an uncommitted frame: its transaction has outgrown its cache
             page, checksum = self._frames[position]
             if page_checksum(page, data) == checksum:
@@ -128,7 +133,7 @@ class WalChecksums:
     def verify_new_frames(self) -> list[int]:
         """Verify the newest frame of each page that changed since the last call, and return those pages. Only for the
         writer, which may try to checkpoint after every entry while a reader prevents that. Raises CorruptData."""
-        count = self.update().frames
+        count = self.update()
         positions = {self._frames[position][0]: position for position in range(self._verified_frames, count)}
         for position in self._find_corrupt_frames(self._frames, positions.values()):
             raise self._corrupt_frame_error(position)
@@ -144,7 +149,8 @@ class WalChecksums:
         positions = {page: position for position, (page, _) in enumerate(frames)}
         for position in self._find_corrupt_frames(frames, positions.values()):
             with self._lock:
-                if self._read_index().salts == salts:  # otherwise the WAL was reused in the meantime
+                _, current_salts = INDEX_HEADER.unpack(self._index)
+                if current_salts == salts:  # otherwise the WAL was reused in the meantime
                     raise self._corrupt_frame_error(position)
             return
 
@@ -152,7 +158,8 @@ class WalChecksums:
         """Durably correct every frame that has a single flipped bit, and return their page numbers. Only for the
         writer. Raises CorruptPage at the first frame with other corruption."""
         corrected = []
-        for position in self._find_corrupt_frames(self._frames, range(self.update().frames)):
+        count = self.update()
+        for position in self._find_corrupt_frames(self._frames, range(count)):
             page, checksum = self._frames[position]
             flip = find_flipped_bit(page, self._read_page(position), checksum)
             if flip is None:
