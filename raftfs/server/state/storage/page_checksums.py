@@ -2,7 +2,7 @@
 
 The database file changes only at checkpoints, which copy pages into it from the write-ahead log (WAL). After each
 complete checkpoint, the checksums of the copied pages are written durably before the WAL may be reused. So at startup
-each page either matches its checksum or has a newer copy in the WAL, whose frames SQLite verifies. Any other page is
+each page matches its checksum, or was replaced or removed in the WAL, whose frames SQLite verifies. Any other page is
 corrupt, and is reported with its offset.
 
 The file has two headers, written alternately, and then four bytes per page. A header identifies the WAL (by its two
@@ -122,9 +122,9 @@ class PageChecksums:
             header = self._newest_header(file.read(_CHECKSUMS_OFFSET))
             sums = _read_checksums(file, 1, header.pages)
         lost = wal.salts == header.salts and wal.frames < header.frames
-        newer = set() if lost else self._pages_in_frames(wal.frames)
+        superseded = set() if lost else _superseded_pages(self._valid_frame_headers(wal.frames), header.pages)
         for page, data in self._read_pages(header.pages):
-            if page not in newer and page != LOCK_PAGE and page_checksum(page, data) != sums[page - 1]:
+            if page not in superseded and page != LOCK_PAGE and page_checksum(page, data) != sums[page - 1]:
                 raise CorruptData(
                     f"{self._database}: page {page}, at offset {(page - 1) * PAGE_BYTES}, is corrupt: it does not "
                     f"match the checksum at offset {_CHECKSUMS_OFFSET + (page - 1) * _CHECKSUM.size} of "
@@ -150,7 +150,10 @@ class PageChecksums:
             if page_checksum(first + at, block[at * PAGE_BYTES : (at + 1) * PAGE_BYTES]) != sums[at]
         ]
         # After a checkpoint that a reader cut short, some pages are newer than their checksums, but still in the WAL.
-        if corrupt := set(mismatched) - {LOCK_PAGE} - (self._pages_in_wal() if mismatched else set()):
+        corrupt = set(mismatched) - {LOCK_PAGE}
+        if corrupt:
+            corrupt -= _superseded_pages(self._written_frame_headers(), max(corrupt))
+        if corrupt:
             page = min(corrupt)
             raise CorruptPage.at_offset(self._database, page, (page - 1) * PAGE_BYTES)
         return count
@@ -202,14 +205,13 @@ class PageChecksums:
         with self.path.open("rb") as file:
             return _read_checksums(file, first, count)
 
-    def _pages_in_wal(self) -> set[int]:
-        pages = set()
+    def _written_frame_headers(self) -> Iterator[tuple[int, int]]:
+        """Yield the ``FRAME_HEADER`` of each frame that was written since the WAL was last reused."""
         with suppress(FileNotFoundError), sidecar_path(self._database, "-wal").open("rb") as file:
             salts = file.read(WAL_HEADER_BYTES)[_WAL_SALTS]
             while len(frame := file.read(FRAME_HEADER.size)) == FRAME_HEADER.size and frame[_FRAME_SALTS] == salts:
-                pages.add(FRAME_HEADER.unpack(frame)[0])
+                yield FRAME_HEADER.unpack(frame)
                 file.seek(PAGE_BYTES, os.SEEK_CUR)
-        return pages
 
     def create(self) -> None:
         """Create the checksum file for the database in its current state; the database need not exist yet. The WAL must
@@ -266,17 +268,15 @@ class PageChecksums:
         finally:
             os.close(fd)
 
-    def _pages_in_frames(self, frames: int) -> set[int]:
-        """Return the numbers of the pages in the first ``frames`` of the WAL."""
-        pages = set[int]()
+    def _valid_frame_headers(self, frames: int) -> Iterator[tuple[int, int]]:
+        """Yield the ``FRAME_HEADER`` of each of the first ``frames`` of the WAL."""
         if not frames:
-            return pages
+            return
         with sidecar_path(self._database, "-wal").open("rb", buffering=0) as file:
             for first in range(0, frames, FRAMES_PER_READ):
                 size = min(FRAMES_PER_READ, frames - first) * FRAME_BYTES
                 block = os.pread(file.fileno(), size, WAL_HEADER_BYTES + first * FRAME_BYTES)
-                pages.update(page for page, _ in _WHOLE_FRAME.iter_unpack(block))
-        return pages
+                yield from _WHOLE_FRAME.iter_unpack(block)
 
     def _read_pages(self, pages: int) -> Iterator[tuple[int, bytes]]:
         """Yield (number, bytes) for the first ``pages`` pages of the database. Pages past its end are empty."""
@@ -287,6 +287,18 @@ class PageChecksums:
                 block = file.read(min(_PAGES_PER_READ, pages - first) * PAGE_BYTES)
                 for at in range(min(_PAGES_PER_READ, pages - first)):
                     yield first + at + 1, block[at * PAGE_BYTES : (at + 1) * PAGE_BYTES]
+
+
+def _superseded_pages(frame_headers: Iterable[tuple[int, int]], last_page: int) -> set[int]:
+    """Return the pages that a checkpoint may have overwritten or cut off before it stored their checksums: those in the
+    WAL, and those up to ``last_page`` that one of its commits removed from the end of the database."""
+    pages = set()
+    remaining = last_page
+    for page, database_pages in frame_headers:
+        pages.add(page)
+        if database_pages:
+            remaining = min(remaining, database_pages)
+    return pages.union(range(remaining + 1, last_page + 1))
 
 
 def _encode_header(header: _ChecksumFileHeader) -> bytes:

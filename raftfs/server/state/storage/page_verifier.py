@@ -60,6 +60,7 @@ class PageVerifier:
         self._checksums: array[int] = self._file.load()  # of page 1 at index 0
         self.wal = WalChecksums(database, len(self._checksums), self.report)
         self._possibly_torn = set(self.wal.newest_checksums())  # a crash may have interrupted their checkpoint
+        self._possibly_torn.update(range(self.wal.database_pages + 1, len(self._checksums) + 1))  # or cut these off
         self.fd = os.open(database, os.O_RDWR)
         """A descriptor of the database. Closing any descriptor before the writer would drop SQLite's locks."""
         status = database.stat()

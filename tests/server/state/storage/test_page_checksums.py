@@ -24,6 +24,7 @@ from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.commands import CommitFile, Envelope, MakeDirectory, Remove, encode
 from raftfs.server.state.storage import page_checksums, schema
 from raftfs.server.state.storage.pack_writer import PackSizeLimits
+from raftfs.server.state.storage.repacking import DiskPressure
 from tests.server.state.table_dump import dump_rows
 from tests.support.stages import quick_first
 
@@ -277,6 +278,33 @@ def test_checksums_lost_in_a_crash_are_rewritten(tmp_path: Path, shorter: bool) 
         machine.apply(index, 1, [random_envelope(index)])
         machine.checkpoint()
         machine.close()
+
+
+def test_crash_after_a_checkpoint_shrank_the_database_is_not_corruption(tmp_path: Path) -> None:
+    """The checksum file still describes the larger database."""
+    live = tmp_path / "live"
+    dead = tmp_path / "dead"
+    live.mkdir()
+    with closing(StateMachine(live / "state.db", version=FORMAT_VERSION)) as machine:
+        machine.apply(1, 1, [random_envelope(1)])
+        for statement in ("INSERT INTO content VALUES (999, zeroblob(100000))", "DELETE FROM content WHERE id = 999"):
+            with machine.node_local_transaction() as (db, _):
+                db.execute(statement)
+            assert machine.try_empty_wal()
+        old_checksums = (live / "state.db-sums").read_bytes()
+        old_size = (live / "state.db").stat().st_size
+        machine.reclaim_disk_space(2**40, DiskPressure.LOW)
+        with closing(Reader(live / "state.db")) as reader, reader.transaction():
+            reader.applied_position()  # an open read transaction prevents emptying the WAL
+            assert not machine.try_empty_wal()
+            shutil.copytree(live, dead)
+    assert (dead / "state.db").stat().st_size < old_size
+    (dead / "state.db-sums").write_bytes(old_checksums)
+    for index in (2, 3):
+        with closing(StateMachine(dead / "state.db")) as machine:
+            assert machine.applied_index == index - 1
+            assert machine.verify_pages(1, 10_000) > 0
+            machine.apply(index, 1, [random_envelope(index)])
 
 
 @pytest.mark.deep
