@@ -124,12 +124,14 @@ async def test_any_corruption_of_a_backup_directory_is_detected(whole: Path) -> 
     assert not verify(target).findings, "the test put everything back"
 
 
+@pytest.mark.deep
 async def test_any_corruption_of_a_tar_file_is_detected(whole: Path) -> None:
     target = whole / "one.tar"
     assert not undetected_corruptions(verify, target, target)
     assert not verify(target).findings, "the test put everything back"
 
 
+@pytest.mark.deep
 async def test_corruption_harness_catches_deliberately_incomplete_checks(whole: Path) -> None:
     target = whole / "dir"
     marker, manifest, *_, largest = representative_files(target)

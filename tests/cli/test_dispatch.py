@@ -119,6 +119,7 @@ def test_misplaced_version_option_is_explained(capsys: pytest.CaptureFixture[str
     assert "must come before the command: `raftfs --version" in capsys.readouterr().err
 
 
+@pytest.mark.deep
 def test_help_fits_in_80_columns_without_losing_text(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -19,6 +19,7 @@ def test_the_alias_of_a_package_applies_to_its_modules():
     subprocess.run([sys.executable, "-c", f"{program}; assert a is b"], check=True)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("program", ["simulate", "powercut"])
 def test_a_program_runs_under_its_alias(program):
     command = [sys.executable, "-m", f"raftfs.testing.{program}", "--help"]

@@ -89,6 +89,7 @@ def hollow(tmp_path: Path) -> Iterator[Path]:
         yield folder
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("disk", "gifts_there"), [("small_disk", 5), ("hollow", 1)])
 def test_released_space_can_be_written_immediately(disk: str, gifts_there: int, request: pytest.FixtureRequest) -> None:
     folder: Path = request.getfixturevalue(disk)

@@ -36,6 +36,7 @@ def simulate(
     return busy_s / 60, longest_s
 
 
+@pytest.mark.sample(7)
 @pytest.mark.parametrize("starts_s", [[0.0], [0.0, 0.0], [0.0, 2.3, 7.1, 11.9]], ids=["one", "two", "latecomers"])
 @pytest.mark.parametrize("round_trip_s", [0.001, 0.02, 0.3])
 @pytest.mark.parametrize("mbit", [2, 20, 500])

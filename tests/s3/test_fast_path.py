@@ -195,6 +195,7 @@ def test_fast_path_serves_the_requests_that_sdks_send(ways: GatewayPair, filled:
             assert response == exchange(ways.slow.url, request), (key, variant)
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize(
     ("key", "byte_range", "status"),
     [
@@ -266,6 +267,7 @@ def test_signature_that_is_not_ascii_does_not_match(ways: GatewayPair, filled: s
     assert b"SignatureDoesNotMatch" in same_response(ways, request.replace(b"Signature=", b"Signature=%E2%80%9D"))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("method", ["GET", "HEAD"])
 @pytest.mark.parametrize("key", ["plain", "long", "missing", "a"])
 def test_fallback_to_the_slow_path_sends_no_second_request_to_the_node(

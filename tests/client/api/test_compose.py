@@ -59,6 +59,7 @@ def large(tmp_path: Path) -> Path:
     return path
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("change", ["nothing", "the middle", "the end", "a shorter file", "everything"])
 async def test_put_sends_only_what_changed(fs: AsyncClient, folder: str, large: Path, change: str) -> None:
     await fs.put(large, f"{folder}/large", parents=True)
@@ -85,6 +86,7 @@ async def test_put_sends_only_what_changed(fs: AsyncClient, folder: str, large: 
     assert len(data) - reports[-1].resumed_bytes <= sent_max
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("renamed", ["/large", ""], ids=["file", "directory"])
 async def test_put_reuses_the_chunks_of_a_renamed_file(fs: AsyncClient, folder: str, large: Path, renamed: str) -> None:
     data = large.read_bytes()

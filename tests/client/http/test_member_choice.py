@@ -74,6 +74,7 @@ async def fs(site: ProxiedCluster) -> AsyncIterator[AsyncClient]:
         yield client
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("fastest", "consistency"), [("n1", "linearizable"), ("n2", "linearizable"), ("n3", "stale")])
 async def test_reads_go_to_the_fastest_member(
     site: ProxiedCluster, fs: AsyncClient, fastest: str, consistency: str

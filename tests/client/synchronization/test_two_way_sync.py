@@ -173,6 +173,7 @@ def test_decide_returns_the_expected_action_for_each_combination_of_changes() ->
     assert decide(local=False, remote=True, local_changed=True, remote_changed=True, known=False) is SyncAction.FETCH
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", quick_first(3, range(12)))
 async def test_two_machines_and_the_store_converge_after_random_changes(
     seed: int, fs: AsyncClient, folder: str, tmp_path: Path

@@ -32,6 +32,7 @@ def edit_on_first_progress(write: Callable[[str], object]) -> Callable[[Progress
     return report
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("direction", ["put", "get", "copy", "copy to another cluster"])
 def test_update_keeps_files_that_are_written_during_the_run(
     direction: str, blocking: Client, other_url: str, folder: str, tmp_path: Path

@@ -186,6 +186,7 @@ def test_sequential_run_with_widened_intervals_is_accepted(seed: int) -> None:
     assert check(history).linearizable
 
 
+@pytest.mark.sample(5)
 @pytest.mark.parametrize("seed", range(25))
 def test_stale_read_in_a_long_history_is_rejected(seed: int) -> None:
     history = histories.generate_linearizable(seed, operations=300, registers=True)

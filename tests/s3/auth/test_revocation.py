@@ -63,6 +63,7 @@ def new_key(ways: GatewayPair, name: str, expires_s: float | None = None) -> End
     return ways.endpoint._replace(key=name, secret=secret)
 
 
+@pytest.mark.sample(1)
 def test_revoked_key_is_rejected_by_every_operation(ways: GatewayPair) -> None:
     key = new_key(ways, "every")
     s3 = key.client()

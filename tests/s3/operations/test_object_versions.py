@@ -131,6 +131,7 @@ def fill(s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="folder/")
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("size", [1, 3, 1000])
 def test_bucket_can_be_emptied_while_paging_through_its_versions(
     s3: Any, versioned: str, endpoint: Endpoint, size: int

@@ -43,6 +43,7 @@ def expected(prefix: str, delimiter: str, marker: str) -> list[str]:
     return sorted(found)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("listing", "versioning"), [*((name, False) for name in LISTINGS), ("list_object_versions", True)]
 )
@@ -87,6 +88,7 @@ def test_key_of_a_single_slash_does_not_address_the_bucket(s3: Any, bucket: str)
     assert error_code(s3.put_object, Bucket=f"{bucket}-new", Key="/") == "InvalidArgument"
 
 
+@pytest.mark.sample(4)
 @pytest.mark.parametrize("other", ["//a/b", "a//b", "a/b/", "/a/b/", "a/b//", "a/./b", "a/c/../b", "a/b ", "a", "a/"])
 def test_similar_keys_do_not_address_the_same_object(s3: Any, bucket: str, other: str) -> None:
     enable_versioning(s3, bucket)

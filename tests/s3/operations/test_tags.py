@@ -93,6 +93,7 @@ def test_tagging_a_null_version_creates_no_new_version(s3: Any, bucket: str) -> 
     assert paged_version_ids(s3, bucket) == [second]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("size", [10, 2_000_000])
 def test_if_match_succeeds_while_tags_change_concurrently(
     s3: Any, versioned: str, endpoint: Endpoint, size: int

@@ -25,6 +25,7 @@ ODD_CONTENT_TYPES = [
 ]  # fmt: skip
 
 
+@pytest.mark.sample(5)
 @pytest.mark.parametrize("content_type", ODD_CONTENT_TYPES, ids=lambda text: repr(text[:40]))
 def test_malformed_content_types_cause_no_server_error(
     endpoint: Endpoint, s3: Any, webdav: str, bucket: str, content_type: bytes

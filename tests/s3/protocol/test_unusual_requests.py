@@ -31,6 +31,7 @@ CHECKSUM_FUNCTIONS = {
 KINDS = [*((name, "COMPOSITE") for name in CHECKSUM_FUNCTIONS), ("CRC32", "FULL_OBJECT"), ("CRC32C", "FULL_OBJECT")]
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize(("algorithm", "kind"), KINDS)
 @pytest.mark.parametrize("is_announced", [True, False])
 def test_checksum_sent_at_multipart_completion_is_verified(

@@ -90,6 +90,7 @@ async def test_cancelled_request_releases_its_permit() -> None:
             pass
 
 
+@pytest.mark.deep
 async def test_response_that_is_being_streamed_holds_no_permit(http: aiohttp.ClientSession) -> None:
     async def script(exchange: Exchange) -> None:
         await exchange.read_body()

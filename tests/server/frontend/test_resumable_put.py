@@ -148,6 +148,7 @@ async def data_with_leader_changes(cluster: InProcessCluster) -> AsyncIterator[b
             cluster.log.set_leader(next(leaders))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("chunked", [False, True])
 @pytest.mark.parametrize("door", ["frontend", "n2", "n3"])
 async def test_put_survives_leader_changes_in_the_middle_of_its_body(
@@ -165,6 +166,7 @@ async def test_put_survives_leader_changes_in_the_middle_of_its_body(
         assert (await response.json())["revision"] == 1, "done once"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("chunked", [False, True])
 async def test_staged_upload_survives_leader_changes_in_the_middle_of_its_body(
     cluster: InProcessCluster, url: str, http: aiohttp.ClientSession, chunked: bool

@@ -118,6 +118,7 @@ async def test_read_that_hangs_on_a_healthy_node_fails_over(
                 await client.list_page("/", timeout=9)
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize("target", TARGETS)
 @pytest.mark.parametrize("header", ["Accept: */*", "Connection: close"])  # one for each of the two HTTP parsers
 @pytest.mark.parametrize("through_frontend", [False, True])

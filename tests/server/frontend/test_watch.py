@@ -107,6 +107,7 @@ async def test_watch_resumes_without_gaps_when_its_node_stops(cluster: InProcess
     assert [event.revision for event in seen] == [*range(1, 9)]
 
 
+@pytest.mark.deep
 async def test_stalled_watcher_blocks_nobody_and_misses_no_events(cluster: InProcessCluster) -> None:
     """The node does not read ahead for a stalled watcher."""
     node, number, long = cluster.nodes["n1"], 1_500, "/".join(["x" * 200] * 18)

@@ -133,6 +133,7 @@ def count_recovery_fsyncs(folder: Path) -> int:
     return kernel.syncs
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("again", RESUMERS)
 @pytest.mark.parametrize("power", [False, True], ids=["killed", "power"])
 def test_recovery_can_be_interrupted_at_every_step(tmp_path: Path, power: bool, again: str) -> None:

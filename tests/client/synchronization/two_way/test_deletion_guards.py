@@ -21,6 +21,7 @@ def assert_sync_is_rejected(pair: SyncPair, reason: str, **options: object) -> N
     assert (read(pair.here), pair.read_remote()) == before
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("count", [1, 20])
 @pytest.mark.parametrize("strays", [[".DS_Store"], ["Thumbs.db", "logs/app.log"], ["0", "other"]], ids=str)
 def test_sync_is_rejected_if_the_root_is_a_mount_point_with_only_stray_files(

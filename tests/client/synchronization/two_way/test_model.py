@@ -26,6 +26,7 @@ def test_random_scenario_loses_no_file_version(seed: int, sync: SyncRunner, tmp_
         SyncModel(seed, store, sync, tmp_path, Counter()).check()
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("fault", "rule", "first_seed"),
     [

@@ -23,6 +23,7 @@ def downgrade_record(pair: SyncPair) -> None:
     record_path(pair).write_bytes(msgspec.msgpack.encode({name: fields[name] for name in ("files", "folders")}))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("has_grown", "is_old"), [(False, False), (True, False), (False, True), (True, True)])
 def test_writes_lost_in_a_rollback_are_uploaded_again(
     store: RestorableStore, pair: SyncPair, has_grown: bool, is_old: bool
@@ -47,6 +48,7 @@ def test_writes_lost_in_a_rollback_are_uploaded_again(
     assert (after.diverged, after.removed_there) == (False, [done.renamed_there["plan"]])
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("is_old", "size"), [(False, 1), (True, 1), (True, limits.CHUNK_BYTES + 1)])
 def test_rollback_is_detected_when_a_revision_is_reused_for_other_content(
     store: RestorableStore, pair: SyncPair, is_old: bool, size: int
@@ -117,6 +119,7 @@ def test_leader_election_is_not_mistaken_for_a_rollback(store: RestorableStore, 
     assert (done.diverged, done.removed_here) == (False, ["0", "dir", "dir/new"])
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("has_grown", [False, True])
 def test_rollback_during_a_run_is_detected_and_loses_no_uploads(
     store: RestorableStore, pair: SyncPair, has_grown: bool
@@ -149,6 +152,7 @@ def test_unmounted_disk_is_still_detected_after_a_rollback(store: RestorableStor
         pair.sync()
 
 
+@pytest.mark.deep
 def test_new_store_with_the_same_cluster_id_is_treated_as_diverged(pair: SyncPair, tmp_path: Path) -> None:
     pair.write_and_sync(numbered_files(3))
     with RestorableStore(tmp_path / "second") as second:

@@ -57,6 +57,7 @@ async def test_plan_reports_the_new_capacity_and_the_bytes_to_move(
     ]  # fmt: skip
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     ("wish", "error", "reason"),
     [

@@ -6,6 +6,8 @@ import io
 import random
 import zipfile
 
+import pytest
+
 from tests.server.api.calls import ApiDriver
 
 
@@ -58,6 +60,7 @@ async def test_archive_shows_the_current_or_the_requested_revision(api: ApiDrive
     assert unzip((await api.send("GET", f"/v1/archive/d?revision={page['revision']}")).body)["d/f"] == b"old"
 
 
+@pytest.mark.deep
 async def test_archive_with_too_many_files_is_rejected(api: ApiDriver) -> None:
     write = {"op": "write", "parents": True, "text": "x"}
     await api("POST", "transactions", {"do": [{**write, "path": f"/one/{number}"} for number in range(1000)]})

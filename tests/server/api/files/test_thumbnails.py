@@ -64,6 +64,7 @@ def pixel_is_near(image: Image.Image, position: tuple[int, int], colour: tuple[i
     return all(abs(one - other) < 40 for one, other in zip(found, colour, strict=True))
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize(
     ("kind", "mode"),
     [
@@ -132,6 +133,7 @@ def decompression_bomb(width: int, height: int) -> bytes:
     return b"\x89PNG\r\n\x1a\n" + chunk(b"IHDR", head) + chunk(b"IDAT", zlib.compress(b"")) + chunk(b"IEND", b"")
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize(
     ("data", "reason"),
     [
@@ -170,6 +172,7 @@ async def test_thumbnail_queue_rejects_overflow_and_frees_cancelled_slots(api: A
     assert (await get_thumbnail(api, "p")).status == 200
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("kind", ["AVIF", "BMP", "GIF", "ICO", "JPEG", "PNG", "PPM", "TIFF", "WEBP"])
 def test_every_documented_format_decodes_as_an_unprivileged_user(kind: str) -> None:
     """The limit on processes and threads does not apply to root."""

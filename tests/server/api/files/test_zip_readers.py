@@ -74,6 +74,7 @@ async def test_zip_entry_has_the_preserved_modification_time(url: str, api: ApiD
     assert dates == {"usual": (2001, 9, 9, 1), "early": (1980, 1, 1, 0), "late": (2107, 12, 31, 23)}
 
 
+@pytest.mark.deep
 def test_more_than_65535_entries_use_zip64(tmp_path: Path) -> None:
     writer, names = ZipWriter(), [f"{number}.txt" for number in range(66_000)]
     entries = [writer.add_entry(ZipEntry(name, 0, 0), b"") for name in names]

@@ -40,6 +40,7 @@ def finish_upload(three: FakeCluster) -> Awaitable[Result]:
     return three.leader.uploads.put(CommitFile("/made", 0), rest, WRITE, name="n" * 32)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("write", [compose, copy_file, copy_directory, transact, finish_upload])
 async def test_ack_all_waits_for_a_member_that_lacks_older_chunks(
     three: FakeCluster, write: Callable[[FakeCluster], Awaitable[Result]]

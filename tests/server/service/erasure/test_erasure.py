@@ -201,6 +201,7 @@ async def read_all_versions(three: FakeCluster, name: str) -> dict[int, bytes]:
     return {one.stat.revision: await three.read(name, "/f", ReadOptions(revision=one.at)) for one in page.entries}
 
 
+@pytest.mark.sample(5)
 @pytest.mark.parametrize("scene", SCENARIOS)
 async def test_forgotten_bytes_are_erased_everywhere_and_other_versions_remain(three: FakeCluster, scene: str) -> None:
     wrong = await SCENARIOS[scene](three)

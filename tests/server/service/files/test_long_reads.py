@@ -105,6 +105,7 @@ async def test_revision_hold_survives_an_election_and_expires_when_its_node_is_d
             await three.read("n2", "/f", then)
 
 
+@pytest.mark.deep
 async def test_revision_holds_do_not_count_towards_the_snapshot_limit(three: FakeCluster) -> None:
     old, _ = await three.put("/f", b"old")
     for number in range(limits.SNAPSHOTS_MAX - 1):

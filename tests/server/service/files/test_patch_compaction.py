@@ -128,6 +128,7 @@ async def test_patched_file_can_be_a_compose_source(three: FakeCluster, data) ->
     assert patch_state(three) is not None
 
 
+@pytest.mark.deep
 async def test_source_with_many_patched_chunks_is_compacted_first(three: FakeCluster, data) -> None:
     compose, count = three.leader.composer.compose, limits.COMPOSE_PATCHED_CHUNKS_MAX + 1
     await compose(CommitFile("/long", 0), [Slice("/f", 0, CHUNK)] * count, WriteOptions())

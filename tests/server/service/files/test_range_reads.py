@@ -103,6 +103,7 @@ async def test_corruption_in_another_block_is_repaired_when_that_block_is_read(t
     assert file.read_bytes() == DATA
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize(
     "corrupt",
     [
@@ -123,6 +124,7 @@ async def test_corrupt_range_is_repaired(three: FakeCluster, file: Path, corrupt
     assert three.services["n2"].replicas.counters.corrupt == 1
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("kept_bytes", [0, 8, 11])
 @pytest.mark.parametrize("rest", [b"", bytes(24)], ids=["short", "wrong"])
 async def test_bad_checksums_are_replaced(three: FakeCluster, file: Path, kept_bytes: int, rest: bytes) -> None:

@@ -68,6 +68,7 @@ async def test_upload_resumes_across_three_leaders(three: FakeCluster) -> None:
     assert [await three.read(name, "/d/f") for name in three.names] == [BIG] * 3
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("sizes", [[1], [100_000], [70_000, 3_000_000, 1], [limits.CHUNK_BYTES - 1, 2]])
 async def test_file_has_the_same_chunks_regardless_of_request_sizes(three: FakeCluster, sizes: list[int]) -> None:
     """The upload also has only a few small chunks at any time."""
@@ -322,6 +323,7 @@ async def resume(three: FakeCluster, how: str) -> None:
         await leader.uploads.interrupt_and_get_progress(NAME, WRITE)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("how", ["progress", "put", "compose", "transaction"])
 async def test_upload_that_lost_a_chunk_does_not_replace_the_file(three: FakeCluster, how: str) -> None:
     await stage_and_lose_a_chunk(three, "n1", "n2", "n3")

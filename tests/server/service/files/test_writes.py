@@ -38,6 +38,7 @@ def test_every_rejection_code_maps_to_an_error() -> None:
     assert set(REJECTION_ERRORS) == {code for code in Code if code >= 100}
 
 
+@pytest.mark.sample(5)
 @pytest.mark.parametrize("size", [0, 1, limits.INLINE_BYTES_MAX, limits.INLINE_BYTES_MAX + 1, limits.CHUNK_BYTES])
 @pytest.mark.parametrize("announced", [True, False])
 async def test_files_of_boundary_sizes_are_readable_on_every_node(

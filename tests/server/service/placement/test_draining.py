@@ -172,6 +172,7 @@ async def _incomplete_members(cluster: FakeCluster) -> list[str]:
     return [reason.split()[0] for reason in reasons_not_to_stop(status, ["n4"], 1) if "all chunks" in reason]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("placed", [False, True])
 @pytest.mark.parametrize("stopped", [False, True])
 async def test_joining_member_with_lost_chunks_is_not_removed_until_others_fetch_them(

@@ -54,6 +54,7 @@ async def test_only_the_owners_keep_a_chunk_after_eviction(tmp_path: Path) -> No
         assert await five.read("n1", "/f") == DATA
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("why", ["away", "older release", "damaged", "rejoining", "lags"])
 async def test_no_replica_is_evicted_while_an_owner_does_not_confirm(tmp_path: Path, why: str) -> None:
     async with fake_cluster(tmp_path, 5) as five:

@@ -50,6 +50,7 @@ def test_usable_capacity_with_a_replication_factor_of_three(sizes, usable):
         )
 
 
+@pytest.mark.deep
 def test_every_plan_has_enough_owners_and_uses_nearly_all_capacity():
     rng = random.Random(1)
     for _ in range(60):

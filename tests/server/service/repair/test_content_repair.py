@@ -194,6 +194,7 @@ async def test_corrupt_patch_is_repaired_for_compaction_and_reported_if_lost(thr
     assert all(report.damages[-1].what.startswith("/large (file of") for report in await scrub_all(three))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("how", ["deleted", "truncated", "folder deleted"])
 async def test_pack_that_disappears_on_a_running_member_is_restored(three: FakeCluster, how: str) -> None:
     files = FILES | {f"/many-{number}": os.urandom(30_000) for number in range(80)}  # several batches
@@ -225,6 +226,7 @@ async def test_pack_that_is_missing_at_startup_is_restored(tmp_path: Path) -> No
         assert count_corrupt_on_disk(again, "n2") == 0
 
 
+@pytest.mark.deep
 async def test_corruption_beyond_the_tracking_limit_is_repaired_when_peers_return(three: FakeCluster) -> None:
     count = limits.UNREPAIRED_CONTENTS_MAX + 500
     for first in range(0, count, 500):

@@ -39,6 +39,7 @@ def insert_files(driver: Driver, parent: int, inode: int) -> None:
     db.execute("COMMIT")
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("changes", [False, True], ids=["at rest", "while files change"])
 def test_each_page_costs_the_same(long: Driver, changes: bool) -> None:
     """With ``changes``, the later pages are read at a past revision."""

@@ -162,6 +162,7 @@ def test_chunk_uses_include_files_patched_over_the_chunk(files):
     assert [(use.kind, use.path) for use in uses] == [("file", "/f"), ("version", "/f")]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", quick_first(4, range(40)))
 def test_random_changes_match_a_byte_string_model(files, seed):
     rng, driver, reader = random.Random(seed), files.driver, files.reader
