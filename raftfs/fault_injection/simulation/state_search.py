@@ -99,8 +99,13 @@ class StateSearch:
         elif roll < 0.08:
             self._offset_ms += self._rng.choice((-length_ms, length_ms))  # a step that no leader reports
         elif roll < 0.085:
-            self._machine.close()
-            self._machine = self._open_machine()
+            self._restart()
+
+    def _restart(self) -> None:
+        self.reader.close()  # it verifies pages with the checksums of the writer that is closed next
+        self._machine.close()
+        self._machine = self._open_machine()
+        self.reader = self._checker.reader = Reader(self._path)
 
     def _step_clock(self, length_ms: int) -> None:
         step, self._offset_ms = c.ClockStep(self._now_ms, length_ms), self._offset_ms + length_ms
