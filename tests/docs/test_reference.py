@@ -66,6 +66,7 @@ def test_each_public_name_is_in_the_python_reference() -> None:
 
 UNEXPORTED_TYPES = {
     Body, SeekableBody,  # internal wrappers of the data that is passed to calls
+    raftfs.errors.RaftfsError,  # exceptions are in raftfs.errors
     Configured,  # the base of both clients
     AsyncLease, Opening,  # only for `async with`
     BinaryMode, TextMode,  # the modes of Python's open
@@ -162,6 +163,7 @@ MOUNT_FEATURES = {
         "handlers/test_renamed_directories.py::test_calls_reach_a_just_renamed_directory",
     ],
     "Directory entries": ["handlers/test_directories.py::test_created_and_deleted_entries_are_visible_on_other_mounts"],
+    "Symbolic links": ["handlers/test_files.py::test_symlinks_and_fifos_work_but_hard_links_are_rejected"],
     "`stat`": ["cache/test_kernel_cache.py::test_open_sees_the_last_closed_version_despite_the_kernel_cache"],
     "`flock`, `fcntl`": [
         "locking/test_file_locks.py::test_flock_is_shared_or_exclusive_across_machines",
@@ -173,7 +175,7 @@ MOUNT_FEATURES = {
         "locking/test_directory_locks.py::test_the_flock_command_excludes_other_machines",
     ],
     "Random writes": ["handlers/test_files.py::test_random_writes_to_a_large_file_are_saved"],
-    "`truncate`, holes, `mmap`, symbolic links, named pipes": [
+    "`truncate`, holes, `mmap`, named pipes": [
         "handlers/test_files.py::test_truncate_and_seek_create_zero_filled_holes",
         "handlers/test_files.py::test_mmap_reads_and_writes_a_large_file",
         "handlers/test_files.py::test_symlinks_and_fifos_work_but_hard_links_are_rejected",
