@@ -26,9 +26,9 @@ def browser(shared_browser: Browser) -> Iterator[Browser]:
 
 
 @pytest.fixture(scope="module")
-def cluster(shared_browser: Browser) -> Iterator[LocalCluster]:
-    """Depends on the browser so that no cluster starts where Chromium is missing."""
-    with run_cluster(auth=True) as cluster:
+def cluster(shared_browser: Browser, request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
+    """One node, unless the module sets ``NODES``. Depends on the browser so that no cluster starts without Chromium."""
+    with run_cluster(nodes=getattr(request.module, "NODES", 1), auth=True) as cluster:
         yield cluster
 
 

@@ -83,6 +83,7 @@ def test_token_is_created_used_and_revoked(browser: Browser, cluster: LocalClust
             guest.read("/shared/plan.txt")
 
 
+@pytest.mark.deep
 def test_tokens_page_warns_when_access_control_is_off(browser: Browser) -> None:
     with LocalCluster(nodes=1, **NO_ELECTIONS) as open_to_all:
         browser.open(f"{open_to_all.url}/#tokens")
@@ -92,6 +93,7 @@ def test_tokens_page_warns_when_access_control_is_off(browser: Browser) -> None:
         browser.press(Keys.ESCAPE)
 
 
+@pytest.mark.deep
 def test_request_that_started_before_login_does_not_prompt_again(browser: Browser, cluster: LocalCluster) -> None:
     log_in(browser, cluster, "tokens")
     assert browser.run(REQUEST_BEFORE_LOGIN)["grants"] == [{"role": "admin", "prefix": "/"}]
@@ -141,6 +143,7 @@ def test_directory_is_shared_with_a_password_and_the_link_is_revoked(
     assert send(cluster.url, "GET", f"{secret}/map.txt", headers=credentials).status == 404
 
 
+@pytest.mark.deep
 def test_a_public_share_without_listing_is_marked(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.mkdir("/avatars")
     client.share("/avatars", public=True, listing=False)
@@ -162,6 +165,7 @@ def test_snapshot_is_created_and_deleted(browser: Browser, cluster: LocalCluster
     assert not client.snapshot_list()
 
 
+@pytest.mark.deep
 def test_locked_snapshot_has_no_delete_button(browser: Browser) -> None:
     with LocalCluster(1) as own, own.client() as client:  # the snapshot would stay in a shared cluster
         client.snapshot_create("kept", expires_s=600, locked=True)
@@ -170,6 +174,7 @@ def test_locked_snapshot_has_no_delete_button(browser: Browser) -> None:
         browser.open("about:blank")
 
 
+@pytest.mark.deep
 def test_directory_shows_its_size_and_quota(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/site/deep/page", bytes(3 * 1024), parents=True)
     log_in(browser, cluster, "/")
@@ -185,6 +190,7 @@ def test_directory_shows_its_size_and_quota(browser: Browser, cluster: LocalClus
     assert client.quota("/site").files_max == 10
 
 
+@pytest.mark.deep
 def test_quota_is_created_edited_and_removed(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     odd = "/odd <b> #1%"
     client.write(f"{odd}/f", bytes(3 * 1024), parents=True)
@@ -217,6 +223,7 @@ def test_quota_is_created_edited_and_removed(browser: Browser, cluster: LocalClu
     browser.find("#crumbs [aria-current]", "team")
 
 
+@pytest.mark.deep
 def test_restricted_admin_can_edit_only_quotas_below_its_prefix(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:
@@ -236,6 +243,7 @@ def test_restricted_admin_can_edit_only_quotas_below_its_prefix(
     browser.click("#logout")
 
 
+@pytest.mark.deep
 def test_source_and_standby_both_show_the_replication_lag(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:

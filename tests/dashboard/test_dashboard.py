@@ -11,6 +11,7 @@ import random
 from contextlib import nullcontext
 from pathlib import Path
 
+import pytest
 from selenium.webdriver.common.keys import Keys
 
 from raftfs.client import Client
@@ -20,6 +21,8 @@ from tests.dashboard.helpers import ROW, choose_files, log_in, row, run_action
 from tests.dashboard.screenshot_data import sample_workload
 from tests.support.clusters import wait_until
 from tests.support.repository import ROOT
+
+NODES = 3  # of the fixture `cluster`
 
 IMAGES_DIR = ROOT / "docs" / "images"
 CONTRAST = Path(__file__).with_name("contrast.js").read_text(encoding="utf-8")
@@ -106,6 +109,7 @@ def test_file_lifecycle_works_with_markup_in_the_name(
     assert not browser.find_all("main img, #rows b, #panel-parts b")
 
 
+@pytest.mark.deep
 def test_dropped_directory_is_uploaded_and_navigable_by_keyboard(
     browser: Browser, cluster: LocalCluster, client: Client, tmp_path: Path
 ) -> None:
@@ -138,6 +142,7 @@ def test_dropped_directory_is_uploaded_and_navigable_by_keyboard(
     assert client.stat("/photos/2026/january").type == "directory"
 
 
+@pytest.mark.deep
 def test_held_key_triggers_its_action_only_once(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     names = [f"{number}.txt" for number in range(5)]
     for name in names:
@@ -254,6 +259,7 @@ def test_upload_survives_the_loss_of_the_leader(
     browser.wait("everybody", lambda: browser.find("#state").text == "Online")
 
 
+@pytest.mark.deep
 def test_page_is_readable_in_both_themes_and_on_a_phone(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.select import Select
 
@@ -28,6 +29,7 @@ def wait_until_saved(client: Client, path: str, data: bytes) -> None:
     wait_until(f"{data!r} in {path}", lambda: client.exists(path) and client.read(path) == data)
 
 
+@pytest.mark.deep
 def test_saving_changes_nothing_but_the_edited_text(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     """Encoding, byte order mark, line endings, a missing final newline, content type and metadata are preserved."""
     texts = {
@@ -114,6 +116,7 @@ def test_save_detects_a_concurrent_change_and_offers_choices(
     assert b"and " in client.read("/both/a (mine).txt")
 
 
+@pytest.mark.deep
 def test_save_follows_a_file_that_was_renamed_while_editing(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:
@@ -149,6 +152,7 @@ def choose_encoding(browser: Browser, encoding: str) -> None:
     Select(browser.find("#viewer select")).select_by_value(encoding)
 
 
+@pytest.mark.deep
 def test_guessed_encoding_is_not_edited_without_asking(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     """The file's content type names the wrong encoding. Saving in the chosen one corrects it."""
     client.write(
@@ -178,6 +182,7 @@ def test_guessed_encoding_is_not_edited_without_asking(browser: Browser, cluster
     assert client.read("/guess/a.txt") == "表é日本語\r\n".encode()
 
 
+@pytest.mark.deep
 def test_encoding_is_chosen_for_one_file(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/chosen/a.txt", "no mark".encode("utf-16-be"), parents=True)
     client.write("/chosen/b.txt", "märk".encode("utf-16"))
@@ -205,6 +210,7 @@ def test_encoding_is_chosen_for_one_file(browser: Browser, cluster: LocalCluster
     browser.find(".nothing", "would change text that you did not edit")
 
 
+@pytest.mark.deep
 def test_text_typed_while_the_editor_reloads_is_kept(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/reload/a.txt", b"text", parents=True)
     log_in(browser, cluster, "/reload")
@@ -219,6 +225,7 @@ def test_text_typed_while_the_editor_reloads_is_kept(browser: Browser, cluster: 
     wait_until_saved(client, "/reload/a.txt", b"typed text")
 
 
+@pytest.mark.deep
 def test_leaving_the_editor_asks_about_unsaved_text(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/left/a.txt", b"text", parents=True)
     client.write("/left/b.txt", b"text", parents=True)
@@ -243,6 +250,7 @@ def test_leaving_the_editor_asks_about_unsaved_text(browser: Browser, cluster: L
     assert client.read("/left/b.txt") == b"text"
 
 
+@pytest.mark.deep
 def test_new_text_file_is_created_in_the_editor(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.mkdir("/new", parents=True)
     log_in(browser, cluster, "/new")

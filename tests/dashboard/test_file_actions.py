@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.keys import Keys
 
@@ -63,6 +64,7 @@ def sign_out(browser: Browser) -> None:
     browser.find("#token")
 
 
+@pytest.mark.deep
 def test_copies_in_the_same_directory_get_new_names(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     """The undo keeps a copied directory in which someone has worked since."""
     for path in ("/twice/a.tar.gz", "/twice/v1.2/inner", "/twice/.env"):
@@ -108,6 +110,7 @@ def test_copy_asks_about_existing_names(browser: Browser, cluster: LocalCluster,
     browser.find("dialog[open] .problem", "/from/folder/folder is inside /from/folder")
 
 
+@pytest.mark.deep
 def test_context_menu_opens_by_mouse_and_keyboard(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     for name in ("a.txt", "b.txt", "c.txt"):
         client.write(f"/menu/{name}", name.encode(), parents=True)
@@ -138,6 +141,7 @@ def test_context_menu_opens_by_mouse_and_keyboard(browser: Browser, cluster: Loc
     assert names(client, "/menu") == ["c.txt"]
 
 
+@pytest.mark.deep
 def test_actions_are_labelled_and_work_by_touch(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/touch/a.txt", b"text", parents=True)
     log_in(browser, cluster, "/touch")
@@ -162,6 +166,7 @@ def test_actions_are_labelled_and_work_by_touch(browser: Browser, cluster: Local
         browser.emulate()
 
 
+@pytest.mark.deep
 def test_shared_entries_are_marked(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     for path in ("/marks/site/index.html", "/marks/site.pdf", "/marks/pdf"):
         client.write(path, b"x", parents=True)
@@ -192,6 +197,7 @@ def test_shared_entries_are_marked(browser: Browser, cluster: LocalCluster, clie
     browser.wait_gone(".share-mark:not([hidden])", "Public")
 
 
+@pytest.mark.deep
 def test_menu_offers_only_permitted_actions(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     def menu_of(*grants: str) -> list[str]:
         sign_out(browser)

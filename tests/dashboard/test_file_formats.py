@@ -87,6 +87,7 @@ def test_csv_from_excel_is_displayed_in_each_encoding(
     assert browser.texts("#viewer .sheet :is(th, td)") == ["Größe", "€", "0,5", "2,25"]
 
 
+@pytest.mark.deep
 def test_preserved_times_are_parsed_as_by_the_command_line(browser: Browser, cluster: LocalCluster) -> None:
     log_in(browser, cluster)
     for metadata in TIMES:
@@ -165,6 +166,7 @@ def test_empty_table_is_hidden_while_an_error_is_shown(
         assert not browser.find_all(shown)
 
 
+@pytest.mark.deep
 def test_cluster_statistics_are_hidden_while_an_error_is_shown(browser: Browser, cluster: LocalCluster) -> None:
     log_in(browser, cluster, "cluster")
     browser.find("#missing", "under-replicated")
@@ -175,6 +177,7 @@ def test_cluster_statistics_are_hidden_while_an_error_is_shown(browser: Browser,
     browser.find("#members li")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("with_shares", [True, False])
 def test_revoking_a_token_offers_to_revoke_its_shares(
     browser: Browser, cluster: LocalCluster, client: Client, with_shares: bool

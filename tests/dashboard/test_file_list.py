@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import zipfile
 
+import pytest
 from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.keys import Keys
 
@@ -49,6 +50,7 @@ def create_empty_files(cluster: LocalCluster, directory: str, number: int) -> No
         assert send(cluster.url, "POST", "/v1/transactions", headers=headers, body=body).status == 200
 
 
+@pytest.mark.deep
 def test_large_directory_is_virtualized_and_updated_incrementally(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:
@@ -88,6 +90,7 @@ def test_large_directory_is_virtualized_and_updated_incrementally(
     browser.wait("the largest", lambda: rendered_names(browser)[:3] == ["below", "file 69.5", "file 70"])
 
 
+@pytest.mark.deep
 def test_list_follows_a_directory_that_is_moved_away_and_recreated(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:
@@ -169,6 +172,7 @@ def test_actions_apply_to_a_multiple_selection(browser: Browser, cluster: LocalC
     wait_until("all back", lambda: stored_names() == before and stored_names("/several/box") == ["old.txt"])
 
 
+@pytest.mark.deep
 def test_link_to_a_file_prompts_for_a_token_and_opens_the_file(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:
@@ -217,6 +221,7 @@ def test_deceptive_names_are_escaped_and_can_be_renamed(
     browser.find(NAME, "invoice[U+202E]fdp.exe 2")
 
 
+@pytest.mark.deep
 def test_list_is_a_single_tab_stop(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     for name in ("one", "two"):
         client.write(f"/stops/{name}", b"x", parents=True)
@@ -232,6 +237,7 @@ def test_list_is_a_single_tab_stop(browser: Browser, cluster: LocalCluster, clie
     assert not browser.run("return document.activeElement.closest('#rows')")
 
 
+@pytest.mark.deep
 def test_back_button_closes_only_the_dialog(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/open/f.txt", b"x", parents=True)
     log_in(browser, cluster, "/open")
@@ -253,6 +259,7 @@ def test_back_button_closes_only_the_dialog(browser: Browser, cluster: LocalClus
     browser.find("#admin-views a[aria-current]", "Tokens")
 
 
+@pytest.mark.deep
 def test_url_matches_the_displayed_file_after_a_dialog(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/moved/f.txt", b"x", parents=True)
     log_in(browser, cluster, "cluster")
@@ -268,6 +275,7 @@ def test_url_matches_the_displayed_file_after_a_dialog(browser: Browser, cluster
     browser.wait("the first page", lambda: browser.chrome.current_url.endswith("#/"))
 
 
+@pytest.mark.deep
 def test_dialog_closes_when_the_url_changes(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/under/f.txt", b"x", parents=True)
     log_in(browser, cluster, "/under")
@@ -278,6 +286,7 @@ def test_dialog_closes_when_the_url_changes(browser: Browser, cluster: LocalClus
     browser.find("#members li")
 
 
+@pytest.mark.deep
 def test_first_key_press_moves_the_focus_into_the_list(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     """The user need not tab through the page header, and the list does not take the focus before a key is pressed."""
     for name in ("apple", "avocado", "banana", "cherry"):
@@ -296,6 +305,7 @@ def test_first_key_press_moves_the_focus_into_the_list(browser: Browser, cluster
     browser.wait_gone(NAME, "cherry")
 
 
+@pytest.mark.deep
 def test_empty_directory_and_empty_search_show_a_call_to_action(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:
@@ -317,6 +327,7 @@ def test_empty_directory_and_empty_search_show_a_call_to_action(
     assert browser.focused_label() == "Search this folder and its subfolders"
 
 
+@pytest.mark.deep
 def test_file_list_has_no_accessibility_violations(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/seen/by/everybody.txt", b"x", parents=True)
     log_in(browser, cluster, "/seen/by")

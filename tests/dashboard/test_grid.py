@@ -80,6 +80,7 @@ def test_images_have_thumbnails(browser: Browser, cluster: LocalCluster, client:
     browser.find(f"{ROW} .size", "4 B")
 
 
+@pytest.mark.deep
 def test_image_directories_open_as_a_grid_until_the_user_picks_a_view(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:
@@ -103,6 +104,7 @@ def test_image_directories_open_as_a_grid_until_the_user_picks_a_view(
     browser.find(f"{ROW} .size", "KiB")
 
 
+@pytest.mark.deep
 def test_only_visible_thumbnails_are_loaded(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     for number in range(IMAGE_COUNT):
         client.write(f"/album/{number}.jpg", solid_jpeg((number % 256, 80, 80)), parents=True)
@@ -116,6 +118,7 @@ def test_only_visible_thumbnails_are_loaded(browser: Browser, cluster: LocalClus
     assert count_requests(browser, "v1/thumbnails") < IMAGE_COUNT / 2
 
 
+@pytest.mark.deep
 def test_grid_works_with_keyboard_and_mouse(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     for number in range(20):
         client.write(f"/tiles/f{number}.txt", b"x", parents=True)

@@ -8,6 +8,7 @@ import json
 import random
 import time
 
+import pytest
 from PIL import Image
 from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.select import Select
@@ -67,6 +68,7 @@ def test_trash_lists_deleted_entries_and_restores_them(browser: Browser, cluster
     browser.find(DELETED, "elsewhere.txt")
 
 
+@pytest.mark.deep
 def test_undo_reverts_one_step_at_a_time(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     """The second Ctrl+Z undoes the preceding step, not the first undo."""
     for name in ("a", "b"):
@@ -137,6 +139,7 @@ def test_folder_with_a_pruned_file_is_shown_and_restored(
     assert [one.name for one in client.list("/gaps/logs", recursive=True)] == ["a", "sub", "z"]
 
 
+@pytest.mark.deep
 def test_object_lock_is_shown_and_its_rejections_are_explained(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:
@@ -167,6 +170,7 @@ def diff_rows(browser: Browser) -> list[list[str]]:
     return rows
 
 
+@pytest.mark.deep
 def test_old_version_is_previewed_and_compared(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     middle = "".join(f"line {number}\n" for number in range(2, 12))
     client.write("/drafts/draft.txt", f"costs 10 €\n{middle}".encode(), parents=True)
@@ -203,6 +207,7 @@ def test_old_version_is_previewed_and_compared(browser: Browser, cluster: LocalC
     browser.find(NOTE, "no earlier version")
 
 
+@pytest.mark.deep
 def test_deleted_files_are_previewed_and_compared(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     image = io.BytesIO()
     Image.new("RGB", (7, 5)).save(image, "png")
@@ -262,6 +267,7 @@ def test_diff_is_correct_and_minimal(browser: Browser, cluster: LocalCluster) ->
         assert len(kept_before) == common_subsequence_length(before, after)
 
 
+@pytest.mark.deep
 def test_authors_are_shown_except_on_share_links(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/team/plan.txt", b"first", parents=True)
     client.write("/team/old.txt", b"old")

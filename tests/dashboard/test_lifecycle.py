@@ -6,6 +6,7 @@ import asyncio
 import time
 from pathlib import Path
 
+import pytest
 from selenium.webdriver.common.keys import Keys
 
 from raftfs.client import Client
@@ -63,6 +64,7 @@ def test_rule_is_previewed_before_it_deletes_files(browser: Browser, cluster: Lo
     browser.find(".invite", "No lifecycle rules yet")
 
 
+@pytest.mark.deep
 def test_editing_a_rule_keeps_all_else(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.mkdir("/site")
     tagged = LifecycleRule(id="tagged", tags={"a": "b"}, expire_s=5400, noncurrent_keep=2, s3_form="Filter")

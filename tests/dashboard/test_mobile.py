@@ -33,6 +33,7 @@ def phone(browser: Browser) -> Iterator[Browser]:
     browser.emulate()
 
 
+@pytest.mark.deep
 def test_each_view_is_reachable_and_fits_the_screen(phone: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write(f"/{LONG_NAME}/{LONG_NAME}.txt", b"x", parents=True)
     client.write(f"/{LONG_NAME}.txt", b"x")
@@ -57,6 +58,7 @@ def test_each_view_is_reachable_and_fits_the_screen(phone: Browser, cluster: Loc
         assert axe_violations(phone) == [], view
 
 
+@pytest.mark.deep
 def test_chart_titles_fit_beside_each_other(phone: Browser, cluster: LocalCluster, client: Client) -> None:
     log_in(phone, cluster, "cluster")
     phone.emulate(phone=True)
@@ -86,6 +88,7 @@ def test_dialogs_and_the_details_panel_fit_the_screen(phone: Browser, cluster: L
     assert phone.run(OVERFLOWING) == []
 
 
+@pytest.mark.deep
 def test_back_button_closes_the_details_panel(phone: Browser, cluster: LocalCluster, client: Client) -> None:
     """On a phone, the panel covers the list like a dialog."""
 

@@ -65,6 +65,7 @@ def test_history_is_shortened_only_after_a_warning(browser: Browser, cluster: Lo
     assert (settings.history_age_s, settings.history_versions) == (7 * DAY_S, 50)
 
 
+@pytest.mark.deep
 def test_snapshots_are_scheduled_and_locked(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.snapshot_create("audit")
     log_in(browser, cluster, "snapshots")
@@ -85,6 +86,7 @@ def test_snapshots_are_scheduled_and_locked(browser: Browser, cluster: LocalClus
     browser.wait("a snapshot", lambda: [one for one in client.snapshot_list() if one.scheduled and one.locked])
 
 
+@pytest.mark.deep
 def test_directory_administrator_manages_only_its_own_locks(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:
@@ -122,6 +124,7 @@ def test_directory_administrator_manages_only_its_own_locks(
     browser.find("#token")
 
 
+@pytest.mark.deep
 def test_age_of_the_last_backup_is_shown(
     browser: Browser, cluster: LocalCluster, client: Client, tmp_path: Path
 ) -> None:
@@ -142,6 +145,7 @@ def test_age_of_the_last_backup_is_shown(
     assert not browser.find_all(".figures .warn")
 
 
+@pytest.mark.deep
 def test_last_use_of_a_token_is_shown(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     def last_use() -> list[str]:
         log_in(browser, cluster, "tokens")
@@ -156,6 +160,7 @@ def test_last_use_of_a_token_is_shown(browser: Browser, cluster: LocalCluster, c
     browser.find("#admin-views a[aria-current]", "Changes")
 
 
+@pytest.mark.deep
 def test_member_is_drained_and_put_back(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/large", bytes(1024**2))
     log_in(browser, cluster, "capacity")
@@ -172,6 +177,7 @@ def test_member_is_drained_and_put_back(browser: Browser, cluster: LocalCluster,
     browser.find('tr:has([aria-label="Drain n4"])', "Active")
 
 
+@pytest.mark.deep
 def test_witness_is_shown_with_its_space(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     name = min({*cluster.nodes} - {cluster.leader()})
     client.cluster_place(copies=3, witness=name)

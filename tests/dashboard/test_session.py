@@ -120,6 +120,7 @@ def test_sign_in_returns_to_the_requested_page_and_sign_out_ends_the_session(
     assert not [each for each in browser.console_errors() if each.startswith(f"{cluster.url}/")]  # the portal logs, too
 
 
+@pytest.mark.deep
 def test_failed_sign_ins_are_explained(browser: Browser, cluster: LocalCluster) -> None:
     browser.open(cluster.url)
     browser.click("#providers button", "down")
@@ -141,6 +142,7 @@ def test_failed_sign_ins_are_explained(browser: Browser, cluster: LocalCluster) 
     assert (browser.chrome.current_url, stored_token(browser)) == (f"{cluster.url}/", None)
 
 
+@pytest.mark.deep
 def test_single_sign_on_is_disabled_without_https(browser: Browser, cluster: LocalCluster) -> None:
     with other_tab(browser):
         # Browsers treat loopback like HTTPS, so remove what they withhold from other hosts.
@@ -151,6 +153,7 @@ def test_single_sign_on_is_disabled_without_https(browser: Browser, cluster: Loc
         log_in(browser, cluster)
 
 
+@pytest.mark.deep
 def test_signing_in_again_keeps_the_text_in_the_editor(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/team/draft.txt", b"")
     sign_in(browser, cluster, "/team")
@@ -179,6 +182,7 @@ def test_signing_in_again_keeps_the_text_in_the_editor(browser: Browser, cluster
     browser.find('#panel .facts .author[title="npm:editor"]', "editor (npm)")
 
 
+@pytest.mark.deep
 def test_pasted_token_lasts_across_tabs_until_sign_out_or_restart(browser: Browser, cluster: LocalCluster) -> None:
     log_in(browser, cluster, "/team")
     with other_tab(browser):
@@ -249,6 +253,7 @@ def s3_client(cluster: LocalCluster, key: str = "", secret: str = "") -> Any:
     )  # fmt: skip
 
 
+@pytest.mark.deep
 def test_personal_keys_are_created_used_and_revoked(browser: Browser, cluster: LocalCluster) -> None:
     sign_in(browser, cluster, "keys")
     browser.click("button", "New key")
@@ -279,6 +284,7 @@ def test_personal_keys_are_created_used_and_revoked(browser: Browser, cluster: L
     assert_revoked(cluster, token)
 
 
+@pytest.mark.deep
 def test_administrator_creates_and_deletes_a_binding_and_revokes_a_person(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:

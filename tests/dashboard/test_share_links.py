@@ -74,6 +74,7 @@ def test_shared_directory_is_browsed_previewed_and_downloaded(
     assert ["sandboxed" in error for error in browser.console_errors()] == [True]
 
 
+@pytest.mark.deep
 def test_password_is_requested_only_once(browser: Browser, client: Client) -> None:
     link = client.share("/photos", password="sesame")
     browser.open(f"{link}/report.pdf")

@@ -91,6 +91,7 @@ def test_small_files_are_batched_and_replace_nothing_without_confirmation(
     assert not warns_before_leaving(browser)
 
 
+@pytest.mark.deep
 def test_directory_is_uploaded_from_the_file_picker(
     browser: Browser, cluster: LocalCluster, client: Client, folder: Path
 ) -> None:
@@ -110,6 +111,7 @@ def test_directory_is_uploaded_from_the_file_picker(
     assert read_tree(folder.with_name("back")) == read_tree(folder)
 
 
+@pytest.mark.deep
 def test_dropped_empty_directories_are_created(
     browser: Browser, cluster: LocalCluster, client: Client, tmp_path: Path
 ) -> None:
@@ -125,6 +127,7 @@ def test_dropped_empty_directories_are_created(
     assert not client.exists("/plan")
 
 
+@pytest.mark.deep
 def test_failed_upload_does_not_block_the_others(
     browser: Browser, cluster: LocalCluster, client: Client, tmp_path: Path
 ) -> None:
@@ -166,6 +169,7 @@ def test_interrupted_upload_can_be_resumed_after_a_reload(
     browser.wait_gone("#uploads li")
 
 
+@pytest.mark.deep
 def test_cancel_all_aborts_and_deletes_every_upload(
     browser: Browser, cluster: LocalCluster, client: Client, tmp_path: Path, slow: None
 ) -> None:
@@ -188,6 +192,7 @@ def test_cancel_all_aborts_and_deletes_every_upload(
     assert not [entry for entry in client.list("/") if entry.name.startswith("cancelled")]
 
 
+@pytest.mark.deep
 def test_uploads_resume_after_signing_in_again(
     browser: Browser, cluster: LocalCluster, client: Client, tmp_path: Path
 ) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 
+import pytest
 from PIL import Image
 from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.keys import Keys
@@ -45,6 +46,7 @@ def test_viewer_shows_an_image_that_was_renamed_over_another(
     assert browser.find("#viewer img.picture").get_property("naturalWidth") == 200
 
 
+@pytest.mark.deep
 def test_viewer_navigates_between_files_and_back_to_the_list(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:
@@ -82,6 +84,7 @@ def test_viewer_navigates_between_files_and_back_to_the_list(
     wait_for_url(browser, "#/row")
 
 
+@pytest.mark.deep
 def test_search_results_remain_after_closing_the_viewer(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:
@@ -98,6 +101,7 @@ def test_search_results_remain_after_closing_the_viewer(
     browser.find("#files-note", "2 found")
 
 
+@pytest.mark.deep
 def test_images_fit_zoom_and_fall_back_to_a_thumbnail(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/pictures/large.jpg", solid_image(3000, 2000, "JPEG"), parents=True)
     client.write("/pictures/scan.tif", solid_image(kind="TIFF"), content_type="image/tiff")
@@ -130,6 +134,7 @@ def swipe(browser: Browser, to: int) -> None:
     browser.send_cdp("Input.dispatchTouchEvent", type="touchEnd", touchPoints=[])
 
 
+@pytest.mark.deep
 def test_swiping_on_a_phone_switches_files(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     for name in ("a.png", "b.png"):
         client.write(f"/swiped/{name}", solid_image(), parents=True)
@@ -147,6 +152,7 @@ def test_swiping_on_a_phone_switches_files(browser: Browser, cluster: LocalClust
         browser.emulate()
 
 
+@pytest.mark.deep
 def test_viewer_follows_writes_renames_and_deletions_of_the_file(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:
@@ -229,6 +235,7 @@ def test_markdown_is_rendered_without_running_scripts(browser: Browser, cluster:
     assert browser.chrome.title == "raftfs"
 
 
+@pytest.mark.deep
 def test_pathological_text_does_not_hang_the_parsers(browser: Browser, cluster: LocalCluster) -> None:
     """Each input has half a megabyte. A parser with quadratic running time would need minutes."""
     log_in(browser, cluster)
@@ -259,6 +266,7 @@ def test_pathological_text_does_not_hang_the_parsers(browser: Browser, cluster: 
             assert seconds < 20, (text, seconds)
 
 
+@pytest.mark.deep
 def test_tables_and_text_are_decoded_and_truncated(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/texts/a.csv", 'Name;Text\r\n"Ä; ""b""";"two\r\nlines"\r\nx;1,5\r\n'.encode("utf-16"), parents=True)
     client.write("/texts/b.tsv", b"one,1\ttwo\n" + b"1\t2\n" * 3000)

@@ -42,6 +42,7 @@ def run_expecting_failure(folder: Path, playbook: str, *options: str) -> str:
     return output
 
 
+@pytest.mark.sample(1)
 @pytest.mark.cluster
 @pytest.mark.parametrize(
     ("inventory", "options", "reason"),
@@ -67,6 +68,7 @@ def test_cluster_wide_playbook_rejects_the_limit_option(tmp_path: Path) -> None:
     assert "Run it without --limit" in run_expecting_failure(tmp_path, "add_node.yml", "--limit", "n1")
 
 
+@pytest.mark.sample(1)
 @pytest.mark.cluster
 @pytest.mark.parametrize("playbook", ["change_sites.yml", "rehearse_change.yml"])
 def test_switchover_is_rejected_if_the_inventory_has_no_replicators(tmp_path: Path, playbook: str) -> None:

@@ -147,6 +147,7 @@ async def test_directory_deleted_with_a_bypass_keeps_its_locked_versions_on_the_
     assert (await read_files(target), await locks(target)) == ({"/later": b""}, before)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(2))
 async def test_own_object_lock_of_the_standby_does_not_stall_random_changes(sites, seed):
     source, target = sites

@@ -26,6 +26,7 @@ from tests.follow.standby_checker import (
 CHUNK = limits.CHUNK_BYTES
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("tops", [("/",), ("/a/a", "/b")])
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.deep) for seed in range(2, 40))])
 async def test_standby_matches_the_source_at_every_marker_under_random_changes(sites, tops, seed, caplog):

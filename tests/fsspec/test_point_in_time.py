@@ -32,6 +32,7 @@ def past(request: pytest.FixtureRequest, fs: RaftfsFileSystem, folder: str) -> I
     sync(fs.loop, fs.client.snapshot_delete, "before")
 
 
+@pytest.mark.sample(2)
 def test_filesystem_with_at_or_revision_shows_a_past_state(
     raftfs_cluster: LocalCluster, fs: RaftfsFileSystem, folder: str, past: dict[str, Any], tmp_path: Path
 ) -> None:

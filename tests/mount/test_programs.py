@@ -53,6 +53,7 @@ def create_sample_tree(folder: Path) -> None:
     os.utime(folder / "deep" / "1", ns=(1, 1_234_567_890_123_456_789))
 
 
+@pytest.mark.deep
 def test_git_clones_commits_and_checks_out_across_mounts(place: SharedDirectory, tmp_path: Path) -> None:
     source = tmp_path / "source"
     shutil.copytree(ROOT / "raftfs" / "mount", source, ignore=shutil.ignore_patterns("__*"))
@@ -121,6 +122,7 @@ def test_tar_and_cp_preserve_a_tree(place: SharedDirectory, tmp_path: Path) -> N
     assert sorted(os.listdir(place.there)) == ["all.tar", "copy"]
 
 
+@pytest.mark.deep
 def test_pip_installs_a_package_that_runs_on_another_mount(place: SharedDirectory, tmp_path: Path) -> None:
     wheel = tmp_path / "answer-1.0-py3-none-any.whl"
     with zipfile.ZipFile(wheel, "w") as archive:

@@ -34,9 +34,9 @@ NO_ELECTIONS: dict[str, Any] = {
 
 
 @contextmanager
-def run_cluster(dir: Path | None = None, **options: Any) -> Iterator[LocalCluster]:
-    """Run three nodes and a frontend. If the test fails, print the tails of their logs."""
-    with LocalCluster(nodes=3, dir=dir, **{**FAST_HOUSEKEEPING, **options}) as cluster:
+def run_cluster(dir: Path | None = None, nodes: int = 3, **options: Any) -> Iterator[LocalCluster]:
+    """Run nodes and a frontend. If the test fails, print the tails of their logs."""
+    with LocalCluster(nodes=nodes, dir=dir, **{**FAST_HOUSEKEEPING, **options}) as cluster:
         try:
             yield cluster
         except BaseException:

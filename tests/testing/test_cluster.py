@@ -124,6 +124,7 @@ def test_port_in_use_is_reported_and_no_server_is_left_running(tmp_path: Path) -
     assert all(cluster.process(name) is None for name in SERVERS)
 
 
+@pytest.mark.deep
 def test_new_cluster_avoids_a_port_taken_by_an_outgoing_connection(tmp_path: Path) -> None:
     cluster = LocalCluster(nodes=1, dir=tmp_path)
     before = int(cluster.url.rpartition(":")[2])
@@ -144,6 +145,7 @@ def test_startup_crash_reports_the_tail_of_the_log(tmp_path: Path) -> None:
     assert cluster.process("frontend") is None
 
 
+@pytest.mark.deep
 def test_data_survives_a_full_restart(tmp_path: Path) -> None:
     with LocalCluster(nodes=3, dir=tmp_path / "c") as cluster:
         _put(cluster, "/kept", b"kept")

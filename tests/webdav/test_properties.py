@@ -39,6 +39,7 @@ def test_a_file_keeps_etag_and_date_when_a_property_changes(drive: DavClient, fo
     assert get_properties(drive, path, '<x:a xmlns:x="urn:x"/>')["{urn:x}a"] == "2"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("size", [10, 2_000_000])
 def test_properties_set_during_a_put_are_preserved(
     drive: DavClient, folder: str, cluster: DavCluster, size: int

@@ -61,6 +61,7 @@ def _check_against_all_keys(db: sqlite3.Connection) -> int:
     return due_keys
 
 
+@pytest.mark.sample(4)
 @pytest.mark.parametrize("is_versioned", [False, True])
 @pytest.mark.parametrize("number", range(len(_RULES)))
 def test_walk_finds_all_that_is_due(driver: Driver, number: int, is_versioned: bool) -> None:

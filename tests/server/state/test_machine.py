@@ -269,6 +269,7 @@ def test_separate_processes_compute_the_same_state(tmp_path: Path) -> None:
     assert all_rows(tmp_path / "one") == all_rows(tmp_path / "two") == all_rows(tmp_path / "three")
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", quick_first(1, range(5)))
 @pytest.mark.parametrize("draw", [random_entries, new_files, churn])
 def test_batching_of_commands_does_not_change_the_state(
@@ -345,6 +346,7 @@ def test_hash_depends_on_index_and_term(tmp_path: Path) -> None:
     assert len(hashes) == 4
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("stop_after", [1, 7, 23])
 def test_killed_process_recovers_a_prefix_of_the_log_and_catches_up(tmp_path: Path, stop_after: int) -> None:
     entries = random_entries(seed=stop_after, count=40)

@@ -39,6 +39,7 @@ def test_large_files_are_read_back_correctly() -> None:
     assert min(seen["large file: changed"], seen["large file: read"]) > 0
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", [10, 11])
 def test_pending_read_completes_when_all_other_members_are_removed(seed: int) -> None:
     Simulation(seed, plant=BugSpec(uploads=True, nodes=5, changes=("remove",), harm=("fill_disk", "pause"))).run()
@@ -61,6 +62,7 @@ def test_random_seeds_violate_no_guarantee() -> None:
         Simulation(seed).run()
 
 
+@pytest.mark.deep
 def test_same_seed_produces_the_same_run_in_any_process() -> None:
     code = f"from raftfs.testing import Simulation; print(Simulation({LEADERSHIP_TRANSFER_SEED}).run())"
     runs = [
@@ -73,6 +75,7 @@ def test_same_seed_produces_the_same_run_in_any_process() -> None:
     assert runs[0] == runs[1] != ""
 
 
+@pytest.mark.deep
 def test_different_seeds_produce_different_traces() -> None:
     assert Simulation(1).run().trace_hash != Simulation(2).run().trace_hash
 

@@ -62,6 +62,7 @@ def test_detached_cluster_is_controlled_with_dev_commands(alone: Path) -> None:
     assert _raftfs("dev", "down", "--dir", "d") == "nothing was running\n"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_foreground_cluster_stops_on_a_signal(alone: Path, number: signal.Signals) -> None:
     port = free_block()
@@ -88,6 +89,7 @@ def test_foreground_cluster_stops_on_a_signal(alone: Path, number: signal.Signal
     assert cluster.process("frontend") is None
 
 
+@pytest.mark.deep
 def test_port_conflict_is_explained_with_a_working_fix(alone: Path) -> None:
     port = str(free_block())
     words = [*raftfs_command(), "dev", "up", "--nodes", "1", "--no-s3", "--detach", "--port"]
