@@ -27,7 +27,7 @@ def compare(interfaces: Interfaces, model: Model, *, read_all: bool = False) -> 
             _record_identifiers(interfaces, path, version, entry)
         elif entry.contents_revision != version.origin:
             raise Difference("wrong versions", f"{path} was rewritten at revision {entry.contents_revision}")
-    if model.has_versioning:
+    if model.has_versioning and model.knows_versions:
         compare_versions(interfaces.s3.list_versions(), model, check_order=False)
 
 

@@ -56,6 +56,8 @@ class Episode:
             self.steps.append(step)
             if not self._run_step(step):
                 return
+            if not self.model.knows_versions:
+                break
             self._add_checkpoint(step.number)
         compare(self._patient, self.model, read_all=True)
 

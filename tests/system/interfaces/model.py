@@ -57,6 +57,8 @@ class Model:
     forgotten: frozenset[int | None] = frozenset()
     """The origins of permanently deleted versions."""
     has_versioning: bool = False
+    knows_versions: bool = True
+    """If False, only the current files are known, and the episode ends after they are compared."""
 
     def copy(self) -> Model:
         return replace(self, histories=dict(self.histories))
@@ -75,6 +77,11 @@ class Model:
 
     def may_be_lost(self, version: Version | None) -> bool:
         return version is not None and version.origin in self.forgotten
+
+    def may_have_removed(self, directory: str) -> bool:
+        """Return True if the directory had files and has none now."""
+        had_files = any(history for path, history in self.histories.items() if path.startswith(f"{directory}/"))
+        return had_files and not files_in(self.files, directory)
 
     def write(self, path: str, content: bytes) -> None:
         self._add(path, Version(content))

@@ -8,7 +8,7 @@ from raftfs import LifecycleRule
 from raftfs.errors import Pruned
 from tests.system.interfaces.adapters import Interfaces
 from tests.system.interfaces.adapters.library import Library
-from tests.system.interfaces.model import PATHS, Deletion, Model, Version, content_of, files_in
+from tests.system.interfaces.model import DIRECTORIES, PATHS, Deletion, Model, Version, content_of, files_in
 from tests.system.interfaces.operations.base import Operation, operation
 from tests.system.interfaces.outcomes import Difference, expect_content
 
@@ -101,6 +101,9 @@ class Restore(Operation):
         return not any(map(model.may_be_lost, model.checkpoint(self.step).files.values()))
 
     def predict(self, model: Model) -> None:
+        if any(map(model.may_have_removed, DIRECTORIES)):
+            # To keep its quota, a directory is first renamed back or undeleted, with the files that it had last.
+            model.knows_versions = False
         files = model.checkpoint(self.step).files
         for path in PATHS:
             if path in files:
