@@ -157,6 +157,7 @@ def test_json_option_before_a_command_applies_to_its_errors(capsys: pytest.Captu
     assert json.loads(capsys.readouterr().err)["code"] == "config_error"
 
 
+@pytest.mark.deep
 def test_cat_and_ls_behave_the_same_on_the_fast_and_slow_paths(
     raftfs: Raftfs, home: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -186,6 +187,7 @@ def test_cat_and_ls_behave_the_same_on_the_fast_and_slow_paths(
     assert raftfs("cat", "--help") == raftfs(*slow_path, "cat", "--help")
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("options", [[], ["--timeout", "30"]])
 @pytest.mark.parametrize("command", [["cat", "/main/b"], ["ls", "/main"]])
 def test_full_or_closed_stdout_gives_the_right_exit_code(

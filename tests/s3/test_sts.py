@@ -163,6 +163,7 @@ def test_malformed_requests(gateway: Endpoint, form: bytes, code: str) -> None:
     assert (response.status, f"<Code>{code}</Code>" in response.data.decode()) == (400, True), response.data
 
 
+@pytest.mark.sample(1)
 @pytest.mark.cluster
 @pytest.mark.parametrize("run_provider", [oidc_provider, lemonldap])
 def test_boto3_exchanges_a_real_provider_s_token_by_itself(

@@ -79,6 +79,7 @@ def only(raftfs: Raftfs, home: Path) -> str:
     return top
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("name", SHELLS)
 def test_shells_complete_commands_options_and_store_paths(name: str, only: str, home: Path) -> None:
     if shutil.which(name) is None:

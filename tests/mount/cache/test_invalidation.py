@@ -119,6 +119,7 @@ def behind(door: WatchProxy, tmp_path: Path) -> Iterator[Path]:
         subprocess.run(["umount", "--lazy", tmp_path / "mount"], check=True)  # the process then exits
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("refusal", [None, (410, "pruned"), (503, "unavailable")])
 def test_mount_stays_current_when_its_watch_is_disconnected(
     place: SharedDirectory, door: WatchProxy, behind: Path, refusal: tuple[int, str] | None

@@ -96,6 +96,7 @@ def test_a_deleted_file_behaves_like_a_local_one(place: SharedDirectory, tmp_pat
             os.close(file)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("flags", [0, pytest.param(os.O_APPEND, marks=pytest.mark.deep)], ids=["write", "append"])
 def test_files_over_their_quota_do_not_block_other_files(
     place: SharedDirectory, mount: MountProcess, flags: int

@@ -131,6 +131,7 @@ async def test_blocks_resume_on_another_node(
     assert b"".join(received) == data
 
 
+@pytest.mark.deep
 async def test_span_falls_back_to_single_blocks_and_reports_errors(
     long_file: tuple[InProcessCluster, MountClient, EntryAtRevision, bytes],
 ) -> None:

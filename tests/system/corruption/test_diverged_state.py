@@ -20,6 +20,7 @@ def _delete_file_row(data_dir: Path, name: str) -> None:
         assert state._db.execute("DELETE FROM dirent WHERE name = ?", (name,)).rowcount == 1
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("leads", [False, True])
 async def test_node_with_a_diverged_state_is_repaired(tmp_path: Path, leads: bool) -> None:
     """The diverged node may be the leader. Writes acknowledged in the meantime are preserved."""

@@ -48,6 +48,7 @@ def _parse_corruptions(output: str) -> dict[str, dict[str, Any]]:
     }
 
 
+@pytest.mark.deep
 def test_fsck_finds_corruption_on_any_disk_and_reports_the_repair_source() -> None:
     with run_cluster(**NO_ELECTIONS) as cluster:
         assert put(cluster.url, "/f", DATA).status == 201
@@ -163,6 +164,7 @@ def test_single_server_corrects_a_flipped_bit_before_it_collects_garbage() -> No
         assert client.read("/photo") == data
 
 
+@pytest.mark.deep
 def test_corrupt_small_files_on_all_members_are_repaired_without_an_election() -> None:
     with run_cluster(**NO_ELECTIONS) as cluster, Client(cluster.url) as client:
         files: dict[str, bytes] = {}

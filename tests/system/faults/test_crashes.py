@@ -43,6 +43,7 @@ def _check_own_disk(cluster: LocalCluster, node: str, ledger: WriteLedger) -> No
     cluster.wait_ready()
 
 
+@pytest.mark.deep
 def test_killing_a_follower_then_the_leader_loses_no_acknowledged_write() -> None:
     ledger = WriteLedger()
     with run_cluster(**CRASH_OPTIONS) as cluster:

@@ -134,10 +134,12 @@ def put_while_leaders_die(cluster: LocalCluster) -> None:
     assert fetch(cluster.url, "/plain").sha256 == hashlib.sha256(data).hexdigest()
 
 
+@pytest.mark.deep
 def test_single_request_put_through_the_frontend_survives_leader_failures(cluster: LocalCluster) -> None:
     put_while_leaders_die(cluster)
 
 
+@pytest.mark.deep
 def test_single_request_put_survives_failures_of_leaders_of_an_older_release(tmp_path: Path) -> None:
     """The older release does not support PUT in parts. Each killed leader restarts with the current release."""
     edit = ("server/api/files/writing.py", "PARENTS, *_UPLOAD_PARAMETERS,", "PARENTS, *_UPLOAD_PARAMETERS[:2],")

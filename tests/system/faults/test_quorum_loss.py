@@ -5,6 +5,8 @@ from __future__ import annotations
 import random
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from raftfs.testing import LocalCluster
 from tests.support.clusters import run_cluster, verify_converged, wait_until
 from tests.support.host_resources import MIB
@@ -116,6 +118,7 @@ def _check_recovery(cluster: LocalCluster, survivor: str) -> None:
     print(f"service resumed with {survivor} and {second}")
 
 
+@pytest.mark.deep
 def test_waiting_request_is_served_if_the_quorum_returns_before_its_deadline() -> None:
     with run_cluster() as cluster:
         assert put(cluster.url, "/f", SMALL).status == 201

@@ -91,6 +91,7 @@ def assert_sent_once(cluster: SlowNetworkCluster, size: int) -> None:
         assert cluster.network.received_bytes(follower) < 1.1 * size
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("direct", [True, False], ids=["to the leader", "through the frontend"])
 async def test_put_does_not_time_out_while_its_chunks_are_moving(tmp_path: Path, direct: bool) -> None:
     data = os.urandom(6 * MIB)

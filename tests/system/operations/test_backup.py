@@ -246,6 +246,7 @@ def object_files(folder: Path) -> list[Path]:
     return [path for path in (folder / "objects").rglob("*") if path.is_file()]
 
 
+@pytest.mark.deep
 def test_killed_backup_is_not_listed_and_the_next_one_resumes_it(tmp_path: Path) -> None:
     target = tmp_path / "b"
     with run_cluster() as cluster, closing(cluster.client()) as client:
@@ -283,6 +284,7 @@ def test_killed_restore_resumes(tmp_path: Path) -> None:
         assert read_tree(client) == expected
 
 
+@pytest.mark.deep
 def test_backup_streamed_to_stdout_can_be_verified_and_restored(tmp_path: Path) -> None:
     with run_cluster() as cluster, closing(cluster.client()) as client:
         write_files(client, large=2, small=20)
@@ -301,6 +303,7 @@ def test_backup_streamed_to_stdout_can_be_verified_and_restored(tmp_path: Path) 
     assert_restores_to(tmp_path / "stream.tar", expected)
 
 
+@pytest.mark.deep
 def test_backup_to_a_full_disk_fails_and_resumes_once_there_is_space(tmp_path: Path) -> None:
     disk = tmp_path / "disk"
     disk.mkdir()

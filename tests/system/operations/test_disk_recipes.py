@@ -91,6 +91,7 @@ def test_fscrypt_hides_contents_names_and_secrets(tmp_path: Path, monkeypatch: p
                 assert (fs.read(f"/{name}"), fs.read("/large")) == (small, large)
 
 
+@pytest.mark.deep
 def test_btrfs_compresses_chunks_and_grows_by_a_disk(tmp_path: Path) -> None:
     data = tmp_path / "cluster" / "n1" / "data"
     numbers = random.Random(1)

@@ -90,6 +90,7 @@ async def world(tmp_path: Path) -> AsyncIterator[CanaryCluster]:
         yield world
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("server", ["node", "frontend"])
 async def test_every_route_enforces_every_role_and_scope(world: CanaryCluster, server: str) -> None:
     callers = [Caller(None), await world.create_token("monitoring")]

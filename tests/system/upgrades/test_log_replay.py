@@ -131,6 +131,7 @@ def test_two_releases_reach_the_same_state_before_and_after_the_format_switch(re
     assert after == state_hash(apply(ours, whole, release)) == state_hash(apply(tmp_path / "new", whole, release))
 
 
+@pytest.mark.deep
 def test_old_release_stops_before_a_switch_to_an_unsupported_format(release: Release, tmp_path: Path) -> None:
     before = [[switch_format(UNDECIDED, FORMAT_VERSION)], *common_entries(3, 10)]
     whole = [*before, [switch_format(FORMAT_VERSION, NEXT_FORMAT)], [], *common_entries(4, 10)]

@@ -220,6 +220,7 @@ def test_command_of_an_older_release_works_with_this_release(
         assert fs.read(path) == changed
 
 
+@pytest.mark.deep
 def test_full_cluster_of_the_first_release_gains_capacity_after_the_upgrade(tmp_path: Path) -> None:
     """After the upgrade, each large file needs only two of the three full disks."""
     old, files = extract_release(1, tmp_path / "old"), dict[str, bytes]()

@@ -213,6 +213,7 @@ def _check_rollback_is_rejected(cluster: LocalCluster, release: Release) -> None
     wait_caught_up(cluster)
 
 
+@pytest.mark.deep
 def test_new_cluster_of_mixed_releases_starts_with_the_older_format(release: Release) -> None:
     ledger = WriteLedger()
     with run_cluster(**NO_ELECTIONS) as cluster:

@@ -80,6 +80,7 @@ def wait_for_findings(cluster: LocalCluster, about: str, where: list[str]) -> di
     return wait_until(f"findings about {about} at {where}", matching_report, timeout_s=180)
 
 
+@pytest.mark.deep
 @pytest.mark.cluster
 def test_doctor_reports_frozen_and_dead_nodes_and_quorum_loss() -> None:
     with run_cluster() as cluster:
@@ -150,6 +151,7 @@ def has_missing_chunks(cluster: LocalCluster) -> bool:
         return any(member.missing_chunks for member in client.cluster_status().members)
 
 
+@pytest.mark.deep
 @pytest.mark.cluster
 def test_doctor_checks_tls_members_and_a_configuration_file(tmp_path: Path) -> None:
     with run_cluster(tls=True) as cluster:
@@ -179,6 +181,7 @@ def clock_offset_prefix(offset: Path) -> list[str]:
     return words
 
 
+@pytest.mark.deep
 @pytest.mark.cluster
 def test_doctor_reports_clock_skew(tmp_path: Path) -> None:
     offset = tmp_path / "offset"

@@ -79,6 +79,7 @@ def test_losing_the_lease_terminates_the_command_and_its_descendants(home: Path,
     assert not any(process is None or process.alive for process in family)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT])
 def test_signal_to_lease_run_terminates_all_descendants(home: Path, number: signal.Signals) -> None:
     script = PROCESS_TREE_SCRIPT.format(trap="")
