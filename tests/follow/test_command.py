@@ -11,6 +11,7 @@ from raftfs.testing.processes import raftfs_command, raftfs_environment
 UNREACHABLE_URL = "http://127.0.0.1:1"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("words", "reason"),
     [

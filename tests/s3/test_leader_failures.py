@@ -49,6 +49,7 @@ def put_stream(s3: Any, bucket: str, pieces: Iterator[bytes], size: int, md5: by
     urllib.request.urlopen(urllib.request.Request(url, pieces, headers, method="PUT")).close()
 
 
+@pytest.mark.deep
 def test_large_put_survives_a_leader_failure_in_its_second_part(cluster: LocalCluster) -> None:
     s3, data = connect(cluster, 1), os.urandom(limits.RELAYED_PARTS_BYTES_MAX // 2 + 30_000_000)
     s3.create_bucket(Bucket="relayed")

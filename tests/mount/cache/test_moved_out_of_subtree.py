@@ -14,6 +14,7 @@ from tests.mount.conftest import MountProcess, SharedDirectory
 pytestmark = pytest.mark.cluster
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("moved", ["top/d/f", "top/d", "top"])
 def test_write_to_a_file_moved_out_of_the_mount_fails_and_is_copied_locally(
     place: SharedDirectory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, moved: str

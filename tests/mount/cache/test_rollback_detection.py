@@ -50,6 +50,7 @@ def restore_disk(cluster, copy):
     cluster.start("n1")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("is_watching", [False, True])
 async def test_the_loss_of_a_revision_that_the_watch_has_not_reported_is_detected(tmp_path, is_watching):
     with LocalCluster(nodes=1) as cluster, cluster.client() as fs:

@@ -110,6 +110,7 @@ def test_new_file_that_stays_open_is_saved_with_writeback(late_place: SharedDire
         assert late_place.fs.read(path).startswith(b"line\n")
 
 
+@pytest.mark.deep
 def test_growth_of_a_very_large_file_is_saved_with_appends(place: SharedDirectory) -> None:
     """Composing it every few seconds would take time in proportion to its length."""
     start = 16 * 1024 * _MIB

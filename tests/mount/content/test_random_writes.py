@@ -110,6 +110,7 @@ class ModelCheckedFile:
             self.expected = bytearray(data)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", quick_first(3, range(60)))
 def test_random_changes_match_a_bytearray(place: SharedDirectory, seed: int) -> None:
     file = ModelCheckedFile(place, seed)

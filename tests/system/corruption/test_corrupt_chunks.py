@@ -7,6 +7,8 @@ import random
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
+
 from raftfs.testing import LocalCluster
 from tests.support.clusters import NO_ELECTIONS, run_cluster, verify_converged, wait_until
 from tests.support.host_resources import MIB, check_chunks, chunk_files
@@ -69,6 +71,7 @@ def _corrupt_and_read(cluster: LocalCluster, node: str, corrupt: Callable[[Path]
     wait_until("the disk to be whole again", lambda: _has_intact_chunks(cluster, node))
 
 
+@pytest.mark.deep
 def test_chunks_corrupted_while_the_node_is_stopped_are_never_served() -> None:
     with run_cluster(**NO_ELECTIONS) as cluster:
         assert put(cluster.url, "/f", DATA).status == 201
@@ -101,6 +104,7 @@ def test_chunk_without_an_intact_replica_causes_an_error_not_a_truncated_file() 
                 print(f"through {name}: {response}")
 
 
+@pytest.mark.deep
 def test_node_that_was_down_during_an_upload_backfills_its_chunks() -> None:
     data = random.randbytes(100 * MIB)
     with run_cluster(**NO_ELECTIONS) as cluster:

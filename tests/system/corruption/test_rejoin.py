@@ -90,6 +90,7 @@ def readiness(url: str) -> str:
         return "not there yet"
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("damage", quick_first(1, CORRUPTORS, lambda one: one.__name__))
 def test_corrupted_node_fails_to_start_then_rejoins_after_repair_under_load(damage: Corruptor) -> None:
     with run_cluster() as cluster:

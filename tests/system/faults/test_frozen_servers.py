@@ -15,6 +15,7 @@ from tests.support.stages import quick_first
 from tests.support.write_ledger import WriteLedger, Writers, fetcher
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("victim", quick_first(1, ["leader", "follower"]))
 def test_frozen_node_does_not_block_writes_and_resumes_consistently(victim: str) -> None:
     with run_cluster() as cluster:
@@ -51,6 +52,7 @@ def test_resumed_former_leader_does_not_serve_stale_data() -> None:
         assert (response.status, response.body) == (200, b"new"), str(response)
 
 
+@pytest.mark.deep
 def test_large_upload_does_not_wait_for_a_frozen_follower() -> None:
     data = random.randbytes(100 * MIB)
     with run_cluster(**NO_ELECTIONS) as cluster:

@@ -55,6 +55,7 @@ def test_bookmarks_and_open_watches_detect_a_rollback(cluster: LocalCluster) -> 
         assert next(fs.watch("/d", since=kept)).changes[0].path == "/d/a"
 
 
+@pytest.mark.deep
 def test_watch_exec_stops_after_a_rollback_until_it_gets_a_new_position(cluster: LocalCluster, tmp_path: Path) -> None:
     def watch(*more: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(

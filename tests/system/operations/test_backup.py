@@ -330,6 +330,7 @@ def test_backup_to_a_full_disk_fails_and_resumes_once_there_is_space(tmp_path: P
         subprocess.run(["umount", str(disk)], check=True)
 
 
+@pytest.mark.deep
 def test_selected_paths_are_restored_while_other_clients_write(tmp_path: Path) -> None:
     with run_cluster() as cluster, closing(cluster.client()) as client:
         write_files(client, large=2, small=30)

@@ -49,6 +49,7 @@ def wipe_disk(cluster: LocalCluster, node: str) -> None:
     shutil.rmtree(cluster.data_dir(node))
 
 
+@pytest.mark.deep
 def test_cluster_grows_to_five_members_and_shrinks_to_three_under_load() -> None:
     with run_cluster(**SHORT_LOG, **NO_ELECTIONS) as cluster, cluster.client() as client:
         ledger = WriteLedger()
@@ -145,6 +146,7 @@ def test_invalid_membership_changes_are_rejected() -> None:
         assert "timed out after 2 s (--timeout); still pending: n4: waiting for its node at 127.0.0.1:1" in done.stderr
 
 
+@pytest.mark.deep
 def test_members_with_new_addresses_keep_their_data() -> None:
     """Move one member, then all members at once, as after a migration to another network."""
     with run_cluster() as cluster, cluster.client(*node_urls(cluster)) as client:

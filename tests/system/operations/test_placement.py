@@ -93,6 +93,7 @@ def test_files_survive_rebalancing_and_member_replacement_and_removal(cluster: L
     assert {node: found for node in cluster.nodes[:-1] if (found := missing_chunks(cluster, node))} == {}
 
 
+@pytest.mark.deep
 def test_recovery_from_quorum_loss_uses_the_replicas_of_all_survivors(cluster: LocalCluster, tmp_path: Path) -> None:
     with Client(cluster.url) as client:
         client.cluster_place(copies=3)

@@ -42,7 +42,7 @@ RELEASES = {
 }
 """Data format → a commit for which it is the newest format. The first commit is the first release."""
 FORMATS = [pytest.param(format, marks=pytest.mark.deep if format < 4 else ()) for format in RELEASES]
-"""CI tests the newest release, and the newest one whose upgrade switches the format."""
+"""The formats of all releases. CI runs at most the newest one, and the newest one whose upgrade switches the format."""
 SHORT_PERIODS = {"collect_period_s": 2, "backfill_period_s": 1, "chunk_grace_s": 5}
 
 
@@ -107,6 +107,7 @@ def check_placement_and_patches(fs, large: bytes, grown: bytes) -> None:
         assert fs.read(path) == data[:5] + b"new" + data[8:]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("format", FORMATS)
 def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int, tmp_path: Path) -> None:
     old = extract_release(format, tmp_path / "old")

@@ -122,6 +122,7 @@ def check_restored(url: str, facts: dict[str, Any]) -> None:
         assert without_new_fields(describe_configuration(fs), expected) == expected
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("name", ["backup", "backup.tar"])
 async def test_backup_verifies_and_restores(name: str, recorded: Path, facts: dict[str, Any]) -> None:
     async with InProcessCluster(recorded / "cluster", nodes=1) as cluster, AsyncClient(cluster.urls[0]) as client:

@@ -11,6 +11,7 @@ from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import Raftfs
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("size", "processes"), [(100, 1), (100_000, 2)])
 def test_bench_reports_consistent_results_and_deletes_its_files(raftfs: Raftfs, size: int, processes: int) -> None:
     words = ("--size", str(size), "--clients", "4", "--processes", str(processes), "--seconds", "0.5")

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from raftfs.models import Member
 from raftfs_cli.commands.admin.cluster import _catch_up_progress_text
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import Raftfs
 
 
+@pytest.mark.deep
 def test_place_changes_the_replication_factor_and_drains_members(raftfs: Raftfs) -> None:
     shown = raftfs("cluster", "capacity").out
     assert shown.startswith("large files are stored on every member: ")

@@ -12,6 +12,7 @@ from tests.cli.conftest import Raftfs
 pytestmark = pytest.mark.cluster
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("umask", ["9", "028"])
 def test_umask_that_is_not_octal_is_a_usage_error(raftfs: Raftfs, tmp_path: Path, umask: str) -> None:
     done = raftfs("mount", "-o", f"umask={umask}", str(tmp_path))
