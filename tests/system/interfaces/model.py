@@ -56,6 +56,8 @@ class Model:
     """Newest first."""
     forgotten: frozenset[int | None] = frozenset()
     """The origins of permanently deleted versions."""
+    paths_with_forgotten: frozenset[str] = frozenset()
+    """The paths at which a version was permanently deleted."""
     has_versioning: bool = False
     knows_versions: bool = True
     """If False, only the current files are known, and the episode ends after they are compared."""
@@ -107,6 +109,7 @@ class Model:
         self.histories[path] = tuple(entry for entry in history if entry not in deleted)
         origins = {version.origin for version in deleted}
         self.forgotten |= origins
+        self.paths_with_forgotten |= {path}
         for other in PATHS:
             if other != path:
                 self._doubt_versions(other, origins)

@@ -43,6 +43,8 @@ class Undelete(Operation):
     path: str
 
     def is_possible(self, model: Model) -> bool:
+        if self.path in model.paths_with_forgotten:  # if that was the last version, the store asks for a revision
+            return False
         match model.histories[self.path]:
             case (Deletion(), Version() as deleted, *_):
                 return not model.may_be_lost(deleted)
