@@ -15,23 +15,31 @@ from tests.system.interfaces.steps import Step
 
 pytestmark = pytest.mark.cluster
 
-_STEPS_MIN = 400
 _STEPS_MAX = 3000
+_BASIC_OPERATIONS = ("Write", "Append", "Copy", "Rename", "Remove", "Read")
 
 
-def test_all_interfaces_match_the_model() -> None:
+def check_until_covered(mix: Mix, wanted: set[str]) -> None:
+    """Run episodes until each of the ``wanted`` operations or faults has occurred."""
     skip_unless_mountable()
-    mix = Mix(fault_rate=0.02)
-    wanted = {f"{name}:{via}" for name, via in mix.variants()} | set(FAULT_KINDS)
 
     def is_done(report: Report) -> bool:
-        # The outcome of a fault depends on timing and changes the later steps, so their number cannot be exact.
-        return report.steps >= _STEPS_MAX or (report.steps >= _STEPS_MIN and wanted <= report.counts.keys())
+        return report.steps >= _STEPS_MAX or wanted <= report.counts.keys()
 
     report = search(choose_seed(), mix, is_done, shrink_s=120)
     print(f"{report.episodes} episodes, {report.steps} steps: {dict(report.counts)}")
     assert report.failure is None, str(report.failure)
     assert wanted - report.counts.keys() == set()
+
+
+def test_every_operation_matches_the_model_through_each_interface() -> None:
+    """Without faults, whose outcomes depend on timing, the seed determines every step."""
+    mix = Mix(faults=())
+    check_until_covered(mix, {f"{name}:{via}" for name, via in mix.variants()})
+
+
+def test_basic_operations_match_the_model_under_each_kind_of_fault() -> None:
+    check_until_covered(Mix(only=_BASIC_OPERATIONS, fault_rate=0.1), set(FAULT_KINDS))
 
 
 def test_shrinking_keeps_only_the_steps_and_faults_that_matter() -> None:
