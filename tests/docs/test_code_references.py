@@ -17,7 +17,7 @@ CODE_DIRS = ("bench", "cli", "deploy", "docs/references", "raftfs", "scripts", "
 DATA_PATHS = {"chunks/trimmed/", "journal/begun", "journal/term", "quarantine/", "snapshot/", "trimmed/", "unfinished/"}
 """Paths in a data directory or a backup."""
 
-FOREIGN_NAMES = {"Authorization", "EventSource", "Host", "IPAddressDeny", "O_TMPFILE", "Put", "XMLHttpRequest"}
+FOREIGN_NAMES = {"Authorization", "EventSource", "Host", "IPAddressDeny", "O_TMPFILE", "Put", "XMLHttpRequest", "xRead"}
 """Names that belong to other software or to a protocol."""
 
 
@@ -48,7 +48,7 @@ def words() -> set[str]:
 
 
 def class_bodies(name: str) -> list[str]:
-    return re.findall(rf"\nclass {name}\b.*\n(?:[ )].*\n|\n)*", source())
+    return re.findall(rf"\n *class {name}\b.*\n(?:[ )].*\n|\n)*", source())
 
 
 def exists(name: str) -> bool:
