@@ -128,7 +128,10 @@ class TransactionRoutes(RouteGroup):
 
 
 def _with_revision_check(request: Request, write: WriteOptions) -> WriteOptions:
-    return msgspec.structs.replace(write, may_confuse_revisions=request.headers.get(STORE_REVISIONS) != "true")
+    declared = request.headers.get(STORE_REVISIONS)
+    if declared not in (None, "true"):
+        raise errors.InvalidRequest(f"{STORE_REVISIONS} must be `true` or absent, not {declared!r}")
+    return msgspec.structs.replace(write, may_confuse_revisions=declared is None)
 
 
 def _parse_transaction(
