@@ -42,7 +42,6 @@ need systemd-nspawn systemd-container
 need unzip unzip
 need vim vim
 need zsh zsh
-/usr/bin/python3 -c "import ensurepip" 2>/dev/null || missing+=(python3-venv)
 ldconfig -p | grep -q libfuse3 || missing+=(fuse3)
 # LemonLDAP::NG, and those of its recommended packages that it needs for LDAP and OpenID Connect.
 for package in lib{lemonldap-ng-portal,io-string,net-ldap,io-socket-timeout,unicode-string,string-random}-perl; do
