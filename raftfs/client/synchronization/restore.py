@@ -10,7 +10,7 @@ If the old state of a file was pruned from the history, that file is reported an
 from __future__ import annotations
 
 import secrets
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Collection, Iterator
 from contextlib import aclosing, contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -151,15 +151,25 @@ async def _snapshot_for_undo(client: StoreCalls) -> SnapshotEntry | None:
         ) from None
 
 
-async def _compare(client: StoreCalls, path: str, revision: StoreRevision, current_revision: StoreRevision) -> _Plan:
+async def _compare(
+    client: StoreCalls,
+    path: str,
+    revision: StoreRevision,
+    current_revision: StoreRevision,
+    undeleted: Collection[str] = (),
+) -> _Plan:
+    """Plan a restore. ``undeleted``: the directories that it has taken out of the trash, whose files need no care."""
     pruned: list[PrunedTreeEntry] = []
     trees = RemoteTree(client, revision, pruned=pruned), RemoteTree(client, current_revision)
     async with aclosing(_pair_entries(*trees, path)) as pairs:
         differences = [pair async for pair in pairs if not _is_unchanged(pair)]
     plan = _Plan(revision)
     if pruned:
-        unidentified = await _find_possibly_pruned_files(client, differences, pruned, revision)
-        differences = _leave_out_unknown_states(plan, differences, pruned, unidentified)
+        pruned_files = {one.path: one.inode for one in pruned if one.type == "file"}
+        suspects = await _find_possibly_pruned_files(client, differences, pruned, revision)
+        suspects |= _find_renamed_pruned_files(differences, pruned_files, revision)
+        moved = {path: why for path, why in suspects.items() if set(paths.ancestors(path)).isdisjoint(undeleted)}
+        differences = _leave_out_unknown_states(plan, differences, pruned, moved)
     for _, wanted, current in differences:
         if current is not None and (wanted is None or wanted.type != current.type):
             plan.add_removal(current)
@@ -182,15 +192,14 @@ def _is_unchanged(pair: _EntryPair) -> bool:
 
 
 def _leave_out_unknown_states(
-    plan: _Plan, differences: list[_EntryPair], pruned: list[PrunedTreeEntry], unidentified: dict[str, str]
+    plan: _Plan, differences: list[_EntryPair], pruned: list[PrunedTreeEntry], moved: dict[str, str]
 ) -> list[_EntryPair]:
     """Return the differences that can be applied without touching anything whose old state is unknown. Add the other
-    paths to the plan's ``left_out``."""
-    pruned_files = {one.path: one.inode for one in pruned if one.type == "file"}
+    paths to the plan's ``left_out``. ``moved``: the files that may be pruned ones under other names."""
+    pruned_files = [one.path for one in pruned if one.type == "file"]
     pruned_directories = {one.path for one in pruned if one.type == "directory"}
     kept = dict.fromkeys(pruned_files, f"its version at revision {plan.revision} was pruned from the history")
-    kept |= unidentified
-    kept |= _find_renamed_pruned_files(differences, pruned_files, plan.revision)
+    kept |= moved
     occupied = {one.path for one in differences if one.current is not None and one.path in kept}
     above_kept = {above for path in occupied for above in paths.ancestors(path)}
     plan.left_out |= kept
@@ -298,14 +307,15 @@ class _Restorer:
         if await self._move_directories_back():
             await self._compare_again()
         await self._apply(self._plan.freeing)
-        if await self._undelete_directories():
-            await self._compare_again()
+        if undeleted := await self._undelete_directories():
+            await self._compare_again(undeleted)
             await self._apply(self._plan.freeing)
         await self._apply(self._plan.growing)
         return self._failed | self._plan.left_out
 
-    async def _compare_again(self) -> None:
-        self._plan = await _compare(self._client, self._path, self._plan.revision, await self._client.revision())
+    async def _compare_again(self, undeleted: Collection[str] = ()) -> None:
+        now = await self._client.revision()
+        self._plan = await _compare(self._client, self._path, self._plan.revision, now, undeleted)
         self._failed.clear()
 
     async def _move_directories_back(self) -> bool:
@@ -318,13 +328,18 @@ class _Restorer:
                     moved = self.has_changed_files = True
         return moved
 
-    async def _undelete_directories(self) -> bool:
-        """Take deleted directories out of the trash where possible, which also brings back their quotas."""
-        undeleted = False
+    async def _undelete_directories(self) -> set[str]:
+        """Take deleted directories out of the trash where possible, which also brings back their quotas. A directory
+        stays there if it has a file that cannot be rolled back, which would otherwise return with later contents."""
+        undeleted = set[str]()
+        above_left_out = {above for path in self._plan.left_out for above in paths.ancestors(path)}
         for wanted in self._plan.missing_directories:
+            if wanted.path in above_left_out:
+                continue
             with suppress(*_PATH_ERRORS, errors.Pruned, errors.InvalidRequest, errors.QuotaExceeded):
                 await self._client.undelete(wanted.path, parents=True)
-                undeleted = self.has_changed_files = True
+                undeleted.add(wanted.path)
+                self.has_changed_files = True
         return undeleted
 
     async def _apply(self, steps: list[_Step]) -> None:

@@ -77,6 +77,22 @@ async def test_restore_leaves_out_only_what_was_pruned(fs: AsyncClient, folder: 
     }
 
 
+async def test_restore_takes_no_later_contents_out_of_the_trash(fs: AsyncClient, folder: str) -> None:
+    busy = ["deleted/busy", "moved/busy"]
+    revision = await write_all(fs, folder, dict.fromkeys([*busy, "deleted/calm", "replaced/busy"], b"old"))
+    await write_all(fs, folder, dict.fromkeys(busy, b"new"))
+    await prune_old_versions(fs, *(f"{folder}/{name}" for name in busy))
+    await fs.rename(f"{folder}/moved", f"{folder}/replaced", replace=True)
+    for name in ("deleted", "replaced"):
+        await fs.remove(f"{folder}/{name}", recursive=True)
+
+    done = await fs.restore(folder, revision=revision)
+    assert done.failed.keys() == {f"{folder}/{name}" for name in busy}
+    files = [one.path async for one in fs.list(folder, recursive=True) if one.type == "file"]
+    contents = {path.removeprefix(f"{folder}/"): await fs.read(path) for path in files}
+    assert contents == {"deleted/calm": b"old", "replaced/busy": b"old"}
+
+
 async def test_restore_works_at_the_quota_and_resumes_after_a_failure(fs: AsyncClient, folder: str) -> None:
     revision = await write_all(fs, folder, {"a": b"12345", "b": b"1", "c": b"1234"})
     good = await tree_of(fs, folder)

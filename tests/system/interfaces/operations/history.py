@@ -142,9 +142,18 @@ class RestoreAfterPruning(Operation):
         failed = library.fs.restore(library.root, revision=checkpoint.revision).failed
         for path in PATHS:
             if library.absolute(path) in failed:
-                expect_content(f"{path}, which was reported,", library.read(path), model.content(path))
+                found = library.read(path)
+                if found not in self._contents_that_may_move_to(path, model):
+                    expect_content(f"{path}, which was reported,", found, model.content(path))
             else:
                 expect_content(path, library.read(path), content_of(checkpoint.files.get(path)))
+
+    @staticmethod
+    def _contents_that_may_move_to(path: str, model: Model) -> list[bytes | None]:
+        """A directory that is renamed back takes its files along, even those that cannot be rolled back."""
+        directory, _, name = path.rpartition("/")
+        others = [other for other in model.files if other.endswith(f"/{name}")] if directory else []
+        return [model.content(other) for other in others]
 
     def _prune(self, library: Library) -> None:
         library.fs.set_lifecycle(library.root, [LifecycleRule(id="prune", prefix=self.path, noncurrent_s=1)])
