@@ -65,9 +65,8 @@ class Replicator:
         self.enrollment = StandbyReplicationSetup(reader.source, target, roots)
         self._retries = SkippedFileRetrySchedule(reader.source)
         self._is_full = False  # the last attempt failed for lack of space
-        self._freed_at_revision: StoreRevision | None = (
-            None  # the source revision at which ``_free_standby_space`` last ran
-        )
+        # The source revision at which ``_free_standby_space`` last ran.
+        self._freed_at_revision: StoreRevision | None = None
 
     async def run(self, until: StoreRevision | None = None) -> None:
         """Replicate until promotion or source revision ``until``. Raises Conflict if the standby is unsuitable."""

@@ -95,9 +95,13 @@ class OneWaySyncPlan:
             (self.changed if exists and name not in self.type_conflicts else self.added).append(name)
 
     def validate(
-        self, options: SyncOptions, source: Mapping[str, bool], target_files: Collection[str], *,
+        self,
+        options: SyncOptions,
+        source: Mapping[str, bool],
+        target_files: Collection[str],
+        *,
         is_readable: bool = True,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Reject an unsafe plan before anything changes. ``source`` maps each path to whether it is a directory. Raises
         Conflict for a type conflict without ``delete``, and InvalidRequest if ``delete`` would remove too much."""
         deletion_limit.validate_max_delete(options.max_delete)
@@ -152,9 +156,15 @@ class OneWaySyncPlan:
         added, changed = ([name for name in sorted(names) if name in sizes] for names in (self.added, self.changed))
         size = sum(sizes[name] for name in (*added, *changed))
         return SyncSummary(
-            added, changed, sorted(removed), sorted([*spared, *self.spared]), self.unchanged, size, sorted(self.newer),
-            self.rejection,
-        )  # fmt: skip
+            added=added,
+            changed=changed,
+            removed=sorted(removed),
+            kept=sorted([*spared, *self.spared]),
+            unchanged=self.unchanged,
+            size=size,
+            newer=sorted(self.newer),
+            refusal=self.rejection,
+        )
 
 
 def plan_from_path_differences(
@@ -180,16 +190,22 @@ def plan_from_path_differences(
             outcome="not_applied",
         )
     extra = [
-        name for name in sorted(target.keys() - source.keys() - above_hidden)
+        name
+        for name in sorted(target.keys() - source.keys() - above_hidden)
         if not any(above in blocked or above in unreadable for above in (name, *ancestor_paths(name)))
-    ]  # fmt: skip
+    ]
     return OneWaySyncPlan(type_conflicts, extra)
 
 
 async def list_remote_tree(
-    client: StoreCalls, top: str, *, missing_ok: bool = False, revision: StoreRevision | None = None,
-    excluded: ExcludeRules | None = None, omissions: Omissions | None = None,
-) -> tuple[RemoteEntries, StoreRevision]:  # fmt: skip
+    client: StoreCalls,
+    top: str,
+    *,
+    missing_ok: bool = False,
+    revision: StoreRevision | None = None,
+    excluded: ExcludeRules | None = None,
+    omissions: Omissions | None = None,
+) -> tuple[RemoteEntries, StoreRevision]:
     """Return the non-excluded entries below ``top`` and the listing's revision. Raises NotADirectory, NotFound, and
     Pruned for a pruned file unless there are ``omissions`` to add it to."""
     found: RemoteEntries = {}
@@ -526,9 +542,18 @@ async def _download_files(
 
 
 async def _fetch_files(
-    client: FileTransferMixin, top: str, files: RemoteEntries, to_local: Callable[[str], Path], tally: Tally,
-    concurrency: int, revision: StoreRevision, omissions: Omissions, may_replace: MayReplace | None, *, together: bool,
-) -> None:  # fmt: skip
+    client: FileTransferMixin,
+    top: str,
+    files: RemoteEntries,
+    to_local: Callable[[str], Path],
+    tally: Tally,
+    concurrency: int,
+    revision: StoreRevision,
+    omissions: Omissions,
+    may_replace: MayReplace | None,
+    *,
+    together: bool,
+) -> None:
     """Download the large files one at a time, each in concurrent chunks, and then all other files."""
     sizes = {entry.path: entry.size for entry in files.values()}
     for entry in files.values():
@@ -601,9 +626,10 @@ def _find_local_only_entries(
         found.pop(above, None)
     others = {local_names.casefold_name(name): top / name for name in stored if name not in listed}
     extra = {
-        name: entry for name, entry in sorted(found.items())
+        name: entry
+        for name, entry in sorted(found.items())
         if not _is_same_file(entry.path, others.get(local_names.casefold_name(name)))
-    }  # fmt: skip
+    }
     return extra, hidden
 
 

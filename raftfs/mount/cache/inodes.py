@@ -23,9 +23,8 @@ IDENTITY_KEY: Final = "inode"
 contents are a new version of the same file, and open descriptors see them. Otherwise new contents count as another file
 that was renamed over the old one, and open descriptors keep the old contents."""
 
-PATH_ONLY_REVISION: Final = StoreRevision(
-    -1
-)  # ``EntryAtRevision.revision`` of a directory of which only the path is known
+PATH_ONLY_REVISION: Final = StoreRevision(-1)
+"""The ``EntryAtRevision.revision`` of a directory of which only the path is known."""
 
 
 def new_random_file_id() -> str:

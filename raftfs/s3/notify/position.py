@@ -47,9 +47,8 @@ class DeliveryPositionFile:
 
     def __init__(self, store: AsyncClient, name: str) -> None:
         self._store, self._path = store, f"{STATE_DIRECTORY}/{name}.json"
-        self._read_only_revision = StoreRevision(
-            0
-        )  # the store rejected a write at this revision; earlier changes are skipped
+        # The store rejected a write at this revision; earlier changes are skipped.
+        self._read_only_revision = StoreRevision(0)
         self._write_was_rejected = False  # since the last successful ``load_or_create``
 
     async def load_or_create(self) -> DeliveryPosition:

@@ -36,7 +36,7 @@ _LARGE_EPISODE_PERIOD = 6
 
 @dataclass(frozen=True)
 class Mix:
-    """What the steps are drawn from."""
+    """The operations, file sizes and faults from which steps are drawn."""
 
     only: Sequence[str] = ()
     """Operations, as ``Rename`` or ``Rename:webdav``. Empty means all."""

@@ -1,4 +1,4 @@
-"""What a bucket must contain: its files, the versions of each path, and its state after each earlier step.
+"""The expected contents of a bucket: its files, the versions of each path, and its state after each earlier step.
 
 Paths are relative to the bucket. A directory counts only while it contains a file, because the interfaces differ in
 whether they remove empty directories.

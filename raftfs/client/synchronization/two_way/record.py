@@ -43,9 +43,8 @@ class SyncRecord(msgspec.Struct):
 
     files: dict[str, SyncedFile] = {}
     folders: set[str] = set()
-    revision: StoreRevision = StoreRevision(
-        0
-    )  # with ``timeline``: the store has confirmed all files up to this revision
+    # With ``timeline``: the store has confirmed all files up to this revision.
+    revision: StoreRevision = StoreRevision(0)
     timeline: str | None = None
     volumes: dict[str, VolumeIdentity] = {}
     pending: set[str] = set()  # uploads and deletions that a run started, but may not have recorded as done

@@ -1,4 +1,4 @@
-"""What every operation has."""
+"""The base class of all operations."""
 
 from __future__ import annotations
 
