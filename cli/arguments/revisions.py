@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from raftfs.client.time_parsing import TIME_EXAMPLES, parses_as_time
+from raftfs.client.time_parsing import TIME_EXAMPLES, may_be_snapshot_name, parses_as_time
 from raftfs.errors import Forbidden, InvalidRequest, Pruned
 from raftfs.revisions import FileRevision, StoreRevision
 
@@ -16,9 +15,6 @@ if TYPE_CHECKING:
     from raftfs.client import AsyncClient
 
 AT_HELP: Final = 'a time (2h, "2 hours ago", "yesterday 14:00", 2026-12-01) or a snapshot name'
-
-_NEWER_DURATION: Final = re.compile(r"\d(mo|y|ms|\.\d)", re.IGNORECASE)
-"""Durations such as ``1y`` or ``1.5h``, which could only be snapshot names before release 0.2.1."""
 
 AtOption = Annotated[str | None, typer.Option("--at", metavar="TIME", help=f"Like --revision, but takes {AT_HELP}.")]
 """The --at option for commands that declare their own --revision."""
@@ -28,7 +24,7 @@ async def resolve_revision(
     client: AsyncClient, revision: StoreRevision | str | None, at: str | None
 ) -> StoreRevision | None:
     """Return the revision that ``--revision`` or ``--at`` selects, or None if neither is given. A number or a time
-    takes precedence over a snapshot with the same name, except for a ``_NEWER_DURATION``. Raises InvalidRequest."""
+    takes precedence over a snapshot with the same name, but see ``may_be_snapshot_name``. Raises InvalidRequest."""
     if revision is not None and at is not None:
         raise InvalidRequest("--revision and --at cannot be used together", outcome="not_applied")
     if not is_snapshot_name(revision, at):
@@ -68,4 +64,4 @@ def is_snapshot_name(revision: int | str | None, at: str | None) -> bool:
         int(0 if revision is None else revision)
     except ValueError:
         return True
-    return at is not None and (not parses_as_time(at) or _NEWER_DURATION.search(at) is not None)
+    return at is not None and may_be_snapshot_name(at)

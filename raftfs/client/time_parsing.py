@@ -16,6 +16,7 @@ Moment: TypeAlias = datetime | str
 TIME_EXAMPLES: Final = '1h30m, "2 hours ago", "yesterday 14:00", 14:30 or "2026-12-01 14:30"'
 
 _TIME_OF_DAY: Final = re.compile(r"(?:(today|yesterday)\s+(?:at\s+)?)?(\d{1,2}:\d\d(?::\d\d)?)")
+_NEWER_DURATION: Final = re.compile(r"\d(mo|y|ms|\.\d)", re.IGNORECASE)
 
 
 def to_past_datetime(moment: Moment, now: datetime) -> datetime:
@@ -33,6 +34,12 @@ def to_past_datetime(moment: Moment, now: datetime) -> datetime:
 def parses_as_time(text: str) -> bool:
     """Return True if a string parses as a time, whether in the past or in the future."""
     return _parse_time(text, datetime.now().astimezone()) is not None
+
+
+def may_be_snapshot_name(text: str) -> bool:
+    """Return True if a snapshot with this name takes precedence over a time. That includes durations such as ``1y`` or
+    ``1.5h``, which could only be snapshot names before release 0.2.1."""
+    return not parses_as_time(text) or _NEWER_DURATION.search(text) is not None
 
 
 def _parse_time(text: str, now: datetime) -> datetime | None:

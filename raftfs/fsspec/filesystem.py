@@ -30,7 +30,7 @@ from raftfs.client.api.open_files import parse_mode
 from raftfs.client.api.transfer import for_each
 from raftfs.client.local.names import safe_local_path
 from raftfs.client.options import Options
-from raftfs.client.time_parsing import Moment, parses_as_time, to_past_datetime
+from raftfs.client.time_parsing import Moment, may_be_snapshot_name, parses_as_time, to_past_datetime
 from raftfs.errors import (
     ConfigError,
     DirectoryNotEmpty,
@@ -121,8 +121,9 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         super().__init__(**options)
         self.host = host
         _reject_both_revision_and_time(revision, at)
-        if isinstance(at, datetime) or (at is not None and parses_as_time(at)):
-            at = to_past_datetime(at, datetime.now().astimezone())  # "1h" counts from now, not from the first read
+        self._created_at = datetime.now().astimezone()  # "1h" counts from now, not from the first read
+        if isinstance(at, datetime) or (at is not None and not may_be_snapshot_name(at)):
+            at = to_past_datetime(at, self._created_at)
         self._point_in_time = at if revision is None else revision  # None for the current state
         self._revision = revision  # ``_point_in_time`` as a revision, resolved by the first read
         if host is not None:
@@ -145,7 +146,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         if self._point_in_time is None or isinstance(self._point_in_time, int):
             return make_instance, (type(self), (), {**self.storage_options, **known})
         options = {**self.storage_options, **known, "at": self._point_in_time}
-        return make_instance, (type(self), (), options), {"_revision": self._revision}
+        return make_instance, (type(self), (), options), {"_revision": self._revision, "_created_at": self._created_at}
 
     @property
     def _fs_token(self) -> str:
@@ -201,20 +202,26 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         arguments, the filesystem's own options apply."""
         _reject_both_revision_and_time(revision, at)
         if at is not None:
-            return await self._revision_of_time_or_snapshot(at)
+            return await self._revision_of_time_or_snapshot(at, datetime.now().astimezone())
         if revision is not None:
             return revision
         if self._revision is None and isinstance(self._point_in_time, (str, datetime)):
-            found = await self._revision_of_time_or_snapshot(self._point_in_time)
+            found = await self._revision_of_time_or_snapshot(self._point_in_time, self._created_at)
             self._revision = found if self._revision is None else self._revision  # a concurrent call may be first
         return self._revision
 
-    async def _revision_of_time_or_snapshot(self, at: Moment) -> StoreRevision:
-        if isinstance(at, datetime) or parses_as_time(at):
-            return await self.client.revision_at(at)
-        for snapshot in await self.client.snapshot_list():
-            if snapshot.name == at:
-                return snapshot.revision
+    async def _revision_of_time_or_snapshot(self, at: Moment, now: datetime) -> StoreRevision:
+        is_time = isinstance(at, datetime) or parses_as_time(at)
+        if isinstance(at, str) and may_be_snapshot_name(at):
+            try:
+                for snapshot in await self.client.snapshot_list():
+                    if snapshot.name == at:
+                        return snapshot.revision
+            except Forbidden:  # a client that may not list snapshots cannot use their names
+                if not is_time:
+                    raise
+        if is_time:
+            return await self.client.revision_at(to_past_datetime(at, now))
         # Not SnapshotNotFound, which is a FileNotFoundError: fsspec and its users would report an empty directory.
         raise InvalidRequest(f"at={at!r} is neither a time nor the name of a snapshot", outcome="not_applied")
 

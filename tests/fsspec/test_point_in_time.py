@@ -97,6 +97,24 @@ def test_reused_snapshot_name_affects_only_new_filesystems(
     assert pickle.loads(pickle.dumps(views[0])).cat(f"{folder}/a") == b"one"
 
 
+def test_snapshot_named_like_a_duration_of_months_or_fractions_takes_precedence(
+    raftfs_cluster: LocalCluster, fs: RaftfsFileSystem, folder: str
+) -> None:
+    name = "0.001s"
+    fs.pipe_file(f"{folder}/a", b"old")
+    sync(fs.loop, fs.client.snapshot_create, name)
+    fs.pipe_file(f"{folder}/a", b"new")
+    time.sleep(0.05)
+    assert fs.cat_file(f"{folder}/a", at=name) == b"old"
+    assert fsspec.filesystem("raftfs", endpoints=raftfs_cluster.url, at=name).cat(f"{folder}/a") == b"old"
+
+    sync(fs.loop, fs.client.snapshot_delete, name)
+    view = fsspec.filesystem("raftfs", endpoints=raftfs_cluster.url, at=name)
+    fs.pipe_file(f"{folder}/a", b"later")
+    time.sleep(0.05)
+    assert pickle.loads(pickle.dumps(view)).cat(f"{folder}/a") == b"new"  # counted from the creation of the view
+
+
 def test_invalid_at_option_is_not_reported_as_a_missing_file(
     raftfs_cluster: LocalCluster, fs: RaftfsFileSystem
 ) -> None:
