@@ -106,7 +106,7 @@ def check_resuming_beside_a_writer(get: Get, fs: Client, path: str) -> None:
 
 
 def check_resuming_after_a_rename(get: Get, fs: Client, path: str) -> None:
-    """Files that one transaction has written have the same revision, and a rename keeps it."""
+    """A rename keeps a file's ETag, so even the files of one transaction must have different ones."""
     with fs.transaction() as changes:
         changes.write(f"{path}.first", b"first file")
         changes.write(f"{path}.other", b"other data")
@@ -116,3 +116,5 @@ def check_resuming_after_a_rename(get: Get, fs: Client, path: str) -> None:
     fs.rename(f"{path}.other", path, replace=True)
     found = get(Range="bytes=6-", If_Range=etag)
     assert (found.status, found.body) == (200, b"other data")
+    assert get(Range="bytes=6-", If_Match=etag).status == 412
+    assert get(If_None_Match=etag).body == b"other data"

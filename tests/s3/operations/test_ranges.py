@@ -82,7 +82,7 @@ def test_copy_reports_the_etag_of_its_own_object(s3: Any, bucket: str, endpoint:
 
 
 @pytest.mark.parametrize("interface", ["api", "share link"])
-def test_node_does_not_resume_another_file_of_the_same_revision(
+def test_node_does_not_resume_a_file_that_was_renamed_over_the_first(
     endpoint: Endpoint, bucket: str, interface: str
 ) -> None:
     fs = endpoint.fs

@@ -77,7 +77,7 @@ class TwoWaySyncPlan:
         local_changed = known is None or content != known.content_id or name in self.record.pending
         remote_changed = known is None or entry is None or entry.revision != known.revision
         if known is not None and known.content_id and entry is not None and not remote_changed:
-            # The files of one transaction share a revision.
+            # After a rollback of the store, another version can have the same revision.
             remote_changed = whole_file_digest(entry) not in (None, known.digest)
         if content is not None and entry is not None:
             is_same = not local_changed and not remote_changed

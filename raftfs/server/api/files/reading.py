@@ -294,7 +294,7 @@ def file_response(opened: OpenFile, request: Request) -> Response:
     if not should_send_content(request.headers, stat):
         return _not_modified_response(headers)
     start, stop, status = 0, stat.size, 200
-    if _may_send_range(opened, request):
+    if if_range_matches(request.headers, header_names.etag(stat.revision)):
         try:
             part = parse_range(request.headers.get("Range"), stat.size)
         except errors.RangeNotSatisfiable as error:
@@ -304,14 +304,6 @@ def file_response(opened: OpenFile, request: Request) -> Response:
             status = 206
             headers["Content-Range"] = f"bytes {start}-{stop - 1}/{stat.size}"
     return _content_response(opened, start, stop, status, headers, zero_copy=request.peer.supports_zero_copy)
-
-
-def _may_send_range(opened: OpenFile, request: Request) -> bool:
-    """Return False if If-Range may name another file than this one, to which the client would append the range."""
-    if "If-Range" not in request.headers:
-        return True
-    etag = header_names.etag(opened.stat.revision)
-    return if_range_matches(request.headers, etag) and not opened.has_ambiguous_revision()
 
 
 def _build_listing_reader(

@@ -29,7 +29,6 @@ from raftfs.server.state.storage.pieces import ContentPiece
 
 _LOOKUP_BYTES: Final = 256 * limits.CHUNK_BYTES  # the pieces of a longer range are looked up in steps of this size
 _PATCHED_LOOKUP_BYTES: Final = 16 * limits.CHUNK_BYTES  # the step size if patch data is read as well
-_COMPARED_VERSIONS_MAX: Final = 32  # bounds the search for another file with the same ETag
 
 
 class ReadGate:
@@ -150,16 +149,6 @@ class OpenFile:
 
     def __repr__(self) -> str:
         return f"<OpenFile {self.stat.path} of revision {self.stat.revision}>"
-
-    def has_ambiguous_revision(self) -> bool:
-        """Return True if the path's recent history has another file from the same revision. One transaction can write
-        several files, and a rename keeps a file's revision, so their ETags cannot tell them apart."""
-        ours = {self.stat.revision, self.stat.contents_revision}
-        for version in self._reader.history(self.stat.path, limit=_COMPARED_VERSIONS_MAX).entries:
-            other = version.stat
-            if other.inode != self.stat.inode and ours & {other.revision, other.contents_revision}:
-                return True
-        return False
 
     def read(self, start: int, stop: int) -> AsyncGenerator[bytes, None]:
         """Stream the verified bytes [start, stop), at most one chunk at a time. Use ``aclosing`` to stop early.
