@@ -28,6 +28,7 @@ class Bug(NamedTuple):
     kinds: set[str]
     last_operation: str
     steps_max: int
+    seed: int = 1
 
 
 # After a rename to an unused name, these operations fail. After a rename over a file, they use the replaced one.
@@ -37,6 +38,7 @@ BUGS = {
     "put after a rename": Bug(
         "--only Write:library Rename:library PutChanged:command --sizes 33554432 --faults --shrink-seconds 900",
         {"wrong content"}, "PutChanged", 6,
+        seed=28,  # reaches the bug in five steps; a long sequence of large files takes minutes to shrink
     ),
     "edit after a rename": Bug(f"--only Write:library Rename:mount1 Edit {_SMALL}", _AFTER_RENAME, "Edit", 5),
     "CopyObject after a rename": Bug(f"--only Write:s3 Rename:webdav Copy:s3 {_SMALL}", _AFTER_RENAME, "Copy", 5),
@@ -79,13 +81,15 @@ def run_checker(release: Release, *arguments: str | Path) -> int:
 
 
 @pytest.mark.parametrize("name", BUGS)
-def test_checker_finds_the_bug(release: Release, tmp_path: Path, name: str) -> None:
+def test_checker_finds_the_bug(release: Release, tmp_path: Path, capfd: pytest.CaptureFixture[str], name: str) -> None:
     bug = BUGS[name]
     saved = tmp_path / "sequence.json"
-    assert run_checker(release, "--seed", "1", "--minutes", "10", "--save", saved, *bug.options.split()) == 1
+    assert run_checker(release, "--seed", str(bug.seed), "--minutes", "10", "--save", saved, *bug.options.split()) == 1
     failure = json.loads(saved.read_text())
     assert failure["kind"] in bug.kinds
     assert failure["steps"][-1]["name"] == bug.last_operation
     assert len(failure["steps"]) <= bug.steps_max
     if name == "huge range":  # one bug that does not depend on timing is enough to test replaying
+        capfd.readouterr()
         assert run_checker(release, "--replay", saved) == 1
+        assert f"{failure['kind']}: " in capfd.readouterr().out  # a crash also exits with 1
