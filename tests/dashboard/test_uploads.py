@@ -18,6 +18,21 @@ from tests.support.http_requests import send
 
 MIB = 1024 * 1024
 
+# A throttled upload would not do: on a busy machine, it can finish before the test interrupts it.
+STALL_AFTER_8_MIB = """
+const send = XMLHttpRequest.prototype.send;
+XMLHttpRequest.prototype.send = function (body) {
+  XMLHttpRequest.prototype.send = () => { window.isStalled = true; };
+  send.call(this, body.slice(0, 8 * 1024 * 1024));
+};"""
+COUNT_UPLOADED_BYTES = """
+const send = XMLHttpRequest.prototype.send;
+window.uploadedBytes = 0;
+XMLHttpRequest.prototype.send = function (body) {
+  window.uploadedBytes += body.size;
+  send.call(this, body);
+};"""
+
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
@@ -144,14 +159,15 @@ def test_failed_upload_does_not_block_the_others(
 
 
 def test_interrupted_upload_can_be_resumed_after_a_reload(
-    browser: Browser, cluster: LocalCluster, client: Client, tmp_path: Path, slow: None
+    browser: Browser, cluster: LocalCluster, client: Client, tmp_path: Path
 ) -> None:
     video, other = tmp_path / "film.mkv", tmp_path / "other.mkv"
     video.write_bytes(random.randbytes(24 * MIB))
     other.write_bytes(b"another one")
     log_in(browser, cluster)
+    browser.run(STALL_AFTER_8_MIB)
     choose_files(browser, video)
-    browser.wait("a part", lambda: float(browser.find("#uploads progress").get_attribute("value") or 0) > 0.2)
+    browser.wait("the upload to stall", lambda: browser.run("return window.isStalled"))
     assert warns_before_leaving(browser)
     log_in(browser, cluster)
     browser.find("#uploads li", "interrupted at")
@@ -160,11 +176,10 @@ def test_interrupted_upload_can_be_resumed_after_a_reload(
     chooser = browser.find_all('#uploads [aria-label="Choose /film.mkv again"]')[0]
     chooser.send_keys(str(other))
     browser.find("#uploads li", "other.mkv is a different file")
+    browser.run(COUNT_UPLOADED_BYTES)
     chooser.send_keys(str(video))
-    done = browser.wait("it to go on", lambda: float(browser.find("#uploads li progress").get_attribute("value") or 0))
-    assert done > 0.1
-    throttle_uploads(browser, -1)
     wait_until("the film", lambda: client.exists("/film.mkv"))
+    assert browser.run("return window.uploadedBytes") == 16 * MIB
     assert client.read("/film.mkv") == video.read_bytes()
     browser.wait_gone("#uploads li")
 

@@ -10,8 +10,10 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.client import AsyncClient, Transaction
+from raftfs.client.http.retry import UNAVAILABLE_REASON
 from raftfs.follow import ScheduledRateLimit, follow, promote, read_status
 from tests.follow.standby_checker import catch_up, read_tree, wait_for_status
+from tests.support.three_services import until
 
 WRITES = (
     lambda fs: fs.write("/team/in/f", b"x"),
@@ -88,8 +90,11 @@ async def test_multi_transaction_step_becomes_visible_atomically(sites):
     assert [entry.name async for entry in target.list("/team")] == ["a", "b", "c"]
     assert (await target.read("/team/a"), await target.exists("/team/f0")) == (b"kept", False)
     assert await target.revision() == (await target.snapshot_create("now")).revision == status.shown
-    with pytest.raises((errors.Unavailable, errors.DeadlineExceeded), match="large replicated change"):
-        await target.write("/own", b"it could not be read", timeout=0.3)
+    reasons = []
+    UNAVAILABLE_REASON.set(reasons)
+    writing = asyncio.create_task(target.write("/own", b"delayed", timeout=120))
+    await until(lambda: bool(reasons) or writing.done())
+    assert "large replicated change" in reasons[0]
     async with aclosing(target._watch_with_revisions("/", status.shown - 1)) as stream:
         async for revision, events in stream:
             if events:
@@ -97,7 +102,8 @@ async def test_multi_transaction_step_becomes_visible_atomically(sites):
                 break
     await catch_up(sites, ["/team"])
     assert await read_tree(target, ["/team"]) == await read_tree(source, ["/team"])
-    await target.write("/own", b"")
+    await writing
+    assert await target.read("/own") == b"delayed"
 
 
 async def test_promotion_undoes_a_partial_step_and_preserves_it_in_a_snapshot(sites):
