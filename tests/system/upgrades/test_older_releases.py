@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import io
 import os
 import random
 import secrets
 import subprocess
-import tarfile
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, suppress
@@ -54,8 +52,9 @@ def extract_release(format: int, folder: Path) -> Release:
     )
     if archive.returncode:
         pytest.skip(f"not shown: the history of this copy does not reach back to {commit[:7]}")
-    with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as tar:
-        tar.extractall(folder, filter="data")
+    folder.mkdir(parents=True, exist_ok=True)
+    # tarfile warns without an extraction filter from Python 3.12 on, and has no filters before 3.11.4.
+    subprocess.run(["tar", "--extract", "--no-same-owner", "--directory", folder], input=archive.stdout, check=True)
     (folder / "cli").rename(folder / "raftfs_cli")
     return Release(folder)
 

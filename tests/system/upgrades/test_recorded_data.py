@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-import tarfile
+import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from functools import partial
@@ -35,9 +35,10 @@ RESTORED_FIELDS = ("path", "size", "content_type", "metadata", "object_lock")
 
 @pytest.fixture
 def recorded(tmp_path: Path) -> Path:
-    with tarfile.open(ARCHIVE) as archive:
-        archive.extractall(tmp_path / "recorded", filter="tar")
-    return tmp_path / "recorded"
+    folder = tmp_path / "recorded"
+    folder.mkdir()
+    subprocess.run(["tar", "--extract", "--no-same-owner", "--file", ARCHIVE, "--directory", folder], check=True)
+    return folder
 
 
 @pytest.fixture
