@@ -17,7 +17,9 @@ from tests.support.http_requests import status_of
 WAIT_S_MAX = 240.0
 """The time limit for anything that a cluster must do on its own. It only bounds the test and measures nothing."""
 
-_POLL_S = 0.02
+_POLL_S_MIN = 0.02
+_POLL_S_MAX = 0.2
+_PAUSE_PER_CHECK_TIME = 5
 _LOG_LINES = 40
 _Value = TypeVar("_Value")
 
@@ -48,10 +50,14 @@ def run_cluster(dir: Path | None = None, nodes: int = 3, **options: Any) -> Iter
 def wait_until(what: str, check: Callable[[], _Value], timeout_s: float = WAIT_S_MAX) -> _Value:
     """Return the first truthy result of ``check``. On timeout, raise AssertionError with the last result."""
     deadline = time.monotonic() + timeout_s
-    while not (value := check()):
+    while True:
+        started_s = time.monotonic()
+        if value := check():
+            return value
         assert time.monotonic() < deadline, f"waited {timeout_s:g} s for {what}; last seen: {value!r}"
-        time.sleep(_POLL_S)
-    return value
+        # Repeat expensive checks less often: querying three nodes every 20 ms takes half a core.
+        pause_s = _PAUSE_PER_CHECK_TIME * (time.monotonic() - started_s)
+        time.sleep(min(max(pause_s, _POLL_S_MIN), _POLL_S_MAX))
 
 
 def verify_converged(cluster: LocalCluster) -> None:
