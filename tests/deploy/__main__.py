@@ -60,11 +60,13 @@ def _run_scenario(args: argparse.Namespace, folder: Path) -> DeployReport:
     remove_leftovers()
     seed = secrets.randbelow(2**31) if args.seed is None else args.seed
     log_progress(f"seed {seed}; making wheels, and machines")
+    steps = select_steps(args.only)
+    has_upgrades = any(step.name in ("broken", "upgrade") for step in steps)
     with ThreadPoolExecutor(1) as pool:
-        building = pool.submit(wheels.build, folder / "wheels")
+        building = pool.submit(wheels.build, folder / "wheels", for_upgrades=has_upgrades)
         ensure_rootfs()  # if the base system is not cached yet, this mostly waits for a mirror
     built = building.result()
-    fleet, steps = Fleet(ALL), select_steps(args.only)
+    fleet = Fleet(ALL)
     try:
         with fleet.network.enter_hub_namespace():
             if not all(step.is_standalone for step in steps):

@@ -31,11 +31,12 @@ BAD_EDITS: Final[Sequence[SourceEdit]] = [
 @dataclass(frozen=True)
 class Wheels:
     """``first`` is this checkout. ``second`` is the next release of the upgrade tests, with a newer format and a
-    feature that needs it. ``bad`` does not start. ``wheelhouse`` holds all dependencies."""
+    feature that needs it. ``bad`` does not start. ``wheelhouse`` holds all dependencies. ``second`` and ``bad`` are
+    None in a run without upgrades."""
 
     first: Path
-    second: Path
-    bad: Path
+    second: Path | None
+    bad: Path | None
     wheelhouse: Path
 
 
@@ -48,11 +49,14 @@ def check_python() -> None:
         )
 
 
-def build(folder: Path) -> Wheels:
-    """Build all wheels. Raise CannotRun if that is impossible here."""
+def build(folder: Path, *, for_upgrades: bool = True) -> Wheels:
+    """Build the wheels. Raise CannotRun if that is impossible here."""
     wheelhouse = folder / "wheelhouse"
+    first = _build_wheel(ROOT, wheelhouse)  # as docs/operations/first-cluster.md says
+    if not for_upgrades:
+        return Wheels(first=first, second=None, bad=None, wheelhouse=wheelhouse)
     return Wheels(
-        first=_build_wheel(ROOT, wheelhouse),  # as docs/operations/first-cluster.md says
+        first=first,
         second=_build_derived(folder / "second", SECOND_VERSION, NEXT_EDITS),
         bad=_build_derived(folder / "bad", BAD_VERSION, BAD_EDITS),
         wheelhouse=wheelhouse,
