@@ -124,7 +124,6 @@ async def test_any_corruption_of_a_backup_directory_is_detected(whole: Path) -> 
     assert not verify(target).findings, "the test put everything back"
 
 
-@pytest.mark.deep
 async def test_any_corruption_of_a_tar_file_is_detected(whole: Path) -> None:
     target = whole / "one.tar"
     assert not undetected_corruptions(verify, target, target)

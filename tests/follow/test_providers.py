@@ -158,7 +158,6 @@ async def test_a_rejected_key_is_skipped_reported_and_retried(source, target, pr
     assert (provider.files, "bad-directory/" in provider.objects) == (await read_files(source), True)
 
 
-@pytest.mark.deep
 async def test_a_rejected_deletion_is_retried(source, target, provider):
     await source.write("/d/locked", b"1", parents=True)
     await source.write("/d/other", b"2")

@@ -437,7 +437,6 @@ def test_writes_outside_the_token_scope_are_rejected(asking: LocalCluster, tmp_p
         mounted.stop()
 
 
-@pytest.mark.deep
 def test_a_scoped_token_locks_only_its_own_files(asking: LocalCluster, tmp_path: Path) -> None:
     """It can lock its own files after a rename or deletion, but other files not even by inode number."""
     with asking.client() as fs:

@@ -128,7 +128,6 @@ async def test_file_cannot_replace_a_directory_that_contains_excluded_files(
     assert await fs.exists(f"{folder}/x/a.tmp")
 
 
-@pytest.mark.deep
 async def test_update_keeps_the_newer_version_of_a_file(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
     """This holds long after both edits, in any order of runs, and even if some runs do not pass ``update``."""
     one, two = tmp_path / "one", tmp_path / "two"

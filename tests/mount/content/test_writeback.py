@@ -201,7 +201,6 @@ def test_file_that_close_cannot_save_is_copied_locally(place: SharedDirectory) -
     assert (place.there / "file").read_bytes() == b""
 
 
-@pytest.mark.deep
 def test_file_still_rejected_at_unmount_is_copied_locally(
     store: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -152,7 +152,6 @@ def test_unmounted_disk_is_still_detected_after_a_rollback(store: RestorableStor
         pair.sync()
 
 
-@pytest.mark.deep
 def test_new_store_with_the_same_cluster_id_is_treated_as_diverged(pair: SyncPair, tmp_path: Path) -> None:
     pair.write_and_sync(numbered_files(3))
     with RestorableStore(tmp_path / "second") as second:
