@@ -21,9 +21,12 @@ DEPLOY ?=
 KUBERNETES ?=
 
 # Options of pytest in the stages of tests, for example `make test PYTEST="-k uploads"`. Tests often wait, so three
-# workers suit two cores.
+# workers suit two cores, and four for the tests with real processes.
 PYTEST ?=
 WORKERS := --numprocesses 3
+CLUSTER_WORKERS := --numprocesses 4
+# `make test-cluster` runs pytest twice, and a selection may match nothing in one of the runs (exit code 5).
+ALLOW_NO_MATCH := $(if $(PYTEST),|| [ $$? = 5 ])
 
 # Directory for the files of quick tests: in memory, if there is room. They make and sync thousands of small files,
 # which takes a third of their time on a disk, and none of them tests the disk.
@@ -51,15 +54,15 @@ run: dev  ## install into .venv and run three nodes and a frontend until Ctrl-C
 dev:  ## make .venv with raftfs in it, linked to this work tree
 	@$(ENVIRONMENT)
 
-test:  ## lint, types, import rules, quick tests and one real cluster: under 6 minutes
+test:  ## lint, types, import rules, quick tests and one real cluster: about 4 minutes
 	@$(ENVIRONMENT) test
 	@$(TOGETHER) check-style check-types check-imports pytest-quick
 
-test-cluster:  ## all else that needs real processes, playbook and chart lint, the documentation: 20 to 30 minutes
+test-cluster:  ## integration tests, real processes, playbook and chart lint, the documentation: about 23 minutes
 	@$(ENVIRONMENT) test conformance docs playbooks
 	@scripts/clients.sh --sign-in
 	@scripts/clients.sh --helm
-	@$(TOGETHER) pytest-cluster check-more
+	@$(MAKE) --no-print-directory --jobs=1 --keep-going pytest-integration cluster-and-checks
 
 test-clients:  ## real S3 clients of each SDK family do their everyday job: 2 minutes
 	@$(ENVIRONMENT) test clients
@@ -103,7 +106,8 @@ clean:  ## remove environments, caches and built documentation (not the data of 
 	find . -name __pycache__ -type d -not -path './.git/*' -prune -exec rm -rf {} +
 
 # The steps of the targets above. A recipe that begins with + shows its output at once.
-.PHONY: check-style check-types check-imports check-playbooks check-docs check-api check-systems check-more pytest-quick pytest-cluster
+.PHONY: check-style check-types check-imports check-playbooks check-docs check-api check-systems check-more
+.PHONY: cluster-and-checks pytest-quick pytest-integration pytest-cluster
 
 check-style:
 	@$(BIN)/ruff check --quiet .
@@ -139,8 +143,17 @@ check-api:
 check-more:
 	@$(MAKE) --no-print-directory --jobs=1 --keep-going check-playbooks check-docs check-api check-systems
 
+cluster-and-checks:
+	@$(TOGETHER) pytest-cluster check-more
+
 pytest-quick:
-	+@$(MEMORY) $(BIN)/python -m pytest -m "not cluster and not deep" $(WORKERS) --dist worksteal $(PYTEST)
+	+@$(MEMORY) $(BIN)/python -m pytest -m "not cluster and not integration and not deep" $(WORKERS) \
+		--dist worksteal $(PYTEST)
+
+pytest-integration:
+	+@$(MEMORY) $(BIN)/python -m pytest -m "integration and not cluster and not deep" $(WORKERS) \
+		--dist worksteal $(PYTEST) $(ALLOW_NO_MATCH)
 
 pytest-cluster:
-	+@$(BIN)/python -m pytest -m "cluster and not deep" $(WORKERS) --dist loadfile $(PYTEST)
+	+@$(BIN)/python -m pytest -m "cluster and not deep" $(CLUSTER_WORKERS) \
+		--dist loadfile --no-loadscope-reorder $(PYTEST) $(ALLOW_NO_MATCH)

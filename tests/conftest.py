@@ -20,6 +20,18 @@ CLUSTER_TEST_DIRS += tuple(
     TESTS_ROOT / "system" / name
     for name in ("corruption", "faults", "install", "operations", "security", "tls", "upgrades")
 )
+INTEGRATION_TEST_DIRS = tuple(
+    TESTS_ROOT / name
+    for name in ("backup", "client", "s3", "server/frontend", "server/offline", "server/service", "webdav")
+)
+# These start first, in this order, so that no core idles while a long test finishes at the end of a stage.
+SLOWEST_TESTS = tuple(
+    f"tests/{name}"
+    for name in ("system/smoke/", "docs/test_documents.py", "mount/test_faults.py", "system/", "dashboard/", "mount/")
+)
+# The Makefile's selections.
+QUICK_STAGE = "not cluster and not integration and not deep"
+INTEGRATION_STAGE = "integration and not cluster and not deep"
 
 # Use the same examples in every run: a new example could expose an old bug while an unrelated change is being tested.
 # `--hypothesis-profile search` generates new ones.
@@ -47,7 +59,16 @@ def state_of_clients(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """Do not import tests that would all be deselected."""
-    return (config.option.markexpr == "not cluster and not deep" and collection_path in CLUSTER_TEST_DIRS) or None
+    stage = config.option.markexpr
+    if stage == QUICK_STAGE and collection_path in (*CLUSTER_TEST_DIRS, *INTEGRATION_TEST_DIRS):
+        return True
+    if stage == INTEGRATION_STAGE and collection_path.match("test_*.py"):
+        return not _is_below(collection_path, INTEGRATION_TEST_DIRS) or None
+    return None
+
+
+def _is_below(path: Path, folders: tuple[Path, ...]) -> bool:
+    return not set(folders).isdisjoint(path.parents)
 
 
 def pytest_collection_finish() -> None:
@@ -55,12 +76,19 @@ def pytest_collection_finish() -> None:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    items.sort(key=lambda item: item.path.name != "test_end_to_end.py")  # the slowest test starts first
+    items.sort(key=_start_rank)
     for item in items:
-        if any(folder in item.path.parents for folder in CLUSTER_TEST_DIRS):
+        if _is_below(item.path, CLUSTER_TEST_DIRS):
             item.add_marker(pytest.mark.cluster)
+        if _is_below(item.path, INTEGRATION_TEST_DIRS):
+            item.add_marker(pytest.mark.integration)
     for item in cases_outside_samples(items):
         item.add_marker(pytest.mark.deep)
+
+
+def _start_rank(item: pytest.Item) -> int:
+    ranks = (rank for rank, prefix in enumerate(SLOWEST_TESTS) if item.nodeid.startswith(prefix))
+    return next(ranks, len(SLOWEST_TESTS))
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
