@@ -58,7 +58,7 @@ test:  ## lint, types, import rules, quick tests and one real cluster: about 4 m
 	@$(ENVIRONMENT) test
 	@$(TOGETHER) check-style check-types check-imports pytest-quick
 
-test-cluster:  ## integration tests, real processes, playbook and chart lint, the documentation: about 23 minutes
+test-cluster:  ## integration tests, real processes, playbook and chart lint, the documentation: about 25 minutes
 	@$(ENVIRONMENT) test conformance docs playbooks
 	@scripts/clients.sh --sign-in
 	@scripts/clients.sh --helm

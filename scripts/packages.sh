@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Install the Debian packages that tests need and that are missing here. Needs root.
+# Install the Debian packages that tests need and that are missing here. Needs root. With --base, install only make
+# and the venv module of Debian's Python.
 set -euo pipefail
 
 missing=()
@@ -8,6 +9,7 @@ need bsdtar libarchive-tools
 need caddy caddy
 need chromedriver chromium-driver
 need chromium chromium
+need chromium-headless-shell chromium-headless-shell
 need curl curl
 need debootstrap debootstrap
 need faketime faketime
@@ -19,7 +21,6 @@ need git git
 need ip iproute2
 need jar default-jdk-headless
 need litmus litmus
-need make make
 need mkfs.btrfs btrfs-progs
 need mkfs.ext4 e2fsprogs
 need mount mount
@@ -41,12 +42,16 @@ need starman starman
 need systemd-nspawn systemd-container
 need unzip unzip
 need vim vim
+need xz xz-utils
 need zsh zsh
 ldconfig -p | grep -q libfuse3 || missing+=(fuse3)
 # LemonLDAP::NG, and those of its recommended packages that it needs for LDAP and OpenID Connect.
 for package in lib{lemonldap-ng-portal,io-string,net-ldap,io-socket-timeout,unicode-string,string-random}-perl; do
     [ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")
 done
+[ "${1:-}" != --base ] || missing=()
+need make make
+/usr/bin/python3 -c "import ensurepip" 2>/dev/null || missing+=(python3-venv)
 
 [ ${#missing[@]} -gt 0 ] || exit 0
 echo "installing ${missing[*]}"

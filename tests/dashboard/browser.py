@@ -27,7 +27,7 @@ from tests.support.clusters import wait_until
 from tests.support.host_resources import skip_unsupported
 
 _FLAGS = (
-    "--headless=new", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
+    "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
     "--disable-component-update", "--disable-sync", "--window-size=1360,900", "--lang=en-GB",
 )  # fmt: skip
 _NAVIGATION_ERROR = re.compile(
@@ -41,12 +41,19 @@ _NAVIGATION_ERROR = re.compile(
 @contextmanager
 def chromium(folder: Path) -> Iterator[Browser]:
     """Start a browser with an empty profile, which downloads to ``folder / "downloads"``. If Chromium is not installed,
-    skip the test, or fail it under RAFTFS_TEST_ALL=1."""
-    program, driver = shutil.which("chromium"), shutil.which("chromedriver")
+    skip the test, or fail it under RAFTFS_TEST_ALL=1. RAFTFS_TEST_HEADLESS_SHELL selects Chromium's headless shell at
+    that path instead: the same engine without a user interface, which needs a fraction of the CPU time."""
+    shell = os.environ.get("RAFTFS_TEST_HEADLESS_SHELL")
+    program = shell or shutil.which("chromium")
+    driver = shutil.which("chromedriver")
     if program is None or driver is None:
         skip_unsupported("the dashboard in a browser (Debian's packages chromium and chromium-driver are not here)")
     options = ChromeOptions()
     options.binary_location = program
+    if shell:
+        options.set_capability("browserName", "chrome-headless-shell")
+    else:
+        options.add_argument("--headless=new")
     root = ("--no-sandbox",) if os.geteuid() == 0 else ()  # required to run as root
     for flag in (*_FLAGS, *root, f"--user-data-dir={folder / 'profile'}"):
         options.add_argument(flag)
@@ -54,7 +61,11 @@ def chromium(folder: Path) -> Iterator[Browser]:
     options.add_experimental_option("prefs", {"download.default_directory": str(folder / "downloads")})
     chrome = Chrome(options=options, service=Service(driver))
     try:
-        yield Browser(chrome, folder / "downloads")
+        browser = Browser(chrome, folder / "downloads")
+        if shell:  # it denies what a browser allows by default
+            browser.send_cdp("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(folder / "downloads"))
+            browser.send_cdp("Browser.grantPermissions", permissions=["clipboardSanitizedWrite"])
+        yield browser
     finally:
         chrome.quit()
 
