@@ -31,6 +31,7 @@ from raftfs.client.api.transfer import BatchLimit, for_each, is_batch_rejection
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.http.body import BytesBody, SeekableBody
 from raftfs.client.progress import ProgressCallback, Tally
+from raftfs.compatibility.formats import Since
 from raftfs.disk.file_attributes import undo_inherited
 from raftfs.errors import (
     AlreadyExists,
@@ -47,7 +48,6 @@ from raftfs.models import RetentionMode
 from raftfs.revisions import FileRevision, StoreRevision
 
 _BATCH_ENTRIES_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 4  # an entry takes up to two operations
-_AUTHORS_SINCE: Final = 5  # the first data format that records authors
 
 Existing = Literal["refuse", "replace", "skip"]
 """The treatment of a file that exists and differs from the backup."""
@@ -204,7 +204,7 @@ class _RestoreRun:
     async def _may_give_authors(self) -> bool:
         grants = (await self._client.whoami()).grants
         is_admin = any((grant.role, grant.prefix) == ("admin", paths.ROOT) for grant in grants)
-        return is_admin and ((await self._client.cluster_status()).format or 0) >= _AUTHORS_SINCE
+        return is_admin and ((await self._client.cluster_status()).format or 0) >= Since.AUTHORS
 
     # Checking for conflicts
 

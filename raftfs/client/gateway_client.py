@@ -21,6 +21,7 @@ from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import parse_entry, read_response, read_response_as_model
 from raftfs.client.http.upload_relay import relay_upload
 from raftfs.client.options import Options
+from raftfs.compatibility.formats import Since
 from raftfs.errors import BadAnswer, NoSuchRoute, NotFound, UpgradeUnfinished
 from raftfs.http import header_names
 from raftfs.http.conditions import ByteRange
@@ -34,7 +35,6 @@ from raftfs.paths import StorePath
 from raftfs.revisions import FileRevision, StoreRevision
 
 T = TypeVar("T")
-_POLICIES_SINCE_FORMAT: Final = 5
 
 _CREATED: Final = frozenset({201})
 _NO_CONTENT: Final = frozenset({204})
@@ -97,7 +97,7 @@ class GatewayClient(AsyncClient):
         try:
             return (await self._fetch_json(Request("GET", _policy_route(bucket)), PolicyEntry)).document
         except NoSuchRoute:
-            await self._require_format_below(_POLICIES_SINCE_FORMAT, "bucket policies", None)
+            await self._require_format_below(Since.POLICIES, "bucket policies", None)
             return None
 
     async def set_bucket_policy(self, bucket: str, document: str | None) -> None:
@@ -109,7 +109,7 @@ class GatewayClient(AsyncClient):
         try:
             await self._send_delete(_policy_route(bucket), None)
         except (NoSuchRoute, UpgradeUnfinished):
-            await self._require_format_below(_POLICIES_SINCE_FORMAT, "bucket policies", None)
+            await self._require_format_below(Since.POLICIES, "bucket policies", None)
 
     async def stat_directory(self, path: str) -> tuple[Entry, int]:
         """Return a directory's entry, and the version of its lifecycle rules or 0. Raises NotFound, NotADirectory."""

@@ -209,8 +209,7 @@ def state_limits_come_from_the_format(source: SourceFile) -> Iterator[str]:
             target = statement.targets[0] if isinstance(statement, ast.Assign) else statement.target
             found.append((statement.lineno, ast.unparse(target)))
     for line, name in found:
-        is_format = name.endswith("_SINCE")  # the format that introduced a feature
-        if not is_format and name not in EXEMPT_CONSTANTS.get(module, ()):
+        if name not in EXEMPT_CONSTANTS.get(module, ()):
             yield f"{source.name}:{line}: {name} is asked of Meta.rules, or decides nothing and is listed here"
 
 

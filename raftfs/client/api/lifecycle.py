@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import TypeVar
 
 from pydantic import BaseModel
 
@@ -12,6 +12,7 @@ from raftfs import limits
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.http.encoding import quote_path
 from raftfs.client.http.request import Request, json_request
+from raftfs.compatibility.formats import Since
 from raftfs.errors import NoSuchRoute, UpgradeUnfinished
 from raftfs.models.lifecycle import (
     Lifecycle,
@@ -25,7 +26,6 @@ from raftfs.models.validation import build_model
 from raftfs.paths import StorePath, normalize
 
 _Model = TypeVar("_Model", bound=BaseModel)
-_SINCE_FORMAT: Final = 5
 
 
 class LifecycleMixin(BaseClientMixin):
@@ -35,7 +35,7 @@ class LifecycleMixin(BaseClientMixin):
         try:
             return await self._fetch_json(Request("GET", _url(path), timeout_s=timeout), Lifecycle)
         except NoSuchRoute:
-            await self._require_format_below(_SINCE_FORMAT, "lifecycle rules", timeout)
+            await self._require_format_below(Since.LIFECYCLE, "lifecycle rules", timeout)
             return Lifecycle(path=normalize(path), version=0, rules=[])
 
     async def lifecycle_list(self, *, timeout: float | None = None) -> list[Lifecycle]:
@@ -46,7 +46,7 @@ class LifecycleMixin(BaseClientMixin):
             try:
                 page = await self._fetch_json(request, LifecycleList)
             except NoSuchRoute:
-                await self._require_format_below(_SINCE_FORMAT, "lifecycle rules", timeout)
+                await self._require_format_below(Since.LIFECYCLE, "lifecycle rules", timeout)
                 return []
             found += page.directories
             if page.next is None:

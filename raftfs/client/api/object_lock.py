@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import Final
 
 from raftfs import limits, paths
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.http.encoding import quote_path
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import read_response
+from raftfs.compatibility.formats import Since
 from raftfs.errors import NoSuchRoute, UpgradeUnfinished
 from raftfs.models import RetentionMode
 from raftfs.models.object_lock import (
@@ -25,8 +25,6 @@ from raftfs.models.object_lock import (
 from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
 from raftfs.revisions import FileRevision
-
-_SINCE_FORMAT: Final = 5
 
 
 @contextmanager
@@ -75,7 +73,7 @@ class ObjectLockMixin(BaseClientMixin):
         try:
             return (await self._fetch_json(request, ObjectLockConfigList)).directories
         except NoSuchRoute:
-            await self._require_format_below(_SINCE_FORMAT, "object lock", timeout)
+            await self._require_format_below(Since.OBJECT_LOCK, "object lock", timeout)
             return []
 
     async def set_retention(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Mapping
-from typing import Any, Final
+from typing import Any
 from urllib.parse import quote
 
 from pydantic import BaseModel
@@ -13,6 +13,7 @@ from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.cluster import parse_grants
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import Model
+from raftfs.compatibility.formats import Since
 from raftfs.errors import AuthorizationPending, ConfigError, NoSuchRoute, SignInFailed, UpgradeUnfinished
 from raftfs.models import TokenEntry, TokenList
 from raftfs.models.sign_in import (
@@ -31,8 +32,6 @@ from raftfs.models.sign_in import (
 from raftfs.models.validation import build_model
 from raftfs.net.addresses import in_the_clear
 from raftfs.net.tokens import digest_of, make_s3_secret, make_token, s3_token
-
-_SINCE_FORMAT: Final = 5
 
 
 class SignInMixin(BaseClientMixin):
@@ -150,7 +149,7 @@ class SignInMixin(BaseClientMixin):
         try:
             return (await self._fetch_json(request, TokenList)).tokens
         except NoSuchRoute:
-            await self._require_format_below(_SINCE_FORMAT, "sessions and personal keys", timeout)
+            await self._require_format_below(Since.SIGN_IN, "sessions and personal keys", timeout)
             return []
 
     async def person_revoke(

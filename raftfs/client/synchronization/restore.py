@@ -22,6 +22,7 @@ from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import RestoreSummary
 from raftfs.client.export_pages import PrunedTreeEntry, TreeEntry
 from raftfs.client.synchronization.tree_comparison import RemoteTree, is_same_entry, path_order
+from raftfs.compatibility.formats import Since
 from raftfs.disk.file_attributes import S3_VERSIONING, S3_VERSIONING_TOGGLES
 from raftfs.models import SnapshotEntry
 from raftfs.models.transactions import MetadataOperation, MkdirOperation, RemoveOperation, RevertOperation
@@ -29,7 +30,6 @@ from raftfs.revisions import StoreRevision
 
 _Step = RemoveOperation | RevertOperation | MkdirOperation | MetadataOperation
 
-_REVERT_SINCE: Final = 5  # the first data format in which a transaction can restore a file
 _BATCH_BYTES_MAX: Final = min(limits.TRANSACTION_BODY_BYTES_MAX, limits.COMMAND_BYTES_MAX) // 2
 _PATH_ERRORS: Final = (
     errors.ObjectLocked, errors.DirectoryNotEmpty, errors.AlreadyExists, errors.NotFound, errors.IsADirectory,
@@ -91,9 +91,9 @@ async def restore(client: StoreCalls, path: str, revision: StoreRevision, *, dry
         top = await RemoteTree(client, revision, pruned=[]).entry(path)
     if top is None:
         raise errors.NotFound(f"{path} did not exist at revision {revision}", outcome="not_applied")
-    if not dry_run and ((await client.cluster_status()).format or 0) < _REVERT_SINCE:
+    if not dry_run and ((await client.cluster_status()).format or 0) < Since.REVERT:
         raise errors.UpgradeUnfinished(
-            f"restoring in place requires data format {_REVERT_SINCE}: upgrade all members, or use undelete",
+            f"restoring in place requires data format {Since.REVERT}: upgrade all members, or use undelete",
             outcome="not_applied",
         )
     undo = None if dry_run else await _snapshot_for_undo(client)

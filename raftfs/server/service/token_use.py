@@ -14,11 +14,12 @@ from typing import Final
 import msgspec
 
 from raftfs import limits
+from raftfs.compatibility.formats import Since
 from raftfs.errors import RaftfsError
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state import Reader
-from raftfs.server.state.access.token_use import TOKEN_USE_SINCE, load_token_uses
+from raftfs.server.state.access.token_use import load_token_uses
 from raftfs.server.state.commands import RecordTokenUse
 
 _USES_RPC: Final = "token.uses"
@@ -26,7 +27,7 @@ _decode_uses: Final = msgspec.msgpack.Decoder(dict[int, int]).decode
 
 
 def last_use_ms(reader: Reader, token: int, unrecorded: Mapping[int, int]) -> int | None:
-    if reader.applied_position().format < TOKEN_USE_SINCE:
+    if reader.applied_position().format < Since.TOKEN_USE:
         return None
     return unrecorded.get(token) or reader.run_query(load_token_uses, [token]).get(token) or None
 
@@ -58,7 +59,7 @@ class TokenUseTracker:
             await self._proposer.propose(RecordTokenUse(batch))
 
     def _is_supported(self) -> bool:
-        return self._reader.applied_position().format >= TOKEN_USE_SINCE
+        return self._reader.applied_position().format >= Since.TOKEN_USE
 
     def _drop_obsolete_notes(self) -> None:
         """Drop what is recorded, belongs to a deleted token, or was noted while the clocks were ahead."""

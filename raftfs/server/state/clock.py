@@ -10,18 +10,12 @@ from __future__ import annotations
 import sqlite3
 from typing import Final, NamedTuple
 
-from raftfs.server.state.access.token_use import TOKEN_USE_SINCE
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, Result, SetClock
-from raftfs.server.state.files.backup_reports import BACKUP_REPORTS_SINCE
-from raftfs.server.state.formats import COMMANDS_SINCE, SIGN_IN_SINCE, STEADY_TIME_SINCE
 from raftfs.server.state.lifecycle.ages import rewind_lifecycle_times
 from raftfs.server.state.rejections import check_range
-from raftfs.server.state.storage.locked_versions import OBJECT_LOCK_SINCE
 from raftfs.server.state.storage.schema import StateMeta
 from raftfs.server.state.storage.settings import load_settings
-
-SET_CLOCK_SINCE: Final = COMMANDS_SINCE[SetClock]
-"""The first data format with ``SetClock`` and with clock steps in envelopes."""
 
 _TIMESTAMP_COLUMNS: Final = {  # by table
     "version": ("created_ms", "modified_ms"),
@@ -70,12 +64,12 @@ class SetClockHandler:
                     " WHERE created_ms > :now",
                     times,
                 )
-            if self._meta.format >= STEADY_TIME_SINCE:  # for locks that were extended while the clocks were ahead
+            if self._meta.format >= Since.STEADY_TIME:  # for locks that were extended while the clocks were ahead
                 self._db.execute(
                     "UPDATE snapshot SET expires_at_ms = min(expires_at_ms, ?) WHERE steady_end_ms IS NOT NULL",
                     (command.time_ms + self._meta.rules.snapshot_lock_s_max * 1000,),
                 )
-            if self._meta.format >= SIGN_IN_SINCE:  # for keys that were extended while the clocks were ahead
+            if self._meta.format >= Since.SIGN_IN:  # for keys that were extended while the clocks were ahead
                 self._db.execute(
                     "UPDATE token SET expires_at_ms = min(expires_at_ms, ?) WHERE kind = 'key'",
                     (command.time_ms + load_settings(self._db, self._meta.rules)["personal_key_s"] * 1000,),
@@ -83,11 +77,11 @@ class SetClockHandler:
             self._db.execute("DELETE FROM minute WHERE start_ms > :now", times)
             self._db.execute("UPDATE upload SET expires_at_ms = min(expires_at_ms, :now + expires_ms)", times)
             self._adjust_leases_for_rewind(times)
-            if self._meta.format >= OBJECT_LOCK_SINCE:
+            if self._meta.format >= Since.OBJECT_LOCK:
                 self._adjust_locked_versions_for_rewind(times)
-            if self._meta.format >= BACKUP_REPORTS_SINCE:
+            if self._meta.format >= Since.BACKUP_REPORTS:
                 self._clamp("backup", ("started_ms",), times)
-            if self._meta.format >= TOKEN_USE_SINCE:
+            if self._meta.format >= Since.TOKEN_USE:
                 self._clamp("token", ("used_ms",), times)
             rewind_lifecycle_times(self._db, self._meta, command.time_ms)
             self._meta.clock_ms = command.time_ms

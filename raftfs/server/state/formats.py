@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import UNDECIDED
 from raftfs.server.state.commands import (
     Append,
@@ -60,76 +61,63 @@ from raftfs.server.state.commands import (
     UploadCopy,
 )
 
-COMMANDS_SINCE: Final[Mapping[type[Command], int]] = {
+COMMAND_FORMATS: Final[Mapping[type[Command], int]] = {
     SwitchFormat: UNDECIDED,
-    UploadCopy: 2,
-    Forget: 3,
-    LockSet: 3,
-    SetClock: 4,
-    ShareCreate: 4,
-    ShareRevoke: 4,
-    SetPlacement: 4,
-    PatchFile: 4,
-    CompactPatches: 4,
-    Delegate: 4,
-    ReturnDelegation: 4,
-    ReportReplicationLag: 4,
-    TruncateContent: 5,
-    ReplaceChunk: 5,
-    Erase: 5,
-    CommitChunk: 5,
-    SetLifecycle: 5,
-    Expire: 5,
-    CreateScheduledSnapshot: 5,
-    SetPolicy: 5,
-    SetCorsOrigins: 5,
-    SetLockConfiguration: 5,
-    SetRetention: 5,
-    SetLegalHold: 5,
-    RecordTokenUse: 5,
-    ReportBackup: 5,
-    CreatePersonalKey: 5,
-    DeleteBinding: 5,
-    RevokePerson: 5,
-    SetBinding: 5,
-    SignIn: 5,
+    UploadCopy: Since.COMPOSING,
+    Forget: Since.FORGETTING,
+    LockSet: Since.LOCKS,
+    SetClock: Since.SET_CLOCK,
+    ShareCreate: Since.SHARES,
+    ShareRevoke: Since.SHARES,
+    SetPlacement: Since.PLACEMENT,
+    PatchFile: Since.PATCHES,
+    CompactPatches: Since.PATCHES,
+    Delegate: Since.DELEGATIONS,
+    ReturnDelegation: Since.DELEGATIONS,
+    ReportReplicationLag: Since.STANDBY,
+    TruncateContent: Since.ERASURE,
+    ReplaceChunk: Since.ERASURE,
+    Erase: Since.ERASURE,
+    CommitChunk: Since.SINGLE_CHUNK,
+    SetLifecycle: Since.LIFECYCLE,
+    Expire: Since.LIFECYCLE,
+    CreateScheduledSnapshot: Since.SCHEDULED_SNAPSHOTS,
+    SetPolicy: Since.POLICIES,
+    SetCorsOrigins: Since.CORS,
+    SetLockConfiguration: Since.OBJECT_LOCK,
+    SetRetention: Since.OBJECT_LOCK,
+    SetLegalHold: Since.OBJECT_LOCK,
+    RecordTokenUse: Since.TOKEN_USE,
+    ReportBackup: Since.BACKUP_REPORTS,
+    CreatePersonalKey: Since.SIGN_IN,
+    DeleteBinding: Since.SIGN_IN,
+    RevokePerson: Since.SIGN_IN,
+    SetBinding: Since.SIGN_IN,
+    SignIn: Since.SIGN_IN,
 }
 """Maps each command to the format that added it. Unlisted commands date from format 1."""
 
-OWNERS_SINCE: Final = 5
-"""The first format that records which token created an object (see ``ownership``) and checks token grants."""
 
-SIGN_IN_SINCE: Final = COMMANDS_SINCE[SignIn]
-"""The first format with bindings, sessions and personal keys."""
-
-STEADY_TIME_SINCE: Final = 5
-"""The first format that counts steady time; see ``storage.steady_time``."""
-
-FAILED_PATHS_SINCE: Final = 5
-"""The first format in which a standby stores the paths that its replicators have skipped."""
-
-AUTHORS_SINCE: Final = 5
-"""The first format that records the author of each revision; see ``storage.authorship``."""
-
-WITNESS_SINCE: Final = 5
-"""The first format whose placement table can name a witness."""
-
-FIELDS_SINCE: Final[Mapping[type[Command], Mapping[str, int]]] = {
-    CommitFile: {"sources": 2, "lock": 5},
-    Append: {"lock": 5},
-    Copy: {"lock": 5},
-    UploadChunk: {"held_by": 4},
-    CompactAppends: {"held_by": 4},
-    SetPlacement: {"witness": WITNESS_SINCE},
-    TokenCreate: {"s3_secret": 2, "is_secret_chosen": 5, "replace": 5},
-    Transaction: {"marker": 4, "authors": AUTHORS_SINCE},
-    SnapshotCreate: {"locked": 5},
-    LockSet: {"inode": 5},
-    Delegate: {"inode": 5},
-    ReturnDelegation: {"inode": 5},
-    ShareCreate: {"lists": 5},
-    TokenRevoke: {"shares": OWNERS_SINCE},
-    Forget: {"as_replicator": OWNERS_SINCE, "bypass_governance": 5},
+FIELD_FORMATS: Final[Mapping[type[Command], Mapping[str, int]]] = {
+    CommitFile: {"sources": Since.COMPOSING, "lock": Since.OBJECT_LOCK},
+    Append: {"lock": Since.OBJECT_LOCK},
+    Copy: {"lock": Since.OBJECT_LOCK},
+    UploadChunk: {"held_by": Since.PLACEMENT},
+    CompactAppends: {"held_by": Since.PLACEMENT},
+    SetPlacement: {"witness": Since.WITNESS},
+    TokenCreate: {
+        "s3_secret": Since.S3_KEYS,
+        "is_secret_chosen": Since.CHOSEN_SECRETS,
+        "replace": Since.CHOSEN_SECRETS,
+    },
+    Transaction: {"marker": Since.STANDBY, "authors": Since.AUTHORS},
+    SnapshotCreate: {"locked": Since.SCHEDULED_SNAPSHOTS},
+    LockSet: {"inode": Since.INODE_LOCKS},
+    Delegate: {"inode": Since.INODE_LOCKS},
+    ReturnDelegation: {"inode": Since.INODE_LOCKS},
+    ShareCreate: {"lists": Since.POLICIES},
+    TokenRevoke: {"shares": Since.OWNERS},
+    Forget: {"as_replicator": Since.OWNERS, "bypass_governance": Since.OBJECT_LOCK},
 }
 """For each command, maps the fields that were added later to the format that added them."""
 
@@ -285,27 +273,27 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
 def min_format_for_command(command: Command) -> int:
     """Return the oldest format that supports ``command`` and each of its fields that has a non-default value. An older
     release would ignore such a field and act as if it had the default."""
-    needed = COMMANDS_SINCE.get(type(command), 1)
+    needed = COMMAND_FORMATS.get(type(command), 1)
     for name, default, version in _fields_added_in_later_formats(type(command)):
         if getattr(command, name) != default:
             needed = max(needed, version)
     if isinstance(command, PatchFile):
         needed = max(needed, min_format_for_command(command.file))
     elif isinstance(command, UploadBegin) and command.plan is not None and command.plan.lock is not None:
-        needed = max(needed, 5)
+        needed = max(needed, Since.OBJECT_LOCK)
     elif isinstance(command, Transaction):
         needed = max([needed, *map(min_format_for_command, command.operations)])
         if command.marker is not None and command.marker.failures is not None:
-            needed = max(needed, FAILED_PATHS_SINCE)
+            needed = max(needed, Since.FAILED_PATHS)
         if any(type(operation) is Undelete for operation in command.operations):
-            needed = max(needed, 5)
+            needed = max(needed, Since.REVERT)
     return needed
 
 
 @cache
 def _fields_added_in_later_formats(kind: type[Command]) -> list[tuple[str, Any, int]]:
     """Return (name, default, first format) for each field that was added to a command later."""
-    added = FIELDS_SINCE.get(kind, {})
+    added = FIELD_FORMATS.get(kind, {})
     return [
         (field.name, field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory(), since)
         for field in msgspec.structs.fields(kind)

@@ -18,6 +18,7 @@ from functools import partial
 from typing import Any, Final
 
 from raftfs import paths
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.access.shares import find_share
 from raftfs.server.state.access.tokens import (
     find_token,
@@ -47,7 +48,6 @@ from raftfs.server.state.commands import (
     TokenRevoke,
 )
 from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX
-from raftfs.server.state.formats import OWNERS_SINCE
 from raftfs.server.state.locking.leases import Leases, find_lease
 from raftfs.server.state.locking.lock_keys import lock_key, parse_lock_key
 from raftfs.server.state.rejections import Rejected, check_range
@@ -97,7 +97,7 @@ class OwnershipGuard:
     def _apply_with_guard(
         self, guard: Callable[[Any, CommandHandler], Result], handler: CommandHandler, command: object
     ) -> Result:
-        return guard(command, handler) if self._meta.format >= OWNERS_SINCE else handler(command)
+        return guard(command, handler) if self._meta.format >= Since.OWNERS else handler(command)
 
     # Leases and locks
 

@@ -15,7 +15,7 @@ import pytest
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
 from raftfs.server.state import Code, Command, StateMachine
 from raftfs.server.state.commands import Expire, decode_envelope
-from raftfs.server.state.formats import COMMANDS_SINCE
+from raftfs.server.state.formats import COMMAND_FORMATS
 from raftfs.server.state.rules import RULES, Rules, SettingSpec
 from tests.server.state.recorded_logs import FORMAT_5_LOG, RecordedEntry, hash_rows
 
@@ -222,5 +222,5 @@ def test_recorded_format_5_log_has_every_command_accepted_and_rejected(format_5_
         for data, code in zip(entry.commands, entry.codes, strict=True):
             outcome = accepted if code < Code.NOT_FOUND else rejected
             outcome.add(type(decode_envelope(data).command))
-    assert accepted == {kind for kind in get_args(Command) if COMMANDS_SINCE.get(kind, 1) <= 5}
+    assert accepted == {kind for kind in get_args(Command) if COMMAND_FORMATS.get(kind, 1) <= 5}
     assert rejected == accepted

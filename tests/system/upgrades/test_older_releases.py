@@ -19,11 +19,11 @@ import raftfs
 from raftfs import Slice, backup
 from raftfs.client import AsyncClient
 from raftfs.client.gateway_client import GatewayClient
+from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import NoSuchRoute, StorageFull, UpgradeUnfinished
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.follow import follow
-from raftfs.server.state.storage.forgotten import FORGOTTEN_SINCE
 from raftfs.testing import LocalCluster
 from tests.support.clusters import NO_ELECTIONS, wait_caught_up, wait_until
 from tests.support.http_requests import status_of
@@ -153,7 +153,7 @@ def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int,
                 cluster.stop(name)
                 cluster.start(name)
                 check()
-                if name == "n2" and format < FORGOTTEN_SINCE:
+                if name == "n2" and format < Since.FORGETTING:
                     with pytest.raises((UpgradeUnfinished, NoSuchRoute)):  # from a new leader, or an old one
                         fs.forget("/small", before)
             wait_until(

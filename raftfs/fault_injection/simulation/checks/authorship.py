@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from raftfs import limits, paths
+from raftfs.compatibility.formats import Since
 from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
 from raftfs.server.state.access.tokens import load_token
-from raftfs.server.state.formats import AUTHORS_SINCE
 from raftfs.server.state.storage.authorship import load_authors
 
 _RULE = "authorship"
@@ -51,7 +51,7 @@ class AuthorshipChecker:
 
 
 def _expected_author(reader: Reader, envelope: c.Envelope) -> c.Author | None:
-    if reader.applied_position().format < AUTHORS_SINCE:
+    if reader.applied_position().format < Since.AUTHORS:
         return None
     if isinstance(envelope.command, c.Expire):
         return c.Author("system", "lifecycle")

@@ -12,6 +12,7 @@ from typing import Any, Final, TypeVar, get_args
 
 from msgspec.structs import replace
 
+from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.fault_injection.simulation.checks.retention import RetentionChecker, never_accepted
 from raftfs.revisions import FileRevision
@@ -19,7 +20,6 @@ from raftfs.server.chunks import hash_chunk
 from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
 from raftfs.server.state.erasure.remnants import find_next_erasure_batch
-from raftfs.server.state.formats import AUTHORS_SINCE
 from raftfs.server.state.lease_claims import Claim
 from raftfs.server.state.lifecycle.table import lifecycle_version
 from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
@@ -240,7 +240,7 @@ def _transaction(s: CommandSource) -> c.Transaction:
     if not s.often():
         operations.append(c.Remove("/missing"))
     authors = [c.Author("token", "given"), None, c.Author("person", "given", "sso", "1")][: len(operations)]
-    is_given = len(operations) in (2, 3) and s.reader.applied_position().format >= AUTHORS_SINCE
+    is_given = len(operations) in (2, 3) and s.reader.applied_position().format >= Since.AUTHORS
     return c.Transaction([], operations, authors=authors if is_given else [])
 
 

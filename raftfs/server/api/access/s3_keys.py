@@ -16,8 +16,6 @@ from raftfs.errors import Unauthorized
 from raftfs.http import Request, Response, header_names
 from raftfs.server.service.authorization import ALL_PERMISSIONS, AccessControl, Caller
 
-S3_KEY_CHECK_SINCE: Final = 5
-"""The first format in which all members run a release that checks S3 keys. Older releases ignore the header."""
 _KEY_HEADER: Final = re.compile(rf"{header_names.S3_KEY_SCHEME} ([0-9a-f]{{64}})")
 _SHARE_ROUTES: Final = ("shares", "share", "policy")
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
+from raftfs.compatibility.formats import Since
 from raftfs.errors import AlreadyExists, NotFound
 from raftfs.http import Request, Response, header_names, json_response
 from raftfs.models import S3Secret, TokenEntry, TokenList, TokenRequest, Whoami
 from raftfs.net.tokens import digest_of, s3_token
 from raftfs.paths import ROOT, normalize
-from raftfs.server.api.access.s3_keys import S3_KEY_CHECK_SINCE
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.parameters import FLAG_SCHEMA
@@ -108,7 +108,7 @@ class TokenRoutes(RouteGroup):
         secret = self.service.access.s3_secret(request.path)
         if secret is None:
             raise NotFound(f"there is no S3 key {request.path!r}")
-        checks_keys = current_caller() is None and self.service.reader.applied_position().format >= S3_KEY_CHECK_SINCE
+        checks_keys = current_caller() is None and self.service.reader.applied_position().format >= Since.S3_KEY_CHECK
         token = self.service.reader.token(name=request.path)
         is_chosen = token is not None and token.digest == _chosen_key_digest(token.name, secret)
         found = {"secret": secret, "chosen": is_chosen}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from raftfs.compatibility.formats import Since
 from raftfs.errors import UpgradeUnfinished
 from raftfs.http import Request, Response, json_response
 from raftfs.models.monitoring import BackupReportList, BackupRequest
@@ -9,7 +10,7 @@ from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
 from raftfs.server.service import WriteOptions
 from raftfs.server.state.commands import ReportBackup
-from raftfs.server.state.files.backup_reports import BACKUP_REPORTS_SINCE, load_backup_reports
+from raftfs.server.state.files.backup_reports import load_backup_reports
 
 
 class BackupRoutes(RouteGroup):
@@ -19,7 +20,7 @@ class BackupRoutes(RouteGroup):
     )  # fmt: skip
     async def list(self, request: Request) -> Response:
         await self.service.context.consensus.barrier(timeout_s=request.remaining_s())
-        self.service.proposer.require_data_format(BACKUP_REPORTS_SINCE)
+        self.service.proposer.require_data_format(Since.BACKUP_REPORTS)
         now_ms = self.service.access.lease_time_ms()
         backups = [
             {

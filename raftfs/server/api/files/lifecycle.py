@@ -8,6 +8,7 @@ from functools import partial
 import msgspec
 
 from raftfs import limits
+from raftfs.compatibility.formats import Since
 from raftfs.errors import NotADirectory, NotFound, PreconditionFailed, UpgradeUnfinished
 from raftfs.http import Request, Response, json_response
 from raftfs.models import lifecycle as models
@@ -20,7 +21,6 @@ from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.authorization import has_role, require_history_access
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import SetLifecycle
-from raftfs.server.state.lifecycle.ages import LIFECYCLE_SINCE
 from raftfs.server.state.lifecycle.scan import scan_proposed_rules
 from raftfs.server.state.lifecycle.table import list_lifecycle_paths, load_lifecycle
 from raftfs.server.state.lifecycle_records import LifecycleRule
@@ -74,7 +74,7 @@ class LifecycleRoutes(RouteGroup):
                 version_bytes=page.version_bytes, examples=examples, next=page.next,
             )  # fmt: skip
 
-        self.service.proposer.require_data_format(LIFECYCLE_SINCE)
+        self.service.proposer.require_data_format(Since.LIFECYCLE)
         return json_response((await self.service.files.query(path, ReadOptions(timeout_s=write.timeout_s), scan))[0])
 
     def _now_ms(self) -> int:

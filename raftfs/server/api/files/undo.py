@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from raftfs import errors, limits, paths
+from raftfs.compatibility.formats import Since
 from raftfs.http import Request, Response, json_response
 from raftfs.models.undo import ChangeList, UndoRequest, UndoResult
 from raftfs.server.api.files.watching import change_json
@@ -14,7 +15,6 @@ from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, Route
 from raftfs.server.api.protocol.parameters import LIMIT, int_schema
 from raftfs.server.service.options import ReadOptions, WriteOptions
 from raftfs.server.state import Reader, SnapshotCreate, Transaction
-from raftfs.server.state.formats import AUTHORS_SINCE
 from raftfs.server.state.queries.listing import serialize_cursor
 from raftfs.server.state.undo.changes import Selection, read_changes
 from raftfs.server.state.undo.decisions import NOT_EMPTY, UndoStep
@@ -46,7 +46,7 @@ class UndoRoutes(RouteGroup):
         author, since, until, limit = map(request.query.get, ("author", "since", "until", "limit"))
         if not author or since is None:
             raise errors.InvalidRequest("the query parameters 'author' and 'since' are required")
-        self.service.proposer.require_data_format(AUTHORS_SINCE)
+        self.service.proposer.require_data_format(Since.AUTHORS)
 
         def read_page(reader: Reader) -> dict[str, Any]:
             selection = Selection(author, since, reader.revision() if until is None else until)
@@ -72,7 +72,7 @@ class UndoRoutes(RouteGroup):
     )
     async def undo(self, request: Request, write: WriteOptions, body: UndoRequest) -> Response:
         request.subject, reader = body.author, self.service.reader
-        self.service.proposer.require_data_format(AUTHORS_SINCE)
+        self.service.proposer.require_data_format(Since.AUTHORS)
         started = reader.revision() if body.cursor is None else parse_undo_cursor(body.cursor).started
         selection = Selection(body.author, body.since, started if body.until is None else body.until)
         cursor = UndoCursor(started, selection.until) if body.cursor is None else parse_undo_cursor(body.cursor)

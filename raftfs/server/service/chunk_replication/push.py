@@ -10,6 +10,7 @@ from contextlib import suppress
 import msgspec
 
 from raftfs import limits
+from raftfs.compatibility.formats import Since
 from raftfs.disk.space import FULL_DISK_ADVICE
 from raftfs.errors import InvalidRequest, RaftfsError, StorageFull, Unavailable
 from raftfs.net.semaphore import WeightedSemaphore
@@ -20,7 +21,6 @@ from raftfs.server.service.chunk_replication.peer_health import PeerHealth
 from raftfs.server.service.chunk_replication.peer_requests import parse_digests
 from raftfs.server.service.chunk_replication.write_quorum import QuorumGoal, WriteQuorum
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.state.chunks.placement import PLACEMENT_SINCE
 
 ChunksByDigest = Mapping[bytes, bytes | memoryview]
 
@@ -120,7 +120,7 @@ class ChunkPusher:
     def members_with_replica(self, result: PushResult, digest: bytes) -> list[str]:
         """Return the members to record in a command as having this chunk; empty if the active data format does not
         record them. Omit replicas so old that they may be garbage-collected before the command is applied."""
-        self._records_replicas = self._records_replicas or self._reader.applied_position().format >= PLACEMENT_SINCE
+        self._records_replicas = self._records_replicas or self._reader.applied_position().format >= Since.PLACEMENT
         if not self._records_replicas:
             return []
         members = self._consensus.configuration.ids

@@ -7,11 +7,11 @@ import logging
 from datetime import timedelta
 
 from raftfs import limits
+from raftfs.compatibility.formats import Since
 from raftfs.server.data_directory import made_ms
 from raftfs.server.service.cluster.status import ClusterView
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.proposals import Proposer, StateTimeAnchor
-from raftfs.server.state.clock import SET_CLOCK_SINCE
 from raftfs.server.state.commands import SetClock, Transaction
 
 log = logging.getLogger(__name__)
@@ -95,7 +95,7 @@ class ClockMonitor:
                 ahead,
             )
             self._required_steady_s = await self._stable_period_before_rewind_s(time_ms, ahead_ms)
-        can_set_clock = self._reader.applied_position().format >= SET_CLOCK_SINCE and time_ms >= limits.CLOCK_MS_MIN
+        can_set_clock = self._reader.applied_position().format >= Since.SET_CLOCK and time_ms >= limits.CLOCK_MS_MIN
         if (
             can_set_clock
             and self._state_ahead_rounds >= limits.CLOCK_LOOKS

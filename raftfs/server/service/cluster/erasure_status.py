@@ -7,8 +7,9 @@ from typing import Any, Final
 
 import msgspec
 
+from raftfs.compatibility.formats import Since
 from raftfs.server.state import AppliedLogPosition
-from raftfs.server.state.erasure.batches import ERASURE_SINCE, ErasureLogIndexes
+from raftfs.server.state.erasure.batches import ErasureLogIndexes
 
 WAITING_FOR_DELETION: Final = "waiting for the leader to delete the versions after the reads in progress have finished"
 
@@ -40,7 +41,7 @@ class ErasureStatus:
     def local_report(self, applied: AppliedLogPosition, indexes: ErasureLogIndexes) -> ErasureReport | None:
         """Return this member's report, or None if the data format predates erasure. The caller must read the erasure
         ``indexes`` from the state after it has read the applied log index ``applied``."""
-        if applied.format < ERASURE_SINCE:
+        if applied.format < Since.ERASURE:
             return None
         erased_index = self.erased_index if any(indexes) else applied.index
         problem = self.wipe_problem or self.batch_problem

@@ -10,6 +10,7 @@ from typing import Final
 import msgspec
 
 from raftfs import limits, models
+from raftfs.compatibility.formats import Since
 from raftfs.errors import Conflict, InvalidRequest, PreconditionFailed, Unavailable
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
 from raftfs.server.service.context import ServiceContext
@@ -17,8 +18,6 @@ from raftfs.server.service.placement import rebalance_plan
 from raftfs.server.service.placement.witness import report_witness
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state import Placement, SetPlacement
-from raftfs.server.state.chunks.placement import PLACEMENT_SINCE
-from raftfs.server.state.formats import WITNESS_SINCE
 
 _USED_BYTES_CACHE_S: Final = 60.0
 
@@ -81,8 +80,8 @@ class PlacementController:
         """Return the placement table that satisfies a request. Raise InvalidRequest for unknown members, Unavailable if
         a member's disk size is unknown, Conflict if the disks cannot hold all replicas, and UpgradeUnfinished."""
         if request.witness:
-            self._proposer.require_data_format(WITNESS_SINCE)
-        if self._reader.applied_position().format < PLACEMENT_SINCE:
+            self._proposer.require_data_format(Since.WITNESS)
+        if self._reader.applied_position().format < Since.PLACEMENT:
             raise Conflict(
                 "cannot change the placement of replicas: "
                 "at least one member is not yet running a release that supports placement; see `raftfs cluster status`"

@@ -13,6 +13,7 @@ from typing import TypeAlias
 import msgspec
 
 from raftfs import limits
+from raftfs.compatibility.formats import Since
 from raftfs.errors import Conflict, InvalidRequest, Pruned, TooLarge, UploadNotFound
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.authorization import require_role
@@ -31,7 +32,6 @@ from raftfs.server.state import (
     SourceFile,
     UploadAbort,
 )
-from raftfs.server.state.storage.patches import PATCHES_SINCE
 
 
 class StagedUpload(msgspec.Struct, frozen=True):
@@ -158,7 +158,7 @@ class FileComposer:
 
     async def _try_make_patchable(self, source: FileVersion, timeout_s: float) -> bool:
         """Return True if a version can be patched. If its existing patches prevent that, wait for their compaction."""
-        if self._reader.applied_position().format < PATCHES_SINCE:
+        if self._reader.applied_position().format < Since.PATCHES:
             return False
 
         def is_patchable() -> bool:

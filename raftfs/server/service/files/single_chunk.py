@@ -12,7 +12,7 @@ from raftfs.server.service.files.chunk_writer import ChunkSender
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state.commands import ChunkRef, CommitChunk, CommitFile, Result
-from raftfs.server.state.formats import COMMANDS_SINCE
+from raftfs.server.state.formats import COMMAND_FORMATS
 
 
 class SingleChunkWriter:
@@ -26,7 +26,7 @@ class SingleChunkWriter:
     def is_supported(self) -> bool:
         """True if the active data format has the command."""
         if not self._is_supported:
-            self._is_supported = self._reader.applied_position().format >= COMMANDS_SINCE[CommitChunk]
+            self._is_supported = self._reader.applied_position().format >= COMMAND_FORMATS[CommitChunk]
         return self._is_supported
 
     async def write(

@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import Final
 
 from raftfs import limits
+from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidRequest, Pruned, RaftfsError, Unavailable
 from raftfs.server.chunks import ChunkStore, GarbageCollectionReport
 from raftfs.server.service.cluster.disk_capacity import FullDiskPolicy
@@ -19,7 +20,7 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Prune, SnapshotCreate, SnapshotDelete, UploadExpire
-from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX, READ_HOLDS_SINCE
+from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX
 
 _log = logging.getLogger(__name__)
 
@@ -112,7 +113,7 @@ class RevisionHoldPublisher:
 
     async def update_hold_snapshots(self, *, will_prune: bool) -> None:
         existing = self._reader.read_hold_snapshot_names()
-        if not (existing or will_prune) or self._reader.applied_position().format < READ_HOLDS_SINCE:
+        if not (existing or will_prune) or self._reader.applied_position().format < Since.READ_HOLDS:
             return
         statuses = await self._cluster.query_statuses()
         now_s = self._clock.monotonic()

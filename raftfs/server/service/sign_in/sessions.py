@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
 from raftfs import limits
+from raftfs.compatibility.formats import Since
 from raftfs.errors import (
     Forbidden,
     InvalidJwt,
@@ -26,7 +27,6 @@ from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.sign_in.claims import Claims, identify_person, matching_bindings, missing_claims
 from raftfs.server.state.commands import Person, SignIn
-from raftfs.server.state.formats import SIGN_IN_SINCE
 
 if TYPE_CHECKING:
     from raftfs.server.service.sign_in.provider import IdentityProvider
@@ -64,7 +64,7 @@ class SignInService:
     async def sign_in(self, request: SignInRequest, write: WriteOptions, client: ClientInfo) -> None:
         """Create the session, unless an earlier attempt of this request did. Record the person in ``client``."""
         timeout_s, code = self._proposer.timeout_s(write.timeout_s), request.authorization or request.device_code
-        self._proposer.require_data_format(SIGN_IN_SINCE)
+        self._proposer.require_data_format(Since.SIGN_IN)
         if code is None:
             provider, claims = await self._verify_workload(request.provider, request.jwt or "", timeout_s)
             await self._proposer.read_barrier_as_leader(write)

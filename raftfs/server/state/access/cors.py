@@ -3,14 +3,10 @@
 from __future__ import annotations
 
 import sqlite3
-from typing import Final
 
 from raftfs.server.state.commands import Code, Result, SetCorsOrigins
-from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.rejections import check_range
 from raftfs.server.state.storage.schema import StateMeta
-
-CORS_SINCE: Final = COMMANDS_SINCE[SetCorsOrigins]
 
 
 def load_cors_origins(db: sqlite3.Connection) -> list[str]:

@@ -17,15 +17,12 @@ from typing import Any, Final
 import msgspec
 
 from raftfs import paths
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, Policy, Result, SetPolicy, Share, ShareCreate, ShareRevoke
-from raftfs.server.state.formats import COMMANDS_SINCE, OWNERS_SINCE
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
-
-SHARES_SINCE: Final = COMMANDS_SINCE[ShareCreate]
-POLICIES_SINCE: Final = COMMANDS_SINCE[SetPolicy]
 
 _policy_decoder: Final = msgspec.msgpack.Decoder(Policy)
 
@@ -75,7 +72,7 @@ def shares_of_token(db: sqlite3.Connection, name: str, version: int) -> list[Sha
     token = db.execute("SELECT id, created_ms FROM token WHERE name = ?", (name,)).fetchone()
     if token is None:
         condition, values = "maker = ? AND maker != ''", [name]
-    elif version >= OWNERS_SINCE:
+    elif version >= Since.OWNERS:
         condition, values = "id IN (SELECT key FROM owner WHERE kind = 'share' AND token = ?)", [token[0]]
     else:
         condition, values = "maker = ? AND created_ms >= ?", [name, token[1]]
@@ -173,7 +170,7 @@ class ShareCommandHandler:
 
     def _capped_expiry_time_ms(self, expires_ms: int | None) -> int | None:
         ends = [] if expires_ms is None else [self._meta.clock_ms + expires_ms]
-        if self._meta.format >= OWNERS_SINCE:
+        if self._meta.format >= Since.OWNERS:
             query = "SELECT CASE WHEN kind IS NULL THEN expires_at_ms ELSE created_ms + lifetime_ms END FROM token"
             rows = self._db.execute(f"{query} WHERE id = ?", (self._meta.token,))
             ends += [end for (end,) in rows if end is not None]

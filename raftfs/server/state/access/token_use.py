@@ -5,14 +5,10 @@ from __future__ import annotations
 import json
 import sqlite3
 from collections.abc import Iterable
-from typing import Final
 
 from raftfs.server.state.commands import Code, RecordTokenUse, Result
-from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.rejections import check_range
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
-
-TOKEN_USE_SINCE: Final = COMMANDS_SINCE[RecordTokenUse]
 
 
 def load_token_uses(db: sqlite3.Connection, tokens: Iterable[int]) -> dict[int, int]:

@@ -9,21 +9,20 @@ from __future__ import annotations
 import math
 import sqlite3
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 from blake3 import blake3
 
 from raftfs import paths
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.access.shares import shares_of_token
 from raftfs.server.state.commands import Author, Code, Grant, Person, Result, Token, TokenCreate, TokenRevoke
-from raftfs.server.state.formats import FIELDS_SINCE, SIGN_IN_SINCE
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import ROLES as ROLES  # for modules that check grants
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import StateMeta
 
-S3_KEYS_SINCE: Final = FIELDS_SINCE[TokenCreate]["s3_secret"]
 _encode = msgspec.msgpack.Encoder().encode
 decode_grants = msgspec.msgpack.Decoder(list[Grant]).decode
 
@@ -67,7 +66,7 @@ def owned_by(kind: str, person: Person | None) -> tuple[str, tuple[str, ...]]:
 
 
 def _is_ordinary(version: int) -> str:
-    return "kind IS NULL" if version >= SIGN_IN_SINCE else "TRUE"
+    return "kind IS NULL" if version >= Since.SIGN_IN else "TRUE"
 
 
 def delete_tokens(db: sqlite3.Connection, condition: str, values: Sequence[object]) -> int:
@@ -223,10 +222,10 @@ class Tokens:
         return Result(Code.OK, self._meta.revision)
 
     def _find_s3_secret(self, name: str) -> str | None:
-        return None if self._meta.format < S3_KEYS_SINCE else find_s3_secret(self._db, name)
+        return None if self._meta.format < Since.S3_KEYS else find_s3_secret(self._db, name)
 
     def _delete(self, condition: str, values: Sequence[object]) -> int:
-        if self._meta.format >= S3_KEYS_SINCE:
+        if self._meta.format >= Since.S3_KEYS:
             return delete_tokens(self._db, condition, values)
         return self._db.execute(f"DELETE FROM token WHERE {condition}", values).rowcount
 

@@ -10,13 +10,11 @@ from __future__ import annotations
 import sqlite3
 from typing import Final
 
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, Placement, Result, SetPlacement, decode_placement, encode_placement
-from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.rejections import Rejected, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import StateMeta
-
-PLACEMENT_SINCE: Final = COMMANDS_SINCE[SetPlacement]
 
 FULL_REPLICATION: Final = Placement()
 """The placement in effect while there is no table."""
@@ -54,7 +52,7 @@ class PlacementCommandHandler:
 
     def require_enough_replicas(self, held_by: list[str]) -> None:
         """Reject a new chunk unless a write quorum of non-draining members is among those that store it."""
-        if self._meta.format < PLACEMENT_SINCE:
+        if self._meta.format < Since.PLACEMENT:
             return
         table = load_placement(self._db)
         staying = {*held_by} - {*table.draining}

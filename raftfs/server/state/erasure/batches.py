@@ -12,17 +12,15 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.chunks.uploads import Uploads
 from raftfs.server.state.commands import Code, Erase, ReplaceChunk, Result, TruncateContent, decode_result, encode
-from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.rejections import Rejected, check_range
 from raftfs.server.state.storage.contents import ContentRefCounts, drop_content_chunk_refs
 from raftfs.server.state.storage.locked_versions import locked_size_of_content
 from raftfs.server.state.storage.namespace import VersionRow, decode_metadata
 from raftfs.server.state.storage.patches import find_patched
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
-
-ERASURE_SINCE: Final = COMMANDS_SINCE[Erase]
 
 _IN_SNAPSHOT: Final = (
     "EXISTS (SELECT 1 FROM snapshot s WHERE s.revision >= q.revision AND s.revision < q.until AND s.name NOT LIKE '/%')"
@@ -47,7 +45,7 @@ class ErasureProgress(NamedTuple):
 
 
 def load_erasure_log_indexes(db: sqlite3.Connection) -> ErasureLogIndexes:
-    if db.execute("PRAGMA user_version").fetchone()[0] < ERASURE_SINCE:
+    if db.execute("PRAGMA user_version").fetchone()[0] < Since.ERASURE:
         return ErasureLogIndexes()
     return ErasureLogIndexes(*db.execute("SELECT requested, sealed FROM erasure").fetchone())
 
@@ -64,7 +62,7 @@ def load_erasure_progress(db: sqlite3.Connection) -> ErasureProgress:
 
 def enqueue_version_for_erasure(db: sqlite3.Connection, meta: StateMeta, version: VersionRow, until: int) -> None:
     """Queue a forgotten version that is readable up to revision ``until``. Its content must still exist."""
-    if meta.format < ERASURE_SINCE or version.content is None:
+    if meta.format < Since.ERASURE or version.content is None:
         return
     patched = find_patched(db, version.content)
     # A compacted content no longer belongs to a series. If it had patches, the last one has the preceding id.
@@ -74,7 +72,7 @@ def enqueue_version_for_erasure(db: sqlite3.Connection, meta: StateMeta, version
 
 
 def backfill_erasure_queue(db: sqlite3.Connection, meta: StateMeta) -> None:
-    """Queue for erasure the versions forgotten before the data format ERASURE_SINCE. Already deleted versions cannot be
+    """Queue for erasure the versions forgotten before the data format Since.ERASURE. Already deleted versions cannot be
     identified, so if there were any, a placeholder row makes each member wipe its files once."""
     rows = db.execute(
         "SELECT p.* FROM forgotten f JOIN version_past p ON p.inode = f.inode AND p.rev_from = f.revision"
@@ -95,7 +93,7 @@ def _insert_queue_row(db: sqlite3.Connection, meta: StateMeta, row: tuple[int, .
 def is_truncated_by_erasure(db: sqlite3.Connection, meta: StateMeta, content: int) -> bool:
     """Return True if erasure has truncated the content. It must not grow again, or a slow read of the forgotten version
     would return the new bytes."""
-    if meta.format < ERASURE_SINCE:
+    if meta.format < Since.ERASURE:
         return False
     return db.execute("SELECT 1 FROM content_truncated WHERE content = ?", (content,)).fetchone() is not None
 

@@ -8,31 +8,24 @@ from __future__ import annotations
 
 import stat
 from collections.abc import Mapping
-from typing import Final
 
+from raftfs.compatibility.formats import Since
 from raftfs.disk import file_attributes as attributes
 from raftfs.disk.file_attributes import CTIME, GID, MODE, MTIME, SYMLINK_TYPE, UID
-from raftfs.server.state.commands import LockSet
-from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.namespace import VersionRow
-
-DROP_STALE_TIMES_SINCE: Final = COMMANDS_SINCE[LockSet]
-"""The first data format in which an append or a metadata change removes outdated timestamps."""
-INHERIT_OWNER_SINCE: Final = 5
-"""The first data format in which an overwritten file keeps its mode, owner and group."""
 
 
 def without_stale_ctime(metadata: Mapping[str, str], version: int) -> dict[str, str]:
     """Return the metadata without its ctime attribute, unless the data format ``version`` predates that rule."""
-    return {name: value for name, value in metadata.items() if name != CTIME or version < DROP_STALE_TIMES_SINCE}
+    return {name: value for name, value in metadata.items() if name != CTIME or version < Since.DROP_STALE_TIMES}
 
 
 def metadata_after_append(metadata: Mapping[str, str], version: int) -> dict[str, str]:
     """Return the metadata without the attributes that an append invalidates. ``version``: the active format."""
-    if version >= INHERIT_OWNER_SINCE:
+    if version >= Since.INHERIT_OWNER:
         return attributes.for_new_contents(metadata)
-    outdated = (CTIME, MTIME) if version >= DROP_STALE_TIMES_SINCE else ()
+    outdated = (CTIME, MTIME) if version >= Since.DROP_STALE_TIMES else ()
     return {name: value for name, value in metadata.items() if name not in outdated}
 
 

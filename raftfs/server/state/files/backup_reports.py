@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import sqlite3
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from raftfs.server.state.commands import Code, ReportBackup, Result
-from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.rejections import check_range
 from raftfs.server.state.storage.schema import StateMeta
-
-BACKUP_REPORTS_SINCE: Final = COMMANDS_SINCE[ReportBackup]
 
 
 class StoredBackupReport(NamedTuple):

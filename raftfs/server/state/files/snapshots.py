@@ -12,6 +12,7 @@ from typing import Final
 import msgspec
 
 from raftfs import paths
+from raftfs.compatibility.formats import Since
 from raftfs.errors import Pruned, SnapshotNotFound
 from raftfs.server.state.commands import Code, Result, Snapshot, SnapshotCreate, SnapshotDelete
 from raftfs.server.state.files.snapshot_schedule import (
@@ -19,7 +20,6 @@ from raftfs.server.state.files.snapshot_schedule import (
     require_lock_duration_allowed,
     scheduled_snapshot_name,
 )
-from raftfs.server.state.formats import STEADY_TIME_SINCE
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.revision_spans import effective_read_revision
@@ -34,11 +34,10 @@ SHOWN_SNAPSHOT: Final = "/shown"
 READ_HOLD_PREFIX: Final = "/download-"
 """Followed by a revision, names a *read hold*: a snapshot that the leader creates to protect a slow read. Read holds
 are not listed, and do not count towards the snapshot limit."""
-READ_HOLDS_SINCE: Final = 5
 
 
 def _supports_locks(db: sqlite3.Connection) -> bool:
-    return bool(db.execute("PRAGMA user_version").fetchone()[0] >= STEADY_TIME_SINCE)
+    return bool(db.execute("PRAGMA user_version").fetchone()[0] >= Since.STEADY_TIME)
 
 
 def _select_snapshots(
@@ -169,7 +168,7 @@ class Snapshots:
             raise Rejected(Code.INVALID, f"the limit of {self._meta.rules.snapshots_max} snapshots has been reached")
 
     def _count_unscheduled(self, condition: str) -> int:
-        if self._meta.format >= STEADY_TIME_SINCE:
+        if self._meta.format >= Since.STEADY_TIME:
             condition += " AND NOT is_scheduled"
         return int(self._db.execute(f"SELECT count(*) FROM snapshot WHERE {condition}").fetchone()[0])
 
@@ -193,7 +192,7 @@ class Snapshots:
         meta, name, lifetime_ms = self._meta, command.name, command.expires_ms
         expires_at_ms = None if lifetime_ms is None else meta.clock_ms + lifetime_ms
         self._db.execute("UPDATE snapshot SET expires_at_ms = ? WHERE name = ?", (expires_at_ms, name))
-        if meta.format >= STEADY_TIME_SINCE:
+        if meta.format >= Since.STEADY_TIME:
             steady_end_ms = meta.steady_ms + lifetime_ms if command.locked and lifetime_ms else None
             self._db.execute(
                 "UPDATE snapshot SET steady_end_ms = ?, is_scheduled = ? WHERE name = ?",
@@ -224,14 +223,14 @@ class Snapshots:
 
     def delete_expired_snapshots(self) -> int:
         meta = self._meta
-        expired = _find_expired(self._db, meta.clock_ms, meta.steady_ms if meta.format >= STEADY_TIME_SINCE else None)
+        expired = _find_expired(self._db, meta.clock_ms, meta.steady_ms if meta.format >= Since.STEADY_TIME else None)
         for name, revision in expired:
             delete_snapshot(self._db, name, revision)
         return len(expired)
 
     def _validate_snapshot_name(self, name: str) -> None:
         """Reject a snapshot name that is not a valid file name after any READ_HOLD_PREFIX is removed."""
-        if self._meta.format >= READ_HOLDS_SINCE:
+        if self._meta.format >= Since.READ_HOLDS:
             name = name.removeprefix(READ_HOLD_PREFIX)
         check_path(f"/{name}", self._meta.rules)
         if len(paths.components(f"/{name}")) != 1:

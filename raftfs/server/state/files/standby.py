@@ -13,10 +13,10 @@ from typing import Final
 import msgspec
 
 from raftfs import paths
+from raftfs.compatibility.formats import Since
 from raftfs.server.state import commands
 from raftfs.server.state.commands import AppliedOperation, Code, Command, ReportReplicationLag, Result
 from raftfs.server.state.files.snapshots import SHOWN_SNAPSHOT, delete_snapshot, load_pinned_read_revision
-from raftfs.server.state.formats import COMMANDS_SINCE, FAILED_PATHS_SINCE, OWNERS_SINCE
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.standby_markers import (
     FailedReplicationPath,
@@ -29,9 +29,6 @@ from raftfs.server.state.standby_markers import (
 )
 from raftfs.server.state.storage.locked_versions import has_locked_versions
 from raftfs.server.state.storage.schema import StateMeta
-from raftfs.server.state.storage.timelines import TIMELINES_SINCE
-
-STANDBY_SINCE: Final = COMMANDS_SINCE[ReportReplicationLag]
 
 FORGET_ADVICE: Final = ". To delete an old version here, an administrator can use --forget with --as-replicator"
 """Appended to the rejection of ``Forget`` on a standby, because ``Forget`` at the source is not replicated."""
@@ -52,7 +49,7 @@ def load_replicated_objects(db: sqlite3.Connection) -> ReplicatedObjects:
 
 def list_failed_paths(db: sqlite3.Connection, version: int) -> list[FailedReplicationPath] | None:
     """Return the paths that failed to replicate; None if the data format ``version`` cannot store them."""
-    if version < FAILED_PATHS_SINCE:
+    if version < Since.FAILED_PATHS:
         return None
     return [
         FailedReplicationPath(*row) for row in db.execute("SELECT path, reason, files FROM failed_path ORDER BY path")
@@ -78,7 +75,7 @@ def are_standby_paths_read_only(db: sqlite3.Connection, marker: StandbyMarker) -
 
 
 def overlaps_replicated_paths(db: sqlite3.Connection, path: str) -> bool:
-    """Return True if the path, or anything below it, is read-only on this standby. Needs format STANDBY_SINCE."""
+    """Return True if the path, or anything below it, is read-only on this standby. Needs format Since.STANDBY."""
     stored = load_standby_marker(db)
     return (
         stored is not None
@@ -105,7 +102,7 @@ class StandbyState:
         self.reload()
 
     def reload(self) -> None:
-        self._stored = load_standby_marker(self._db) if self._meta.format >= STANDBY_SINCE else None
+        self._stored = load_standby_marker(self._db) if self._meta.format >= Since.STANDBY else None
         self.is_read_only = self._stored is not None and are_standby_paths_read_only(self._db, self._stored.marker)
         self._is_hidden = self.is_read_only and load_pinned_read_revision(self._db) is not None
 
@@ -116,7 +113,7 @@ class StandbyState:
         if isinstance(command, commands.Forget):
             # The exceptions cover only old versions: ``VersionForgetter`` calls ``require_path_writable`` to change the
             # tree.
-            is_excepted = command.as_replicator or self._meta.format < OWNERS_SINCE
+            is_excepted = command.as_replicator or self._meta.format < Since.OWNERS
             if self._is_hidden or not is_excepted:
                 self.require_path_writable(command.path, advice="" if is_excepted else FORGET_ADVICE)
 
@@ -139,7 +136,7 @@ class StandbyState:
                 f"the replication marker has version {version}, but {change.expected_version} was expected",
             )
         _validate_site_name(marker.source, self._meta)
-        if self._meta.format >= TIMELINES_SINCE:
+        if self._meta.format >= Since.TIMELINES:
             for name in filter(None, (marker.source_identity, marker.timeline)):
                 _validate_site_name(name, self._meta)
         check_range("number of replicated paths", len(marker.paths), 1, rules.followed_paths_max)
@@ -183,7 +180,7 @@ class StandbyState:
             delete_snapshot(self._db, SHOWN_SNAPSHOT, retained)
         shown = load_pinned_read_revision(self._db)
         fields = msgspec.structs.astuple(change.marker)
-        if self._meta.format < TIMELINES_SINCE:  # releases that know only format 4 drop the later fields
+        if self._meta.format < Since.TIMELINES:  # releases that know only format 4 drop the later fields
             fields = fields[: StandbyMarker.__struct_fields__.index("source_identity")]
         row = (change.expected_version + 1, _encode(fields), self._meta.revision if shown is None else shown)
         self._db.execute("REPLACE INTO marker VALUES (1, ?, ?, ?)", row)
@@ -207,7 +204,7 @@ class StandbyState:
         for number in numbers:
             check_range("lag", number, 0, rules.followed_revision_max)
         failed_files = max(0, min(lag.failed_files, rules.followed_revision_max))
-        since_format_5 = (lag.is_diverged, failed_files) if self._meta.format >= TIMELINES_SINCE else ()
+        since_format_5 = (lag.is_diverged, failed_files) if self._meta.format >= Since.TIMELINES else ()
         row = (*key, *numbers, self._meta.clock_ms, *since_format_5)
         self._db.execute(f"REPLACE INTO lag VALUES ({', '.join('?' * len(row))})", row)
         self._db.execute(

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from raftfs import paths
+from raftfs.compatibility.formats import Since
 from raftfs.disk.file_attributes import CTIME
 from raftfs.revisions import FileRevision
 from raftfs.server.state.chunks.uploads import Uploads
@@ -23,9 +24,9 @@ from raftfs.server.state.commands import (
     SourceFile,
     Stat,
 )
-from raftfs.server.state.files.attributes import INHERIT_OWNER_SINCE, metadata_after_write, without_stale_ctime
+from raftfs.server.state.files.attributes import metadata_after_write, without_stale_ctime
 from raftfs.server.state.files.quotas import NO_USAGE, Quotas, Usage
-from raftfs.server.state.queries.deleted_entries import REMOVALS_SINCE, record_removal
+from raftfs.server.state.queries.deleted_entries import record_removal
 from raftfs.server.state.rejections import Rejected, check_content_type, check_metadata, check_path, check_range
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.batch_insert import InsertBuffer
@@ -147,7 +148,7 @@ class FileTree:
         self, given: dict[str, str], content_type: str | None, old: VersionRow | None
     ) -> dict[str, str]:
         """Return the metadata of a file written over ``old``. Reject it if the inherited keys exceed the limits."""
-        if self.meta.format < INHERIT_OWNER_SINCE or self.is_replicating:
+        if self.meta.format < Since.INHERIT_OWNER or self.is_replicating:
             return given
         metadata = metadata_after_write(given, content_type, old)
         if metadata is not given:
@@ -237,7 +238,7 @@ class FileTree:
             raise Rejected(Code.NOT_EMPTY, f"directory {command.path} is not empty")
         revision = self.meta.allocate_revision()
         self.unlink_entry(resolved, revision)
-        if self.meta.format >= REMOVALS_SINCE:
+        if self.meta.format >= Since.REMOVALS:
             record_removal(self.db, revision, command.path)
         return Result(Code.OK, revision, namespace.to_stat(command.path, present))
 
@@ -255,7 +256,7 @@ class FileTree:
         revision = meta.allocate_revision()
         self.quotas.add_usage_to_directories(chain, Usage(-1, -present.size))
         self._rows.retire_name(chain[-1], name, present.inode, named_at, revision, meta.clock_ms)
-        if meta.format >= REMOVALS_SINCE:
+        if meta.format >= Since.REMOVALS:
             self._rows.add("removal", (revision, command.path))
         return Result(Code.OK, revision, namespace.to_stat(command.path, present))
 

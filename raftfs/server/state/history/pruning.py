@@ -22,6 +22,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, Prune, Result
 from raftfs.server.state.files.quotas import Quotas
 from raftfs.server.state.files.snapshots import Snapshots, do_snapshots_need_prune
@@ -31,23 +32,17 @@ from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.contents import ContentRefCounts
 from raftfs.server.state.storage.forgotten import (
-    FORGOTTEN_SINCE,
     delete_obsolete_forgotten_rows,
     has_forgotten_rows,
     has_obsolete_forgotten_rows,
     pop_pending_deletion,
 )
-from raftfs.server.state.storage.locked_versions import (
-    OBJECT_LOCK_SINCE,
-    delete_locked_row,
-    do_locks_need_pruning,
-    find_ended_rows,
-)
+from raftfs.server.state.storage.locked_versions import delete_locked_row, do_locks_need_pruning, find_ended_rows
 from raftfs.server.state.storage.namespace import PRUNED_INODE
 from raftfs.server.state.storage.revision_spans import prune_revision_spans
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 from raftfs.server.state.storage.settings import load_settings
-from raftfs.server.state.storage.time_index import MINUTES_SINCE, prune_minute_index
+from raftfs.server.state.storage.time_index import prune_minute_index
 
 _SELECT_PAST_ROWS = (
     "SELECT rev_from, rev_to, ended_ms, inode, NULL, parent, name, gone FROM dirent_past"
@@ -169,7 +164,7 @@ class _PruneStep:
             "UPDATE pruning SET oldest = ?, whole = ?, by_age = ?, by_number = ?",
             (self._oldest_readable, self._oldest_complete, self._age_cursor, self._count_cursor),
         )
-        if self._version >= MINUTES_SINCE:
+        if self._version >= Since.MINUTES:
             prune_minute_index(self._db, self._oldest_readable)
             prune_removals(self._db, self._oldest_readable)
 
@@ -181,7 +176,7 @@ class _PruneStep:
             self.rows_done += delete_obsolete_forgotten_rows(self._db, self._remaining_row_budget)
 
     def release_ended_locks(self, now_ms: int, steady_ms: int) -> None:
-        if self._version >= OBJECT_LOCK_SINCE:
+        if self._version >= Since.OBJECT_LOCK:
             for row in find_ended_rows(self._db, now_ms, steady_ms, self._remaining_row_budget):
                 delete_locked_row(self._db, self._contents, row)
                 self.rows_done += 1
@@ -313,7 +308,7 @@ class _PruneStep:
     def _drop_oldest_file_at_name(self, newest: _HistoryRow, versions: int) -> None:
         """If more than ``versions`` files had this name up to the row ``newest``, delete the oldest of them.
         Directories are pruned only by age."""
-        counted = _NAME_NOT_FORGOTTEN if self._version >= FORGOTTEN_SINCE else ""
+        counted = _NAME_NOT_FORGOTTEN if self._version >= Since.FORGETTING else ""
         row = self._db.execute(
             "SELECT inode, rev_from, rev_to, ended_ms, gone FROM dirent_past d WHERE parent = ? AND name = ?"
             f" AND rev_from <= ?{counted} ORDER BY rev_from DESC LIMIT 1 OFFSET ?",

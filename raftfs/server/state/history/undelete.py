@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from raftfs import paths
+from raftfs.compatibility.formats import Since
 from raftfs.errors import Pruned
 from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import Code, Result, Undelete
@@ -18,11 +19,10 @@ from raftfs.server.state.files.rename_and_copy import RenameAndCopyHandler, requ
 from raftfs.server.state.files.snapshots import require_revision_not_pruned
 from raftfs.server.state.files.standby import overlaps_replicated_paths
 from raftfs.server.state.files.tree import FileTree, ResolvedPath, require_existing
-from raftfs.server.state.formats import OWNERS_SINCE
 from raftfs.server.state.queries.path_history import name_bindings
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
-from raftfs.server.state.storage.forgotten import FORGOTTEN_SINCE, has_forgotten_rows, load_forgotten_versions
+from raftfs.server.state.storage.forgotten import has_forgotten_rows, load_forgotten_versions
 from raftfs.server.state.storage.locked_versions import find_locked_version_at, has_locked_versions, iter_rows_of_path
 from raftfs.server.state.storage.namespace import PRUNED_INODE, VersionRow
 from raftfs.server.state.storage.revision_spans import effective_read_revision, last_revision_before_command
@@ -86,7 +86,7 @@ class Undeleter:
         return Result(resolved.write_result_code, self._meta.revision, namespace.to_stat(target, restored))
 
     def _caller_may_write(self, path: str) -> bool:
-        if self._meta.format < OWNERS_SINCE:
+        if self._meta.format < Since.OWNERS:
             return True
         return token_has_role(self._db, self._meta.token, "writer", path) and not overlaps_replicated_paths(
             self._db, path
@@ -97,7 +97,7 @@ class Undeleter:
         if that entry is no longer available, and reject the command if there was none."""
         oldest = self._db.execute("SELECT oldest FROM pruning").fetchone()[0]
         forgotten = load_forgotten_versions(self._db, path) if has_forgotten_rows(self._db) else {}
-        is_exact = self._meta.format >= FORGOTTEN_SINCE
+        is_exact = self._meta.format >= Since.FORGETTING
         for scanned, binding in enumerate(name_bindings(self._db, path, all_pruned=is_exact)):
             if scanned >= self._meta.rules.undelete_rows_max:
                 raise Rejected(

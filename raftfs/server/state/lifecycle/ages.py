@@ -11,11 +11,9 @@ import sqlite3
 from typing import Final, NamedTuple
 
 from raftfs import paths
-from raftfs.server.state.commands import ClockStep, SetLifecycle
-from raftfs.server.state.formats import COMMANDS_SINCE
+from raftfs.compatibility.formats import Since
+from raftfs.server.state.commands import ClockStep
 from raftfs.server.state.storage.schema import ROOT_INODE, StateMeta
-
-LIFECYCLE_SINCE: Final = COMMANDS_SINCE[SetLifecycle]
 
 
 class Ages:
@@ -81,7 +79,7 @@ def record_skipped_time(db: sqlite3.Connection, meta: StateMeta, time_ms: int, s
         skipped = step.from_ms, step.from_ms + step.length_ms
     else:
         return
-    if meta.format >= LIFECYCLE_SINCE and db.execute("SELECT 1 FROM lifecycle LIMIT 1").fetchone():
+    if meta.format >= Since.LIFECYCLE and db.execute("SELECT 1 FROM lifecycle LIMIT 1").fetchone():
         db.execute("INSERT INTO lifecycle_step VALUES (NULL, ?, ?)", skipped)
         db.execute(
             "DELETE FROM lifecycle_step WHERE id <= (SELECT max(id) FROM lifecycle_step) - ?",
@@ -91,7 +89,7 @@ def record_skipped_time(db: sqlite3.Connection, meta: StateMeta, time_ms: int, s
 
 def rewind_lifecycle_times(db: sqlite3.Connection, meta: StateMeta, now_ms: int) -> None:
     """Clamp all times to ``now_ms``, to which ``SetClock`` rewinds the state's time."""
-    if meta.format < LIFECYCLE_SINCE:
+    if meta.format < Since.LIFECYCLE:
         return
     for statement in (
         "DELETE FROM lifecycle_step WHERE from_ms >= :now",

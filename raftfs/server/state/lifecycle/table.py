@@ -13,14 +13,10 @@ from typing import Any, Final
 
 import msgspec
 
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, Result, SetLifecycle
 from raftfs.server.state.files.tree import require_existing
-from raftfs.server.state.lifecycle.ages import (
-    LIFECYCLE_SINCE,
-    date_current_revision,
-    find_arrival,
-    last_undated_revision,
-)
+from raftfs.server.state.lifecycle.ages import date_current_revision, find_arrival, last_undated_revision
 from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule, PassTotals
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import Rules
@@ -44,7 +40,7 @@ def _rows_in_effect(db: sqlite3.Connection, columns: str, clauses: str, *values:
 
 
 def _has_table(db: sqlite3.Connection) -> bool:
-    return bool(db.execute("PRAGMA user_version").fetchone()[0] >= LIFECYCLE_SINCE)
+    return bool(db.execute("PRAGMA user_version").fetchone()[0] >= Since.LIFECYCLE)
 
 
 def load_lifecycle(db: sqlite3.Connection, path: str) -> Lifecycle | None:

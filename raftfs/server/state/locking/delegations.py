@@ -9,11 +9,8 @@ from __future__ import annotations
 import sqlite3
 from typing import Final
 
-from raftfs.server.state.commands import Delegate, Delegation
-from raftfs.server.state.formats import COMMANDS_SINCE
+from raftfs.server.state.commands import Delegation
 from raftfs.server.state.locking.lock_keys import parse_lock_key
-
-DELEGATIONS_SINCE: Final = COMMANDS_SINCE[Delegate]
 
 _SELECT_ACTIVE: Final = (
     "SELECT path, token, number, holder FROM delegation JOIN lease USING (token) WHERE expires_at_ms > ?"

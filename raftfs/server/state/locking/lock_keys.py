@@ -9,11 +9,8 @@ from __future__ import annotations
 import sqlite3
 from typing import Final
 
-from raftfs.server.state.commands import LockSet
-from raftfs.server.state.formats import FIELDS_SINCE
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.storage import namespace
-
-INODE_LOCKS_SINCE: Final = FIELDS_SINCE[LockSet]["inode"]
 
 _INODE_PREFIX: Final = "#"
 
@@ -30,7 +27,7 @@ def parse_lock_key(key: str) -> tuple[str, int | None]:
 def conflicting_lock_keys(db: sqlite3.Connection, version: int, path: str, inode: int | None) -> list[str]:
     """Return the lock key for ``path`` and ``inode``, then any that conflict with it in data format ``version``."""
     keys = [lock_key(path, inode)]
-    if version >= INODE_LOCKS_SINCE and (present := namespace.find(db, path)) is not None:
+    if version >= Since.INODE_LOCKS and (present := namespace.find(db, path)) is not None:
         if inode is None:
             keys.append(lock_key(path, present.inode))
         elif inode == present.inode:

@@ -6,16 +6,13 @@ from __future__ import annotations
 import sqlite3
 from typing import Final
 
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, Delegate, Lock, LockSet, Result, ReturnDelegation
-from raftfs.server.state.formats import COMMANDS_SINCE
-from raftfs.server.state.locking.delegations import DELEGATIONS_SINCE, find_delegation
+from raftfs.server.state.locking.delegations import find_delegation
 from raftfs.server.state.locking.leases import Leases
 from raftfs.server.state.locking.lock_keys import conflicting_lock_keys, lock_key
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
-
-LOCKS_SINCE: Final = COMMANDS_SINCE[LockSet]
-_LIMIT_IGNORES_ENDED_LOCKS_SINCE: Final = 5
 
 _KINDS: Final = ("none", "read", "write")
 _COLUMNS: Final = "start, stop, is_write, lock.token, owner, lease.name, lease.holder"
@@ -64,7 +61,7 @@ class LockCommandHandler:
         return conflicting_lock_keys(self._db, self._meta.format, command.path, command.inode)
 
     def _reject_if_delegated(self, command: LockSet) -> None:
-        if self._meta.format < DELEGATIONS_SINCE:
+        if self._meta.format < Since.DELEGATIONS:
             return
         if found := find_delegation(self._db, self._conflicting_keys(command), self._meta.clock_ms):
             holder = self._leases.describe_holder(found.token)
@@ -142,7 +139,7 @@ class LockCommandHandler:
     def _count_locks(self) -> int:
         """Return the number of locks that count towards the limit. In older formats, the locks of ended leases count
         until a successful ``LockSet`` deletes their rows."""
-        if self._meta.format < _LIMIT_IGNORES_ENDED_LOCKS_SINCE:
+        if self._meta.format < Since.LIMIT_IGNORES_ENDED_LOCKS:
             return int(self._db.execute("SELECT count(*) FROM lock").fetchone()[0])
         query = "SELECT count(*) FROM lock JOIN lease USING (token) WHERE expires_at_ms > ?"
         return int(self._db.execute(query, (self._meta.clock_ms,)).fetchone()[0])

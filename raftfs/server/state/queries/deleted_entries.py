@@ -8,13 +8,10 @@ from collections.abc import Iterator
 from contextlib import closing
 from itertools import groupby
 from operator import itemgetter
-from typing import Final
 
 import msgspec
 
 from raftfs import limits, paths
-from raftfs.server.state.commands import SetClock
-from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.queries.events import iter_stored_events
 from raftfs.server.state.queries.key_history import KeyHistoryPage
 from raftfs.server.state.queries.path_history import HistoryPage, PastVersion, PathHistory, name_bindings
@@ -27,8 +24,6 @@ from raftfs.server.state.storage.locked_versions import (
     select_locked_rows,
 )
 from raftfs.server.state.storage.schema import INTEGER_MAX
-
-REMOVALS_SINCE: Final = COMMANDS_SINCE[SetClock]
 
 
 def list_deleted_entries(

@@ -15,6 +15,7 @@ import msgspec
 from msgspec.structs import astuple
 
 from raftfs import limits, paths
+from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidRequest, Pruned
 from raftfs.server.state.commands import (
     Append,
@@ -34,11 +35,10 @@ from raftfs.server.state.commands import (
     SetMetadata,
     Undelete,
 )
-from raftfs.server.state.formats import AUTHORS_SINCE
 from raftfs.server.state.storage.authorship import load_authors
 from raftfs.server.state.storage.batch_insert import InsertBuffer
 from raftfs.server.state.storage.schema import StateMeta
-from raftfs.server.state.storage.time_index import MINUTES_SINCE, record_minute_start_revision
+from raftfs.server.state.storage.time_index import record_minute_start_revision
 
 
 class Change(msgspec.Struct, frozen=True, array_like=True):
@@ -189,10 +189,10 @@ class EventLog:
 
     def add(self, since: int, changes: Sequence[Change]) -> None:
         """Store the changes of a command that advanced the tree from revision ``since`` to the current one."""
-        stored = changes if self._meta.format >= AUTHORS_SINCE else [astuple(one)[:-1] for one in changes]
+        stored = changes if self._meta.format >= Since.AUTHORS else [astuple(one)[:-1] for one in changes]
         row = (self._meta.revision, since, self._meta.clock_ms, _encode(stored))
         self._rows.add("event", row)
-        if self._meta.format >= MINUTES_SINCE and self._meta.clock_ms >= self._minute_end_ms:
+        if self._meta.format >= Since.MINUTES and self._meta.clock_ms >= self._minute_end_ms:
             self._minute_end_ms = record_minute_start_revision(self._db, self._meta.clock_ms, since)
 
     def prune(self) -> None:

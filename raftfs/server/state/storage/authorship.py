@@ -18,8 +18,8 @@ from typing import Final
 
 import msgspec
 
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Author
-from raftfs.server.state.formats import AUTHORS_SINCE
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.batch_insert import InsertBuffer
 from raftfs.server.state.storage.schema import INTEGER_MAX
@@ -31,7 +31,7 @@ _decode: Final = msgspec.msgpack.Decoder(Author | None).decode
 
 
 def has_authorship(db: sqlite3.Connection) -> bool:
-    return bool(db.execute("PRAGMA user_version").fetchone()[0] >= AUTHORS_SINCE)
+    return bool(db.execute("PRAGMA user_version").fetchone()[0] >= Since.AUTHORS)
 
 
 def load_authors(db: sqlite3.Connection, revisions: Iterable[int | None]) -> dict[int | None, Author]:

@@ -11,14 +11,11 @@ from __future__ import annotations
 import sqlite3
 from typing import Final, NamedTuple
 
-from raftfs.server.state.commands import Forget
-from raftfs.server.state.formats import COMMANDS_SINCE
-
-FORGOTTEN_SINCE: Final = COMMANDS_SINCE[Forget]
+from raftfs.compatibility.formats import Since
 
 
 def has_forgotten_rows(db: sqlite3.Connection) -> bool:
-    if db.execute("PRAGMA user_version").fetchone()[0] < FORGOTTEN_SINCE:
+    if db.execute("PRAGMA user_version").fetchone()[0] < Since.FORGETTING:
         return False
     return bool(db.execute("SELECT EXISTS (SELECT 1 FROM forgotten)").fetchone()[0])
 

@@ -16,8 +16,8 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftfs import paths
-from raftfs.server.state.commands import SetLockConfiguration, Stat
-from raftfs.server.state.formats import COMMANDS_SINCE
+from raftfs.compatibility.formats import Since
+from raftfs.server.state.commands import Stat
 from raftfs.server.state.lock_records import LockConfiguration, ObjectLock, Retention, RetentionMode
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage import namespace
@@ -26,8 +26,6 @@ from raftfs.server.state.storage.contents import ContentRefCounts
 from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.revision_spans import last_revision_before_command
 from raftfs.server.state.storage.steady_time import is_tick_due, load_steady_ms
-
-OBJECT_LOCK_SINCE: Final = COMMANDS_SINCE[SetLockConfiguration]
 
 BELOW_SQL: Final = "path > rtrim(:top, '/') || '/' AND path < rtrim(:top, '/') || '0'"  # "0" follows "/"
 
@@ -88,7 +86,7 @@ def has_locked_versions(db: sqlite3.Connection) -> bool:
 
 
 def supports_object_lock(db: sqlite3.Connection) -> bool:
-    return bool(db.execute("PRAGMA user_version").fetchone()[0] >= OBJECT_LOCK_SINCE)
+    return bool(db.execute("PRAGMA user_version").fetchone()[0] >= Since.OBJECT_LOCK)
 
 
 def load_lock_configurations(db: sqlite3.Connection) -> list[LockConfiguration]:

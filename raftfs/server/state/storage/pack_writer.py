@@ -13,6 +13,7 @@ from typing import NamedTuple
 import google_crc32c
 
 from raftfs import limits
+from raftfs.compatibility.formats import Since
 from raftfs.disk import fsync
 from raftfs.disk.space import is_out_of_space
 from raftfs.errors import CorruptData, StorageFull
@@ -20,7 +21,6 @@ from raftfs.server.state.storage.packs import (
     PACK_BYTES_LIMIT,
     PACK_NUMBER_LIMIT,
     PACKED_LENGTH_MAX,
-    PACKS_SINCE,
     CorruptContent,
     PackLocation,
     PackReader,
@@ -102,7 +102,7 @@ class PackWriter(PackReader):
 
     @property
     def can_append_to_pack(self) -> bool:
-        return self.is_wal_droppable and self._meta.format >= PACKS_SINCE and self._packs[-1].number < PACK_NUMBER_LIMIT
+        return self.is_wal_droppable and self._meta.format >= Since.PACKS and self._packs[-1].number < PACK_NUMBER_LIMIT
 
     def add(self, content: int, data: bytes) -> bytes | int:
         """Append a content to the newest pack and return its location. Return ``data`` if it must stay in its row."""
@@ -154,7 +154,7 @@ class PackWriter(PackReader):
 
     def flush(self) -> None:
         """Write the pending records and update the ``pack`` table. Raises StorageFull."""
-        if self._has_unrecorded_sync and self._meta.format >= PACKS_SINCE:
+        if self._has_unrecorded_sync and self._meta.format >= Since.PACKS:
             self._has_unrecorded_sync = False
             self._db.execute("UPDATE pack SET synced = size, crc = 0 WHERE synced < size")
             self._packs[0].synced, self._packs[0].crc = self._packs[0].size, 0

@@ -23,13 +23,12 @@ from typing import Final, NamedTuple
 
 import google_crc32c
 
+from raftfs.compatibility.formats import Since
 from raftfs.disk import fsync, portability
 from raftfs.errors import CorruptData
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES, sidecar_path
 from raftfs.server.state.storage.page_verifier import PageVerifier
 from raftfs.server.state.storage.read_hooks import FileHook
-
-PACKS_SINCE: Final = 4
 
 _CHECKSUM: Final = struct.Struct("<I")
 _CONTENT_ID: Final = struct.Struct("<Q")
@@ -269,7 +268,7 @@ def find_packs_with_lost_tails(db: StateConnection) -> dict[int, int]:
 
 def load_pack_rows(db: sqlite3.Connection) -> list[tuple[int, int, int, int]]:
     """Return (number, size, synced bytes, checksum of the unsynced bytes) for each pack."""
-    if db.execute("PRAGMA user_version").fetchone()[0] < PACKS_SINCE:
+    if db.execute("PRAGMA user_version").fetchone()[0] < Since.PACKS:
         return []
     return db.execute("SELECT number, size, synced, crc FROM pack ORDER BY number").fetchall()
 

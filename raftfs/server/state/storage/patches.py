@@ -13,15 +13,13 @@ from bisect import bisect_right
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from raftfs.server.state.commands import ChunkRef, Patch, PatchFile
-from raftfs.server.state.formats import COMMANDS_SINCE
+from raftfs.compatibility.formats import Since
+from raftfs.server.state.commands import ChunkRef, Patch
 from raftfs.server.state.rules import RULES
 from raftfs.server.state.storage.packs import StateConnection
 from raftfs.server.state.storage.pieces import ContentPiece, content_size, find_whole_chunks, read_pieces
 
-PATCHES_SINCE: Final = COMMANDS_SINCE[PatchFile]
-
-PATCH_ROW_BYTES_MAX: Final = RULES[PATCHES_SINCE].inline_bytes_max
+PATCH_ROW_BYTES_MAX: Final = RULES[Since.PATCHES].inline_bytes_max
 """A longer patch is split into several rows, which bounds how far back a search for overlapping patches must look."""
 
 _OVERLAPPING_SQL: Final = (
@@ -50,7 +48,7 @@ class PatchedContent(NamedTuple):
 
 
 def supports_patches(db: sqlite3.Connection) -> bool:
-    return int(db.execute("PRAGMA user_version").fetchone()[0]) >= PATCHES_SINCE
+    return int(db.execute("PRAGMA user_version").fetchone()[0]) >= Since.PATCHES
 
 
 def find_patched(db: sqlite3.Connection, content: int) -> PatchedContent | None:

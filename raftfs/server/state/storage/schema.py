@@ -18,6 +18,7 @@ from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
+from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
 from raftfs.disk import fsync
 from raftfs.disk.private_files import open_private, remove_world_access
@@ -29,7 +30,7 @@ from raftfs.limits import (
     STATE_WAL_BYTES,
     STATE_WRITER_CACHE_BYTES,
 )
-from raftfs.server.state.formats import SCHEMA_MIGRATIONS, STEADY_TIME_SINCE
+from raftfs.server.state.formats import SCHEMA_MIGRATIONS
 from raftfs.server.state.rules import RULES, Rules
 from raftfs.server.state.storage.packs import PackReader, StateConnection, find_packs_with_lost_tails, load_pack_rows
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES, PageChecksums, WalState, read_wal_state, sidecar_path
@@ -209,7 +210,7 @@ def load_meta(db: sqlite3.Connection, formats: Mapping[int, Rules] = RULES) -> S
     if row is None:
         raise sqlite3.DatabaseError("the row of counters is missing from the table meta of the state database")
     meta = StateMeta(formats, *row)
-    if meta.format >= STEADY_TIME_SINCE:
+    if meta.format >= Since.STEADY_TIME:
         (meta.steady_ms,) = db.execute("SELECT steady_ms FROM meta").fetchone()
     return meta
 
@@ -221,7 +222,7 @@ def load_membership_configuration(db: sqlite3.Connection) -> tuple[int, bytes] |
 
 
 def store_meta(db: sqlite3.Connection, meta: StateMeta) -> None:
-    steady = (meta.steady_ms,) if meta.format >= STEADY_TIME_SINCE else ()
+    steady = (meta.steady_ms,) if meta.format >= Since.STEADY_TIME else ()
     db.execute(
         "UPDATE meta SET applied_index = ?, applied_term = ?, revision = ?, clock_ms = ?, last_inode = ?,"
         " last_content = ?, last_chunk = ?, last_outcome = ?, state_hash = ?" + ", steady_ms = ?" * len(steady),

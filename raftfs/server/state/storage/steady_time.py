@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import sqlite3
 
-from raftfs.server.state.formats import STEADY_TIME_SINCE
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.rules import Rules
 
 
@@ -30,7 +30,7 @@ def load_steady_ms(db: sqlite3.Connection, now_ms: int, rules: Rules) -> int:
 def is_anything_locked(db: sqlite3.Connection) -> bool:
     """Return True if a version or snapshot depends on steady time."""
     query = "SELECT 1 FROM locked_version UNION ALL SELECT 1 FROM snapshot WHERE steady_end_ms LIMIT 1"
-    return db.execute("PRAGMA user_version").fetchone()[0] >= STEADY_TIME_SINCE and bool(db.execute(query).fetchone())
+    return db.execute("PRAGMA user_version").fetchone()[0] >= Since.STEADY_TIME and bool(db.execute(query).fetchone())
 
 
 def is_tick_due(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:

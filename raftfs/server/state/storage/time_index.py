@@ -10,12 +10,9 @@ import sqlite3
 from bisect import bisect_right
 from typing import Final
 
+from raftfs.compatibility.formats import Since
 from raftfs.errors import Pruned
-from raftfs.server.state.commands import SetClock
-from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.rules import Rules
-
-MINUTES_SINCE: Final = COMMANDS_SINCE[SetClock]
 
 _MINUTE_MS: Final = 60_000
 
@@ -54,7 +51,7 @@ def find_revision_at_time(db: sqlite3.Connection, time_ms: int, rules: Rules) ->
     later = bisect_right(range(first + 1, current + 1), time_ms, key=event_time_ms)
     if later or not first:
         return first + later
-    if version >= MINUTES_SINCE and (found := _revision_at_minute(db, time_ms, current)) is not None:
+    if version >= Since.MINUTES and (found := _revision_at_minute(db, time_ms, current)) is not None:
         return found
     if time_ms < clock_ms - rules.event_age_ms_max or current - first >= rules.events_max:
         raise Pruned("the revision at that time is no longer known; look up a revision in the file's history instead")

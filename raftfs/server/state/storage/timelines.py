@@ -14,9 +14,8 @@ from __future__ import annotations
 import sqlite3
 from typing import Final
 
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.storage.schema import StateMeta
-
-TIMELINES_SINCE: Final = 5
 
 _ID_BYTES: Final = 16
 _ENDED_TERM: Final = -1  # stored in place of a term: the next change starts a new timeline
@@ -45,7 +44,7 @@ class TimelineRecorder:
 
     def end_current_timeline(self) -> None:
         """Make the next change start a new timeline."""
-        if self._meta.format >= TIMELINES_SINCE:
+        if self._meta.format >= Since.TIMELINES:
             self._db.execute(
                 "UPDATE timeline SET term = ? WHERE first_revision = (SELECT max(first_revision) FROM timeline)",
                 (_ENDED_TERM,),
@@ -55,7 +54,7 @@ class TimelineRecorder:
     def on_entry_applied(self, revision_before: int) -> None:
         """Start a timeline if the entry just applied needs one. ``StateMeta`` must already have its term and hash."""
         meta = self._meta
-        if meta.format < TIMELINES_SINCE:
+        if meta.format < Since.TIMELINES:
             return
         if self._current_term is None:
             row = self._db.execute("SELECT term FROM timeline ORDER BY first_revision DESC LIMIT 1").fetchone()

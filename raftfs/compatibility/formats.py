@@ -1,0 +1,53 @@
+"""The table of data formats: which format added each feature (docs/design/versions.md).
+
+Compare these numbers with the cluster's *active* format, never with the newest one that this release supports.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+
+class Since:
+    """The first data format with each feature. Everything else dates from format 1."""
+
+    COMPOSING: Final = 2
+    S3_KEYS: Final = 2
+
+    DROP_STALE_TIMES: Final = 3  # an append or a metadata change removes outdated timestamps
+    FORGETTING: Final = 3
+    LOCKS: Final = 3
+
+    DELEGATIONS: Final = 4
+    MINUTES: Final = 4  # the index from times to revisions
+    PACKS: Final = 4
+    PATCHES: Final = 4
+    PLACEMENT: Final = 4
+    REMOVALS: Final = 4  # the list of deletions across directories
+    SET_CLOCK: Final = 4  # also clock steps in envelopes
+    SHARES: Final = 4
+    STANDBY: Final = 4
+
+    AUTHORS: Final = 5
+    BACKUP_REPORTS: Final = 5
+    CHOSEN_SECRETS: Final = 5  # also replacing a token
+    CORS: Final = 5
+    ERASURE: Final = 5
+    FAILED_PATHS: Final = 5  # a standby stores the paths that its replicators have skipped
+    INHERIT_OWNER: Final = 5  # an overwritten file keeps its mode, owner and group
+    INODE_LOCKS: Final = 5
+    LIFECYCLE: Final = 5
+    LIMIT_IGNORES_ENDED_LOCKS: Final = 5
+    OBJECT_LOCK: Final = 5
+    OWNERS: Final = 5  # the state records which token created an object, and checks token grants
+    POLICIES: Final = 5  # bucket policies, and public shares without listing
+    READ_HOLDS: Final = 5
+    REVERT: Final = 5  # a transaction can restore a file
+    S3_KEY_CHECK: Final = 5  # all members check S3 keys; older releases ignore the header
+    SCHEDULED_SNAPSHOTS: Final = 5  # also locked snapshots
+    SIGN_IN: Final = 5
+    SINGLE_CHUNK: Final = 5
+    STEADY_TIME: Final = 5
+    TIMELINES: Final = 5
+    TOKEN_USE: Final = 5
+    WITNESS: Final = 5
