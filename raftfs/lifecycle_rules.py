@@ -9,7 +9,7 @@ from typing import Final, Protocol
 from urllib.parse import parse_qsl
 
 _DAY_MS: Final = 86_400_000
-_TAGS_KEY: Final = "s3:tags"
+TAGS_KEY: Final = "s3:tags"
 
 
 class Rule(Protocol):
@@ -38,7 +38,7 @@ def matches(rule: Rule, key: str, size: int, metadata: Mapping[str, str]) -> boo
         and key.startswith(rule.prefix)
         and (rule.larger_than is None or size > rule.larger_than)
         and (rule.smaller_than is None or size < rule.smaller_than)
-        and (not rule.tags or rule.tags.items() <= _parse_tags(metadata.get(_TAGS_KEY, "")))
+        and (not rule.tags or rule.tags.items() <= _parse_tags(metadata.get(TAGS_KEY, "")))
     )
 
 

@@ -51,3 +51,11 @@ class Since:
     TIMELINES: Final = 5
     TOKEN_USE: Final = 5
     WITNESS: Final = 5
+
+    BUCKETS: Final = 6  # only its own command changes a bucket's configuration
+    DIRECTORY_TIMES: Final = 6  # the last change of a directory's names
+    FILE_IDENTITY: Final = 6
+    KEPT_VERSIONS: Final = 6  # also history policies, and quotas that count kept versions
+    PUBLIC_VERSIONS: Final = 6
+    RULE_AUTHORS: Final = 6  # a lifecycle rule's deletions have the rule's author
+    VERSION_IDS: Final = 6

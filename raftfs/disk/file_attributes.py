@@ -21,6 +21,8 @@ MTIME: Final = "mtime"
 ATIME: Final = "atime"
 CTIME: Final = "ctime"
 DEVICE: Final = "rdev"
+MOUNT_IDENTITY: Final = "inode"
+"""Before data format 6, a random value that mounts keep while they modify a file in place."""
 
 SYMLINK_TYPE: Final = "inode/symlink"
 """The content type of a file whose content is the target of a symbolic link."""
@@ -38,9 +40,6 @@ distinguishes it from every mode that a client stores; a cluster before format 5
 
 S3_SUMS: Final = ("s3:sums", "s3:parts", "s3:partsums", "s3:upload")
 """Metadata keys that the S3 gateway derives from a file's contents."""
-S3_VERSIONING: Final = "s3:versioning"
-S3_VERSIONING_TOGGLES: Final = "s3:versioned"
-"""A bucket's versioning status, and the revisions at which it changed. The S3 gateway derives version ids from both."""
 _CONTENT_KEYS: Final = frozenset({MTIME, CTIME, *S3_SUMS, "md5chksum", "mm-source-mtime"})  # the last two: rclone, mc
 _PACKED_KEYS: Final = ("mc-attrs", "s3cmd-attrs")  # all attributes in one value: "gid:0/mode:33188/mtime:1700000000"
 _PACKED_CONTENT_PREFIXES: Final = ("mtime:", "ctime:", "md5:")

@@ -7,8 +7,8 @@ import time
 from bisect import bisect_left
 from typing import Final, NamedTuple
 
+from raftfs.buckets import TOGGLES_KEY, VERSIONING_KEY
 from raftfs.client.gateway_client import GatewayClient
-from raftfs.disk.file_attributes import S3_VERSIONING, S3_VERSIONING_TOGGLES
 from raftfs.errors import Forbidden, NoSuchRoute, NotADirectory, NotFound, RaftfsError, Unauthorized
 from raftfs.http.request import is_digits
 from raftfs.s3.protocol.attributes import StoredObject
@@ -45,7 +45,7 @@ class BucketSettings(NamedTuple):
     def versioning_changes(self, status: str, revision: int) -> dict[str, str]:
         """Return the metadata that gives versioning a different ``status`` for all revisions after ``revision``."""
         added = [revision, revision] if (status, self.versioning) == ("Suspended", "") else [revision]
-        return {S3_VERSIONING: status, S3_VERSIONING_TOGGLES: " ".join(map(str, [*self.versioning_toggles, *added]))}
+        return {VERSIONING_KEY: status, TOGGLES_KEY: " ".join(map(str, [*self.versioning_toggles, *added]))}
 
     def version_id_at(self, revision: int) -> str:
         """Return the id of the version or delete marker that was created at this revision."""
@@ -67,12 +67,12 @@ class BucketSettings(NamedTuple):
 
 def settings_from_metadata(metadata: dict[str, str]) -> BucketSettings:
     """Parse the metadata of a bucket's directory. Raise S3Error if it is malformed: any client can write there."""
-    versioning = metadata.get(S3_VERSIONING, "")
+    versioning = metadata.get(VERSIONING_KEY, "")
     if versioning not in ("", "Enabled", "Suspended"):
-        raise malformed_setting_error(S3_VERSIONING, "Enabled or Suspended")
-    toggles = metadata.get(S3_VERSIONING_TOGGLES, "0" if versioning else "").split()
+        raise malformed_setting_error(VERSIONING_KEY, "Enabled or Suspended")
+    toggles = metadata.get(TOGGLES_KEY, "0" if versioning else "").split()
     if not all(map(is_digits, toggles)) or (versioning and not toggles):
-        raise malformed_setting_error(S3_VERSIONING_TOGGLES, "a list of revisions")
+        raise malformed_setting_error(TOGGLES_KEY, "a list of revisions")
     return BucketSettings(
         versioning, tuple(map(int, toggles)), metadata.get(CORS_KEY, ""), metadata.get(OWNERSHIP_KEY, "")
     )

@@ -141,7 +141,6 @@ READ_ONLY = {
     "undo/planning",
     "queries/export",
     "queries/glob",
-    "queries/key_history",
     "queries/listing",
     "storage/page_checksums",
     "storage/page_verifier",
@@ -168,10 +167,13 @@ EXEMPT_CONSTANTS = {
     "object_lock/versions": {"_DAY_MS"},  # never changes
     "storage/name_prefetch": {"BATCH_MAX"},
     "storage/batch_insert": {"_ROWS_PER_INSERT"},
-    "storage/namespace": {"PRUNED_INODE", "PRUNED_REVISION", "_JOINED_NAMES_MAX"},  # two are reserved values
+    "storage/namespace": {"PRUNED_INODE", "PRUNED_REVISION", "_JOINED_NAMES_MAX", "_PATH_DIGEST_BYTES"},
     # Results do not depend on packs.
     "storage/pack_writer": {"PACKED_BYTES_MIN", "PACK_BYTES_MAX", "UNREPAIRED_CONTENTS_MAX"},
     "storage/packs": {"_ALIGNMENT", "_LENGTH_BITS", "_OFFSET_BITS", "_FILES_OPEN_MAX", "_READ_BYTES", "NO_PACK"},
+    "queries/key_history": {"PAGE_HISTORIES_MAX"},
+    "storage/version_ids": {"_NO_ALIAS"},  # never changes
+    "versioning/id_source": {"_BUCKETS_CACHED_MAX"},
     "queries/moved_versions": {"_LOOKUPS_MAX"},
     "queries/path_history": {"PAGE_SCAN_ENTRIES_MAX", "_ROWS_PER_QUERY"},
     "storage/pieces": {"CHUNK_BYTES"},

@@ -17,13 +17,13 @@ from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
 from raftfs import errors, limits, paths
+from raftfs.buckets import TOGGLES_KEY, VERSIONING_KEY
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import RestoreSummary
 from raftfs.client.export_pages import PrunedTreeEntry, TreeEntry
 from raftfs.client.synchronization.tree_comparison import RemoteTree, is_same_entry, path_order
 from raftfs.compatibility.formats import Since
-from raftfs.disk.file_attributes import S3_VERSIONING, S3_VERSIONING_TOGGLES
 from raftfs.models import SnapshotEntry
 from raftfs.models.transactions import MetadataOperation, MkdirOperation, RemoveOperation, RevertOperation
 from raftfs.revisions import StoreRevision
@@ -185,7 +185,7 @@ def _is_unchanged(pair: _EntryPair) -> bool:
     if pair.wanted is None or pair.current is None:
         return False
     if pair.wanted.type == pair.current.type == "directory":
-        for key in (S3_VERSIONING, S3_VERSIONING_TOGGLES):
+        for key in (VERSIONING_KEY, TOGGLES_KEY):
             pair.wanted.metadata.pop(key, None)
             pair.current.metadata.pop(key, None)
     return is_same_entry(pair.wanted, pair.current)

@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from raftfs import errors, limits, paths
+from raftfs.buckets import VERSIONING_KEY
 from raftfs.client.api.transactions import Transaction
-from raftfs.disk.file_attributes import S3_VERSIONING
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.models import Entry
@@ -160,7 +160,7 @@ def location_response(region: str) -> Response:
 
 
 async def get_versioning(call: S3Call) -> Response:
-    status = (await stat_bucket(call)).metadata.get(S3_VERSIONING)
+    status = (await stat_bucket(call)).metadata.get(VERSIONING_KEY)
     return xml_response("VersioningConfiguration", {"Status": status})
 
 

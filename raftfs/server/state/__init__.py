@@ -2,8 +2,8 @@
 
 ``StateMachine.apply`` applies each entry in one SQLite transaction: its changes, its results by idempotency key, the
 applied index and a rolling state hash. The command handlers are in ``files``, ``chunks``, ``history``, ``erasure``,
-``locking`` and ``access``, and the tables in ``storage``. ``Reader`` runs ``queries`` in other threads. Start reading
-at ``commands``, then ``machine``.
+``versioning``, ``locking`` and ``access``, and the tables in ``storage``. ``Reader`` runs ``queries`` in other threads.
+Start reading at ``commands``, then ``machine``.
 
 This code must be deterministic: it never uses a clock, random numbers, the network or the environment. A client error
 is a result. An exception means a full or corrupt disk or a bug, and rolls back the whole entry.
@@ -21,6 +21,7 @@ from raftfs.server.state.commands import (
     CompactAppends,
     CompactPatches,
     Condition,
+    ConfigureBucket,
     ContentRange,
     Copy,
     CreatePersonalKey,
@@ -33,6 +34,7 @@ from raftfs.server.state.commands import (
     FileVersion,
     Forget,
     Grant,
+    HistoryPolicy,
     LeaseAcquire,
     LeaseRelease,
     LeaseRenew,
@@ -55,10 +57,12 @@ from raftfs.server.state.commands import (
     RevokePerson,
     SetBinding,
     SetClock,
+    SetHistoryPolicy,
     SetLegalHold,
     SetLockConfiguration,
     SetMetadata,
     SetPlacement,
+    SetPublic,
     SetQuota,
     SetRetention,
     SetSettings,
@@ -72,6 +76,7 @@ from raftfs.server.state.commands import (
     SourceFile,
     Stat,
     SwitchFormat,
+    TagVersion,
     Token,
     TokenCreate,
     TokenRevoke,
@@ -103,7 +108,9 @@ from raftfs.server.state.queries.events import Change, Event, changes_seen_under
 from raftfs.server.state.queries.export import ExportedEntry, ExportPage
 from raftfs.server.state.queries.listing import cursor_revision
 from raftfs.server.state.queries.path_history import PastVersion, Removal
+from raftfs.server.state.queries.version_lookup import with_version_id
 from raftfs.server.state.reader import Reader
+from raftfs.server.state.storage.history_policies import StoredPolicy
 from raftfs.server.state.storage.locked_versions import LockedVersion
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES
 from raftfs.server.state.storage.schema import AppliedLogPosition, reject_newer_format
@@ -125,6 +132,7 @@ __all__ = [
     "CompactAppends",
     "CompactPatches",
     "Condition",
+    "ConfigureBucket",
     "ContentRange",
     "Copy",
     "CreatePersonalKey",
@@ -141,6 +149,7 @@ __all__ = [
     "FileVersion",
     "Forget",
     "Grant",
+    "HistoryPolicy",
     "Lease",
     "LeaseAcquire",
     "LeaseRelease",
@@ -172,10 +181,12 @@ __all__ = [
     "RevokePerson",
     "SetBinding",
     "SetClock",
+    "SetHistoryPolicy",
     "SetLegalHold",
     "SetLockConfiguration",
     "SetMetadata",
     "SetPlacement",
+    "SetPublic",
     "SetQuota",
     "SetRetention",
     "SetSettings",
@@ -189,7 +200,9 @@ __all__ = [
     "SourceFile",
     "Stat",
     "StateMachine",
+    "StoredPolicy",
     "SwitchFormat",
+    "TagVersion",
     "Token",
     "TokenCreate",
     "TokenRevoke",
@@ -213,4 +226,5 @@ __all__ = [
     "reject_newer_format",
     "verify_database_copy",
     "verify_offline_database",
+    "with_version_id",
 ]

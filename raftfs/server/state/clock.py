@@ -83,6 +83,10 @@ class SetClockHandler:
                 self._clamp("backup", ("started_ms",), times)
             if self._meta.format >= Since.TOKEN_USE:
                 self._clamp("token", ("used_ms",), times)
+            if self._meta.format >= Since.KEPT_VERSIONS:
+                self._adjust_kept_versions_for_rewind(times)
+            if self._meta.format >= Since.DIRECTORY_TIMES:
+                self._clamp("below", ("names_ms",), times)
             rewind_lifecycle_times(self._db, self._meta, command.time_ms)
             self._meta.clock_ms = command.time_ms
         return Result(Code.OK, self._meta.revision)
@@ -96,6 +100,11 @@ class SetClockHandler:
             " default_from_ms = :now WHERE default_from_ms > :now",
             {**times, "steady": self._meta.steady_ms},
         )
+
+    def _adjust_kept_versions_for_rewind(self, times: dict[str, int]) -> None:
+        self._db.execute("UPDATE kept_version SET due_ms = due_ms - ended_ms + :now WHERE ended_ms > :now", times)
+        self._clamp("kept_version", ("created_ms", "modified_ms", "ended_ms"), times)
+        self._clamp("history_policy", ("ended_ms",), times)
 
     def _clamp(self, table: str, columns: tuple[str, ...], times: dict[str, int]) -> None:
         dates = ", ".join(f"{column} = min({column}, :now)" for column in columns)

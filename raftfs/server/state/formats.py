@@ -21,6 +21,7 @@ from raftfs.server.state.commands import (
     CommitFile,
     CompactAppends,
     CompactPatches,
+    ConfigureBucket,
     Copy,
     CreatePersonalKey,
     CreateScheduledSnapshot,
@@ -40,17 +41,20 @@ from raftfs.server.state.commands import (
     SetBinding,
     SetClock,
     SetCorsOrigins,
+    SetHistoryPolicy,
     SetLegalHold,
     SetLifecycle,
     SetLockConfiguration,
     SetPlacement,
     SetPolicy,
+    SetPublic,
     SetRetention,
     ShareCreate,
     ShareRevoke,
     SignIn,
     SnapshotCreate,
     SwitchFormat,
+    TagVersion,
     TokenCreate,
     TokenRevoke,
     Transaction,
@@ -94,14 +98,23 @@ COMMAND_FORMATS: Final[Mapping[type[Command], int]] = {
     RevokePerson: Since.SIGN_IN,
     SetBinding: Since.SIGN_IN,
     SignIn: Since.SIGN_IN,
+    ConfigureBucket: Since.BUCKETS,
+    SetHistoryPolicy: Since.KEPT_VERSIONS,
+    SetPublic: Since.PUBLIC_VERSIONS,
+    TagVersion: Since.KEPT_VERSIONS,
 }
 """Maps each command to the format that added it. Unlisted commands date from format 1."""
 
 
 FIELD_FORMATS: Final[Mapping[type[Command], Mapping[str, int]]] = {
-    CommitFile: {"sources": Since.COMPOSING, "lock": Since.OBJECT_LOCK},
+    CommitFile: {
+        "sources": Since.COMPOSING,
+        "lock": Since.OBJECT_LOCK,
+        "public": Since.PUBLIC_VERSIONS,
+        "in_place": Since.FILE_IDENTITY,
+    },
     Append: {"lock": Since.OBJECT_LOCK},
-    Copy: {"lock": Since.OBJECT_LOCK},
+    Copy: {"lock": Since.OBJECT_LOCK, "public": Since.PUBLIC_VERSIONS},
     UploadChunk: {"held_by": Since.PLACEMENT},
     CompactAppends: {"held_by": Since.PLACEMENT},
     SetPlacement: {"witness": Since.WITNESS},
@@ -110,14 +123,19 @@ FIELD_FORMATS: Final[Mapping[type[Command], Mapping[str, int]]] = {
         "is_secret_chosen": Since.CHOSEN_SECRETS,
         "replace": Since.CHOSEN_SECRETS,
     },
-    Transaction: {"marker": Since.STANDBY, "authors": Since.AUTHORS},
+    Transaction: {
+        "marker": Since.STANDBY,
+        "authors": Since.AUTHORS,
+        "version_ids": Since.VERSION_IDS,
+        "revision_floor": Since.VERSION_IDS,
+    },
     SnapshotCreate: {"locked": Since.SCHEDULED_SNAPSHOTS},
     LockSet: {"inode": Since.INODE_LOCKS},
     Delegate: {"inode": Since.INODE_LOCKS},
     ReturnDelegation: {"inode": Since.INODE_LOCKS},
     ShareCreate: {"lists": Since.POLICIES},
     TokenRevoke: {"shares": Since.OWNERS},
-    Forget: {"as_replicator": Since.OWNERS, "bypass_governance": Since.OBJECT_LOCK},
+    Forget: {"as_replicator": Since.OWNERS, "bypass_governance": Since.OBJECT_LOCK, "version_ids": Since.VERSION_IDS},
 }
 """For each command, maps the fields that were added later to the format that added them."""
 
@@ -266,6 +284,38 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         "CREATE INDEX token_by_person ON token (kind, provider, subject, expires_at_ms)",
         "CREATE INDEX token_by_expiry ON token (expires_at_ms)",
     ),
+    6: (
+        # The IDs of the delete markers that each revision created; see ``storage.version_ids``.
+        "CREATE TABLE marker_id (revision INTEGER PRIMARY KEY, id TEXT NOT NULL)",
+        # NULL means no limit; see ``storage.history_policies``.
+        "CREATE TABLE history_policy (path TEXT PRIMARY KEY, age_s INTEGER, versions INTEGER, ended_ms INTEGER)",
+        "CREATE INDEX history_policy_by_end ON history_policy (ended_ms) WHERE ended_ms IS NOT NULL",
+        # See ``storage.kept_versions``. The columns from inode to metadata are those of ``version``.
+        """CREATE TABLE kept_version (
+            id INTEGER PRIMARY KEY, path TEXT NOT NULL, since INTEGER NOT NULL, until INTEGER NOT NULL,
+            ended_ms INTEGER NOT NULL, removed INTEGER NOT NULL, origin INTEGER NOT NULL, version_id TEXT NOT NULL,
+            due_ms INTEGER, inode INTEGER NOT NULL, rev_from INTEGER NOT NULL, size INTEGER NOT NULL,
+            created_ms INTEGER NOT NULL, modified_ms INTEGER NOT NULL, content INTEGER, content_type TEXT,
+            metadata BLOB)""",
+        "CREATE INDEX kept_by_path ON kept_version (path, since)",
+        "CREATE INDEX kept_by_id ON kept_version (version_id, path)",
+        "CREATE INDEX kept_by_origin ON kept_version (origin, path)",
+        "CREATE INDEX kept_by_revision ON kept_version (rev_from, path)",
+        "CREATE INDEX kept_by_content ON kept_version (content, size) WHERE content IS NOT NULL",
+        "CREATE INDEX kept_by_due ON kept_version (due_ms) WHERE due_ms IS NOT NULL",
+        """CREATE TABLE kept_below (
+            path TEXT PRIMARY KEY, versions INTEGER NOT NULL, bytes INTEGER NOT NULL) WITHOUT ROWID""",
+        # See ``versioning.keeping_jobs``.
+        """CREATE TABLE keeping_job (
+            id INTEGER PRIMARY KEY, path TEXT NOT NULL UNIQUE, first INTEGER NOT NULL, after TEXT NOT NULL,
+            before INTEGER)""",
+        "ALTER TABLE quota ADD COLUMN counts_kept INTEGER",
+        # See ``storage.directory_times``. A column without NOT NULL is added without a scan of its table.
+        "ALTER TABLE below ADD COLUMN names_revision INTEGER",
+        "ALTER TABLE below ADD COLUMN names_ms INTEGER",
+        # The author of each rule by its id, as MessagePack.
+        "ALTER TABLE lifecycle ADD COLUMN authors BLOB",
+    ),
 }
 """Maps each format to the SQL that migrates the previous format to it, run in one transaction at the switch."""
 
@@ -277,7 +327,7 @@ def min_format_for_command(command: Command) -> int:
     for name, default, version in _fields_added_in_later_formats(type(command)):
         if getattr(command, name) != default:
             needed = max(needed, version)
-    if isinstance(command, PatchFile):
+    if isinstance(command, (PatchFile, CommitChunk)):
         needed = max(needed, min_format_for_command(command.file))
     elif isinstance(command, UploadBegin) and command.plan is not None and command.plan.lock is not None:
         needed = max(needed, Since.OBJECT_LOCK)

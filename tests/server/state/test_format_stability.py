@@ -63,6 +63,12 @@ FORMAT_1 = Rules(
     author_characters_max=0,
     undo_replication_lag_ms_max=0,
     authorship_pass_runs_min=0,
+    history_policies_max=0,
+    policy_versions_max=0,
+    keeping_rows_per_command=0,
+    keeping_rows_per_prune=0,
+    forget_revisions_max=1000,
+    version_id=re.compile(r"[!-~]{1,64}"),
     locked_directories_max=0,
     retain_until_ms_max=0,
     steady_advance_ms_max=0,
@@ -159,7 +165,8 @@ four versions are due from the start, and each is deleted only once its retentio
 
 
 def test_rules_of_existing_formats_are_unchanged() -> None:
-    assert RULES == {UNDECIDED: FORMAT_1, 1: FORMAT_1, 2: FORMAT_1, 3: FORMAT_1, 4: FORMAT_4, 5: FORMAT_5}
+    released = {UNDECIDED: FORMAT_1, 1: FORMAT_1, 2: FORMAT_1, 3: FORMAT_1, 4: FORMAT_4, 5: FORMAT_5}
+    assert {version: RULES[version] for version in released} == released
 
 
 def test_every_supported_format_has_rules() -> None:

@@ -54,8 +54,10 @@ def _check_against_all_keys(db: sqlite3.Connection) -> int:
             continue
         path, step = f"/logs/{key}", found.get(key, Step(key, 0))
         current, history = namespace.find(db, path), selection.examine_history(path)
-        is_due = current is not None and not current.is_directory and selection.is_file_due(path, current)
-        assert is_due == (step.current is not None and selection.is_file_due(path, step.current, step.arrived))
+        is_due = current is not None and not current.is_directory and bool(selection.find_expiring_rule(path, current))
+        assert is_due == (
+            step.current is not None and bool(selection.find_expiring_rule(path, step.current, step.arrived))
+        )
         assert step.has_history or not (history.versions or history.markers)
         due_keys += bool(is_due or history.versions or history.markers)
     return due_keys

@@ -20,7 +20,7 @@ from raftfs.server.service.files.uploads import NO_UPLOAD
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state import Append, CommitFile, Operation, Result, Transaction
-from raftfs.server.state.commands import omit_unused_locks
+from raftfs.server.state.commands import omit_unused_fields
 
 
 class TransactionRunner:
@@ -43,7 +43,7 @@ class TransactionRunner:
         and the errors of other writes.
         """
         self._proposer.require_write_can_be_acked(write)
-        request: tuple[object, ...] = (omit_unused_locks(command), sorted(uploads.items()))
+        request: tuple[object, ...] = (omit_unused_fields(command), sorted(uploads.items()))
         if composed:
             request = (*request, sorted(composed.items()))
         request_hash = hash_chunk(msgspec.msgpack.encode(request, order="deterministic")) if write.key else b""

@@ -17,9 +17,9 @@ from raftfs.server.state.chunks.uploads import Uploads
 from raftfs.server.state.commands import Code, Erase, ReplaceChunk, Result, TruncateContent, decode_result, encode
 from raftfs.server.state.rejections import Rejected, check_range
 from raftfs.server.state.storage.contents import ContentRefCounts, drop_content_chunk_refs
-from raftfs.server.state.storage.locked_versions import locked_size_of_content
-from raftfs.server.state.storage.namespace import VersionRow, decode_metadata
+from raftfs.server.state.storage.namespace import VersionRow, decode_record
 from raftfs.server.state.storage.patches import find_patched
+from raftfs.server.state.storage.retained_versions import retained_size_of_content
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 
 _IN_SNAPSHOT: Final = (
@@ -67,8 +67,19 @@ def enqueue_version_for_erasure(db: sqlite3.Connection, meta: StateMeta, version
     patched = find_patched(db, version.content)
     # A compacted content no longer belongs to a series. If it had patches, the last one has the preceding id.
     last_patch = version.content - 1 if patched is None else patched.last
-    has_metadata = bool(decode_metadata(version.metadata)[0])
+    has_metadata = bool(decode_record(version.metadata).metadata)
     _insert_queue_row(db, meta, (version.inode, version.rev_from, until, version.content, last_patch, has_metadata))
+
+
+def enqueue_unless_in_history(db: sqlite3.Connection, meta: StateMeta, version: VersionRow) -> None:
+    """Queue a forgotten version that only a locked or kept row still has."""
+    is_in_history = db.execute(
+        "SELECT 1 FROM version WHERE inode = :inode AND rev_from = :revision UNION ALL"
+        " SELECT 1 FROM version_past WHERE inode = :inode AND rev_from = :revision",
+        {"inode": version.inode, "revision": version.rev_from},
+    ).fetchone()
+    if not is_in_history:
+        enqueue_version_for_erasure(db, meta, version, version.rev_from)
 
 
 def backfill_erasure_queue(db: sqlite3.Connection, meta: StateMeta) -> None:
@@ -115,8 +126,8 @@ class ErasureCommandHandler:
         check_range("size", command.size, 1, self._meta.rules.file_bytes_max)
         if not self._db.execute("SELECT 1 FROM erasure_queue WHERE content = ?", (content,)).fetchone():
             raise Rejected(Code.NOT_FOUND, f"content {content} does not belong to a permanently deleted version")
-        if locked_size_of_content(self._db, content) > command.size:
-            raise Rejected(Code.OBJECT_LOCKED, f"a locked version needs more than {command.size} bytes of {content}")
+        if retained_size_of_content(self._db, content) > command.size:
+            raise Rejected(Code.OBJECT_LOCKED, f"a retained version needs more than {command.size} bytes of {content}")
         beyond = self._db.execute(
             "SELECT offset FROM content_chunk WHERE content = :id AND offset >= :size UNION ALL"
             " SELECT offset FROM content_appended WHERE content = :id AND offset >= :size"

@@ -15,6 +15,7 @@ from typing import NamedTuple
 from raftfs import limits
 from raftfs.server.state.commands import UploadState, decode_result
 from raftfs.server.state.storage.pieces import content_size
+from raftfs.server.state.storage.retained_versions import retaining_tables
 
 
 class QueuedVersion(NamedTuple):
@@ -79,10 +80,10 @@ def find_unreachable_content_tails(db: sqlite3.Connection, batch: Sequence[Queue
                 sizes[one.content] = size
     if not sizes:
         return {}
+    tables = ("version", "version_past", *retaining_tables(db))
+    versions = " UNION ALL ".join(f"SELECT content, size FROM {table}" for table in tables)
     rows = db.execute(
-        "SELECT content, max(size) FROM ("
-        "SELECT content, size FROM version UNION ALL SELECT content, size FROM version_past"
-        " UNION ALL SELECT content, size FROM locked_version)"
+        f"SELECT content, max(size) FROM ({versions})"
         " WHERE content IN (SELECT value FROM json_each(?)) AND content NOT IN (SELECT base FROM series)"
         " GROUP BY content",
         (json.dumps(list(sizes)),),

@@ -39,16 +39,15 @@ class AppendCommandHandler:
         now = self._meta.clock_ms
         if old is None:
             content = self._tree.create_content_from_command(command)
-            new = VersionRow(
-                self._meta.allocate_inode(), revision, command.size, now, now, content, command.content_type, None
-            )
+            inode = self._meta.allocate_inode()
+            new = VersionRow(inode, revision, command.size, now, now, content, command.content_type, None)
+            metadata = dict[str, str]()
         else:
-            new = old._replace(
-                rev_from=revision, size=old.size + command.size, modified_ms=now,
-                content=self._extend_content(old, command), metadata=namespace.encode_metadata(
-                    metadata_after_append(namespace.decode_metadata(old.metadata)[0], self._meta.format)
-                ),
-            )  # fmt: skip
+            content = self._extend_content(old, command)
+            new = old._replace(rev_from=revision, size=old.size + command.size, modified_ms=now, content=content)
+            metadata = metadata_after_append(namespace.decode_record(old.metadata).metadata, self._meta.format)
+        record = self._tree.new_record(command.path, revision, metadata, old)
+        new = new._replace(metadata=namespace.encode_record(record))
         self._tree.put_version(resolved, new, revision)
         return Result(Code.CREATED if old is None else Code.OK, revision, namespace.to_stat(command.path, new))
 
@@ -73,7 +72,8 @@ class AppendCommandHandler:
                 Code.PRECONDITION_FAILED, f"{command.path} has {size} bytes, but {command.offset} were expected"
             )
         check_range("size of the file", size + command.size, 0, rules.file_bytes_max)
-        self._tree.quotas.check(command.path, resolved.chain, Usage(old is None, command.size))
+        kept = self._tree.usage_to_keep(command.path, resolved)
+        self._tree.quotas.check(command.path, resolved.chain, Usage(old is None, command.size), kept)
         if command.upload is not None:
             self._uploads.require_upload_size(command.upload, command.size)
         if old is not None and command.size and self._needs_content_fork(old):

@@ -29,6 +29,12 @@ def metadata_after_append(metadata: Mapping[str, str], version: int) -> dict[str
     return {name: value for name, value in metadata.items() if name not in outdated}
 
 
+def is_modified_by_old_mount(metadata: Mapping[str, str], old: VersionRow) -> bool:
+    """Mounts of releases before format 6 mark a modification in place by leaving a random metadata value unchanged."""
+    mark = metadata.get(attributes.MOUNT_IDENTITY)
+    return mark is not None and mark == namespace.decode_record(old.metadata).metadata.get(attributes.MOUNT_IDENTITY)
+
+
 def metadata_after_write(given: dict[str, str], content_type: str | None, old: VersionRow | None) -> dict[str, str]:
     """Return the metadata ``given`` plus the attributes inherited from the overwritten file ``old``, if any. Only valid
     values are inherited, so an application's own use of these keys does not survive a write."""
@@ -36,7 +42,7 @@ def metadata_after_write(given: dict[str, str], content_type: str | None, old: V
     metadata = given | {MODE: attributes.mode_text(attributes.EXECUTABLE_MODE)} if wants_execution else given
     if old is None or old.metadata is None:
         return metadata
-    before = namespace.decode_metadata(old.metadata)[0]
+    before = namespace.decode_record(old.metadata).metadata
     found = attributes.read_attributes(before)
     owners = ((UID, found.uid), (GID, found.gid))
     inherited = {name: before[name] for name, number in owners if number is not None and name not in given}

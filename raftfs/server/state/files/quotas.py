@@ -12,10 +12,12 @@ from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 from raftfs import paths
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import Code, Quota, Result, SetQuota
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.kept_versions import load_kept_usage, supports_kept_versions
 from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.schema import StateMeta
 
@@ -34,6 +36,19 @@ class Usage(NamedTuple):
 
 
 NO_USAGE = Usage()
+_ADVICE = "Delete files there, or ask an administrator to raise the quota"
+_ADVICE_WITH_KEPT_VERSIONS = (
+    "Kept versions count too: delete versions permanently, add a lifecycle rule, or ask an administrator to raise the "
+    "quota"
+)
+
+
+class _Limits(NamedTuple):
+    """A row of ``quota`` without its inode. None means no limit."""
+
+    files: int | None = None
+    size: int | None = None
+    counts_kept: bool | None = None
 
 
 def load_directory_usage(db: sqlite3.Connection, inode: int) -> Usage:
@@ -47,9 +62,13 @@ def load_quota(db: sqlite3.Connection, path: str) -> Quota | None:
     found = namespace.find(db, path)
     if found is None or not found.is_directory:
         return None
-    maxima = db.execute("SELECT files, bytes FROM quota WHERE inode = ?", (found.inode,)).fetchone() or (None, None)
+    row = db.execute("SELECT * FROM quota WHERE inode = ?", (found.inode,)).fetchone()
+    limits = _Limits() if row is None else _Limits(*row[1:])
     usage = load_directory_usage(db, found.inode)
-    return Quota(path, maxima[0], maxima[1], usage.files, usage.size)
+    kept = Usage(*load_kept_usage(db, path)) if supports_kept_versions(db) else NO_USAGE
+    return Quota(
+        path, limits.files, limits.size, usage.files, usage.size, kept.files, kept.size, bool(limits.counts_kept)
+    )
 
 
 class Quotas:
@@ -58,8 +77,8 @@ class Quotas:
     def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db, self._meta = db, meta
         self._changes: dict[int, tuple[int, int]] = {}  # directory → unflushed (files, bytes) of the current entry
-        self._limits: dict[int, tuple[int | None, int | None]] | None = None
-        """directory → (file limit, byte limit) for all quotas; None if they must be reloaded"""
+        self._limits: dict[int, _Limits] | None = None
+        """all quotas by directory; None if they must be reloaded"""
         self.are_waived = False
         """True during a replicator's transaction: the source has accepted its changes, so the standby must too"""
 
@@ -70,7 +89,7 @@ class Quotas:
 
     def flush(self) -> None:
         self._db.executemany(
-            "INSERT INTO below VALUES (?, ?, ?)"
+            "INSERT INTO below (inode, files, bytes) VALUES (?, ?, ?)"
             " ON CONFLICT DO UPDATE SET files = files + excluded.files, bytes = bytes + excluded.bytes",
             [(inode, *amount) for inode, amount in self._changes.items() if amount != NO_USAGE],
         )
@@ -80,9 +99,9 @@ class Quotas:
         """Return the usage of a file, or the recursive usage of a directory."""
         if not version.is_directory:
             return Usage(1, version.size)
-        return self._directory_usage(version.inode)
+        return self.directory_usage(version.inode)
 
-    def _directory_usage(self, inode: int) -> Usage:
+    def directory_usage(self, inode: int) -> Usage:
         return load_directory_usage(self._db, inode).plus(Usage(*self._changes.get(inode, NO_USAGE)))
 
     def add_usage_to_directories(self, chain: Sequence[int], amount: Usage) -> None:
@@ -101,33 +120,34 @@ class Quotas:
     @property
     def has_any_quota(self) -> bool:
         if self._limits is None:
-            self._limits = {row[0]: row[1:] for row in self._db.execute("SELECT inode, files, bytes FROM quota")}
+            self._limits = {inode: _Limits(*others) for inode, *others in self._db.execute("SELECT * FROM quota")}
         return bool(self._limits)
 
-    def check(self, path: str, chain: Sequence[int], amount: Usage, exempt: Collection[int] = ()) -> None:
+    def check(self, path: str, chain: Sequence[int], amount: Usage, kept: Usage, exempt: Collection[int] = ()) -> None:
         """Reject the command if ``amount`` would exceed the quota of an ancestor of ``path``. ``chain``: the inodes
-        from the root to the parent of ``path``. ``exempt``: directories whose usage already includes the amount."""
+        from the root to the parent of ``path``. ``kept``: the usage that the command turns into kept versions.
+        ``exempt``: directories whose usage already includes the amount."""
         if not self.has_any_quota or self.are_waived:
             return
         assert self._limits is not None
         for depth, inode in enumerate(chain):
-            if inode not in self._limits or inode in exempt:
+            limits = self._limits.get(inode)
+            if limits is None or inode in exempt:
                 continue
-            numbers = zip(("files", "bytes"), self._limits[inode], self._directory_usage(inode), amount, strict=True)
+            directory = "/" + "/".join(paths.components(path)[:depth])
+            kept_before = Usage(*load_kept_usage(self._db, directory)) if limits.counts_kept else NO_USAGE
+            used = self.directory_usage(inode).plus(kept_before)
+            added = amount.plus(kept) if limits.counts_kept else amount
+            advice = _ADVICE if (kept_before, added) == (NO_USAGE, amount) else _ADVICE_WITH_KEPT_VERSIONS
+            numbers = zip(("files", "bytes"), (limits.files, limits.size), used, added, strict=True)
             for what, limit, now, more in numbers:
                 if limit is not None and more > 0 and now + more > limit:
-                    directory = "/" + "/".join(paths.components(path)[:depth])
-                    if not token_has_role(self._db, self._meta.token, "reader", directory):
-                        raise Rejected(
-                            Code.QUOTA_EXCEEDED,
-                            f"the quota on {what} of a parent directory of {path} would be exceeded. Delete files, or "
-                            "ask an administrator to raise the quota",
-                        )
-                    raise Rejected(
-                        Code.QUOTA_EXCEEDED,
-                        f"the quota of {directory} is {limit} {what}; it holds {now}, and this write would add {more}. "
-                        "Delete files there, or ask an administrator to raise the quota",
+                    problem = (
+                        f"the quota of {directory} is {limit} {what}; it holds {now}, and this write would add {more}"
                     )
+                    if not token_has_role(self._db, self._meta.token, "reader", directory):
+                        problem = f"the quota on {what} of a parent directory of {path} would be exceeded"
+                    raise Rejected(Code.QUOTA_EXCEEDED, f"{problem}. {advice}")
 
     def set(self, command: SetQuota) -> Result:
         rules = self._meta.rules
@@ -145,7 +165,9 @@ class Quotas:
             raise Rejected(Code.INVALID, f"the limit of {rules.quotas_max} quotas has been reached")
         self._limits = None
         if has_limit:
-            self._db.execute("REPLACE INTO quota VALUES (?, ?, ?)", (found.inode, command.files, command.bytes))
+            counts_kept = ", TRUE" if self._meta.format >= Since.KEPT_VERSIONS else ""
+            row = (found.inode, command.files, command.bytes)
+            self._db.execute(f"REPLACE INTO quota VALUES (?, ?, ?{counts_kept})", row)
         else:
             self._db.execute("DELETE FROM quota WHERE inode = ?", (found.inode,))
         return Result(Code.OK, self._meta.revision)

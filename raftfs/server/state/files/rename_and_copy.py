@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from raftfs import paths
 from raftfs.server.state.commands import Code, Copy, Rename, Result
+from raftfs.server.state.files.bucket_replacement import moved_over_bucket, with_configuration_of
 from raftfs.server.state.files.quotas import NO_USAGE, Usage
 from raftfs.server.state.files.tree import FileTree, ResolvedPath, require_existing, require_revision_matches
 from raftfs.server.state.rejections import Rejected, check_path
@@ -34,7 +35,10 @@ class RenameAndCopyHandler:
         if target.present is not None:
             self._tree.unlink_entry(target, revision)
         self._tree.unlink_entry(source, revision, moved=True)
-        self._tree.link_entry(target, moved, revision)
+        wanted = moved
+        if self._tree.keeps_bucket_configuration(command.target, moved):
+            wanted = moved_over_bucket(moved, target.present)
+        moved = self._tree.relink_entry(target, moved, wanted, revision)
         return Result(target.write_result_code, revision, namespace.to_stat(command.target, moved))
 
     def copy(self, command: Copy) -> Result:
@@ -43,20 +47,25 @@ class RenameAndCopyHandler:
         if command.source == command.target:
             return Result(Code.OK, self._meta.revision, namespace.to_stat(command.target, original))
         merged = self._tree.with_inherited_metadata(original, target.present)
-        copied = self.copy_entry_within_quota(command.target, merged, target)
+        if command.public and original.is_directory:
+            raise Rejected(Code.IS_A_DIRECTORY, f"{command.source} is a directory, so its copy cannot be made public")
+        copied = self.copy_entry_within_quota(command.target, merged, target, public=command.public)
         code = target.write_result_code if merged is original else Code.OK  # see ``events.describe``
         return Result(code, self._meta.revision, namespace.to_stat(command.target, copied))
 
     def copy_entry_within_quota(
-        self, path: str, original: VersionRow, target: ResolvedPath, at: int | None = None
+        self, path: str, original: VersionRow, target: ResolvedPath, at: int | None = None, *, public: bool = False
     ) -> VersionRow:
-        """Copy ``original`` as of revision ``at`` (None: now) to ``path``. ``target`` is the validated ``path``."""
+        """Copy ``original`` as of revision ``at`` (None: now) to ``path``. ``target`` is the validated ``path``.
+        With ``public``, a file becomes public."""
         if not original.is_directory:
             self._tree.check_quota(path, target, Usage(1, original.size))
-            return self._copy_file(original, target)
+            return self._copy_file(path, original, target, public=public)
         amount = self._measure_subtree_or_reject(original.inode, at)
         self._tree.check_quota(path, target, amount)
-        return self._copy_directory(original, target, at, amount)
+        if self._tree.keeps_bucket_configuration(path, original) and target.present is not None:
+            original = with_configuration_of(target.present, original)
+        return self._copy_directory(path, original, target, at, amount)
 
     def _resolve_source_and_target(self, command: Rename | Copy) -> tuple[ResolvedPath, ResolvedPath]:
         check_path(command.source, self._meta.rules)
@@ -77,32 +86,41 @@ class RenameAndCopyHandler:
             raise Rejected(Code.INTO_ITSELF, f"{command.source} is inside {command.target}, which would be replaced")
         return source, target
 
-    def _copy_file(self, original: VersionRow, target: ResolvedPath) -> VersionRow:
+    def _copy_file(self, path: str, original: VersionRow, target: ResolvedPath, *, public: bool) -> VersionRow:
         revision, old = self._meta.allocate_revision(), target.present
-        copied = self._clone_version(original, self._meta.allocate_inode() if old is None else old.inode, revision)
+        inode = self._meta.allocate_inode() if old is None else old.inode
+        copied = self._clone_version(path, original, inode, revision, public=public)
         if old is not None:
             copied = copied._replace(created_ms=old.created_ms)
         self._tree.contents.add_reference(copied.content)
         self._tree.put_version(target, copied, revision)
         return copied
 
-    def _copy_directory(self, original: VersionRow, target: ResolvedPath, at: int | None, amount: Usage) -> VersionRow:
+    def _copy_directory(
+        self, path: str, original: VersionRow, target: ResolvedPath, at: int | None, amount: Usage
+    ) -> VersionRow:
         next_file = self._meta.revision + 1
         revision = self._meta.revision = self._meta.revision + max(1, amount.files)
         if target.present is not None:
             self._tree.unlink_entry(target, revision)
         chain = self._tree.create_parents(target, revision)
         top = self._tree.add_directory(chain[-1], target.name, revision, original.metadata)
-        waiting, subdirectories = [(original.inode, top.inode)], list[tuple[VersionRow, int]]()
+        self._tree.record_name_change(chain[-1])
+        self._tree.version_ids.reset_cache()  # the new directory may be a bucket
+        waiting = [(original.inode, top.inode, path)]
+        subdirectories = list[tuple[VersionRow, int]]()
         while waiting:
-            from_inode, to_inode = waiting.pop()
+            from_inode, to_inode, directory = waiting.pop()
             for name, version in self._list_entries_to_copy(from_inode, at):
                 if version.is_directory:
                     created = self._tree.add_directory(to_inode, name, revision, version.metadata)
-                    waiting.append((version.inode, created.inode))
+                    waiting.append((version.inode, created.inode, paths.join(directory, name)))
                     subdirectories.append((created, to_inode))
                 else:
-                    self._copy_child_file(to_inode, name, version, revision, next_file)
+                    child = paths.join(directory, name)
+                    public = at is not None and is_public_at(child, version)
+                    copied = self._clone_version(child, version, self._meta.allocate_inode(), next_file, public=public)
+                    self._add_child_file(to_inode, name, copied, revision)
                     next_file += 1
         quotas = self._tree.quotas
         for created, parent in reversed(subdirectories):  # children before their parents
@@ -110,18 +128,18 @@ class RenameAndCopyHandler:
         quotas.add_usage_to_directories(chain, amount)
         return top
 
-    def _copy_child_file(self, parent: int, name: str, original: VersionRow, name_revision: int, revision: int) -> None:
-        """Copy a file into a new directory. The name starts at ``name_revision``, the version at ``revision``."""
-        copied = self._clone_version(original, self._meta.allocate_inode(), revision)
+    def _add_child_file(self, parent: int, name: str, copied: VersionRow, name_revision: int) -> None:
+        """Add a copied file to a new directory. Its name starts at ``name_revision``, after its version."""
         self._tree.contents.add_reference(copied.content)
         namespace.add_version(self._db, copied)
         namespace.add_dirent(self._db, parent, name, copied.inode, name_revision)
         self._tree.quotas.add_usage_to_directories((parent,), Usage(1, copied.size))
 
-    def _clone_version(self, original: VersionRow, inode: int, revision: int) -> VersionRow:
+    def _clone_version(self, path: str, original: VersionRow, inode: int, revision: int, *, public: bool) -> VersionRow:
         """Return a new version with the content and metadata of ``original``, timestamped now."""
-        now, (metadata, _) = self._meta.clock_ms, namespace.decode_metadata(original.metadata)
-        encoded = namespace.encode_metadata(metadata)
+        now = self._meta.clock_ms
+        metadata = namespace.decode_record(original.metadata).metadata
+        encoded = namespace.encode_record(self._tree.new_record(path, revision, metadata, public=public))
         return original._replace(inode=inode, rev_from=revision, created_ms=now, modified_ms=now, metadata=encoded)
 
     def _measure_subtree_or_reject(self, directory: int, at: int | None) -> Usage:
@@ -143,6 +161,11 @@ class RenameAndCopyHandler:
         if at is None:
             return namespace.children(self._db, directory, "", limit)
         return namespace.list_children_at(self._db, directory, "", limit, at)
+
+
+def is_public_at(path: str, version: VersionRow) -> bool:
+    """Return True if a version was public at this path, so that restoring it there makes it public again."""
+    return namespace.to_stat(path, version).is_public
 
 
 def require_target_replaceable(

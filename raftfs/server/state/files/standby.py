@@ -225,7 +225,7 @@ def _paths_changed_by_command(command: Command) -> Iterator[tuple[str, bool]]:
         case commands.Transaction(marker=None):
             for operation in command.operations:
                 yield from _paths_changed_by_command(operation)
-        case commands.MakeDirectory() | commands.SetMetadata():
+        case commands.MakeDirectory() | commands.SetMetadata() | commands.ConfigureBucket() | commands.SetPublic():
             yield command.path, False
         case commands.CommitFile() | commands.Append() | commands.Remove():
             yield command.path, True

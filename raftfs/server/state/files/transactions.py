@@ -11,7 +11,20 @@ from collections.abc import Callable
 
 import msgspec
 
-from raftfs.server.state.commands import AppliedOperation, Code, Condition, Operation, Result, Transaction
+from raftfs.buckets import NULL_ID
+from raftfs.server.state.commands import (
+    Append,
+    AppliedOperation,
+    Code,
+    CommitFile,
+    Condition,
+    Copy,
+    Operation,
+    PatchFile,
+    Remove,
+    Result,
+    Transaction,
+)
 from raftfs.server.state.files.standby import StandbyState
 from raftfs.server.state.files.tree import FileTree, require_revision_matches
 from raftfs.server.state.rejections import Rejected, check_path, check_range
@@ -19,6 +32,7 @@ from raftfs.server.state.standby_markers import StandbyMarkerChange
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.authorship import is_valid_author
 from raftfs.server.state.storage.batch_insert import InsertBuffer
+from raftfs.server.state.storage.kept_versions import find_kept_id
 from raftfs.server.state.storage.schema import StateMeta
 
 
@@ -40,14 +54,41 @@ class TransactionCommandHandler:
         for author in {*command.authors}:
             if author is not None and not is_valid_author(author, self._meta.rules):
                 raise Rejected(Code.INVALID, "a transaction has an invalid author")
+        self._check_version_ids(command)
+        check_range("the revision floor", command.revision_floor, 0, self._meta.rules.followed_revision_max)
         for number, condition in enumerate(command.conditions):
             try:
                 self._require_precondition(condition)
             except Rejected as rejection:
                 raise Rejected(rejection.code, f"if[{number}]: {rejection.detail}") from None
-        if command.marker is None:
-            return self._apply_operations(command)
-        return self._apply_replicator_transaction(command, command.marker)
+        self._tree.transaction = command
+        try:
+            if command.marker is None:
+                return self._apply_operations(command)
+            return self._apply_replicator_transaction(command, command.marker)
+        finally:
+            self._tree.transaction = None
+            self._tree.version_ids.supplied_id = ""
+
+    def _check_version_ids(self, command: Transaction) -> None:
+        if not command.version_ids:
+            return
+        if len(command.version_ids) != len(command.operations):
+            raise Rejected(Code.INVALID, "a transaction with version IDs needs exactly one for each operation")
+        for number, (version_id, operation) in enumerate(zip(command.version_ids, command.operations, strict=True)):
+            if not version_id:
+                continue
+            if not self._meta.rules.version_id.fullmatch(version_id):
+                raise Rejected(Code.INVALID, f"do[{number}]: a version ID has 1 to 64 visible ASCII characters")
+            path = _written_path(operation)
+            if path is None or version_id == NULL_ID or command.marker is not None:  # a replicator may copy again
+                continue
+            check_path(path, self._meta.rules)
+            present = namespace.find(self._db, path)
+            is_current = present is not None and namespace.decode_record(present.metadata).version_id == version_id
+            kept = find_kept_id(self._db, path, version_id)
+            if is_current or (kept is not None and kept.version_id == version_id):
+                raise Rejected(Code.ALREADY_EXISTS, f"do[{number}]: {path} already has the version {version_id!r}")
 
     def _apply_replicator_transaction(self, command: Transaction, change: StandbyMarkerChange) -> Result:
         """Apply a replicator's transaction, at revisions above the source cluster's: metadata can refer to source
@@ -55,11 +96,11 @@ class TransactionCommandHandler:
         self._standby.validate_marker_change(change, len(command.operations))
         before = self._meta.revision
         first = self._meta.revision = max(before, change.marker.revision or 0, change.marker.goal or 0)
-        self._tree.quotas.are_waived = self._tree.is_replicating = True
+        self._tree.quotas.are_waived = True
         try:
             result = self._apply_operations(command)
         finally:
-            self._tree.quotas.are_waived = self._tree.is_replicating = False
+            self._tree.quotas.are_waived = False
         if self._meta.revision == first:  # nothing has changed
             self._meta.revision = before
         if result.code is Code.OK:
@@ -71,7 +112,9 @@ class TransactionCommandHandler:
         self._tree.quotas.flush()  # a rollback discards only the changes counted after this
         self._db.execute("SAVEPOINT before_operations")
         packed = self._tree.contents.packs.savepoint()
+        self._meta.revision = max(self._meta.revision, command.revision_floor)
         for number, operation in enumerate(command.operations):
+            self._tree.version_ids.supplied_id = command.version_ids[number] if command.version_ids else ""
             result = self._execute(operation)
             if result.code >= Code.NOT_FOUND:
                 self._roll_back(before)
@@ -79,7 +122,10 @@ class TransactionCommandHandler:
                 return Result(result.code, self._meta.revision, detail=f"do[{number}]: {result.detail}")
             stat = result.stat
             assert stat is not None, "each of these commands answers with a stat"
-            done.append(AppliedOperation(result.code, stat.is_directory, stat.inode, stat.size, stat.revision))
+            version_id = result.marker_id if isinstance(operation, Remove) else stat.version_id
+            done.append(
+                AppliedOperation(result.code, stat.is_directory, stat.inode, stat.size, stat.revision, version_id)
+            )
         self._rows.flush()
         self._db.execute("RELEASE before_operations")
         return Result(Code.OK, self._meta.revision, operations=done)
@@ -104,3 +150,16 @@ class TransactionCommandHandler:
         self._meta.copy_from(before)
         self._tree.clear_directory_cache()
         self._tree.quotas.discard_usage_changes()
+        self._tree.directory_times.discard()
+
+
+def _written_path(operation: Operation) -> str | None:
+    """Return the path that gets a version or a delete marker, if it is a single one."""
+    match operation:
+        case CommitFile() | Append() | Remove():
+            return operation.path
+        case PatchFile():
+            return operation.file.path
+        case Copy():
+            return operation.target
+    return None

@@ -8,9 +8,12 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from raftfs import paths
+from raftfs.buckets import NULL_ID, is_bucket_path
 from raftfs.compatibility.formats import Since
-from raftfs.disk.file_attributes import CTIME
+from raftfs.disk.file_attributes import CTIME, MTIME
 from raftfs.revisions import FileRevision
 from raftfs.server.state.chunks.uploads import Uploads
 from raftfs.server.state.commands import (
@@ -23,17 +26,21 @@ from raftfs.server.state.commands import (
     SetMetadata,
     SourceFile,
     Stat,
+    Transaction,
 )
-from raftfs.server.state.files.attributes import metadata_after_write, without_stale_ctime
+from raftfs.server.state.files.attributes import is_modified_by_old_mount, metadata_after_write, without_stale_ctime
 from raftfs.server.state.files.quotas import NO_USAGE, Quotas, Usage
 from raftfs.server.state.queries.deleted_entries import record_removal
 from raftfs.server.state.rejections import Rejected, check_content_type, check_metadata, check_path, check_range
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.batch_insert import InsertBuffer
 from raftfs.server.state.storage.contents import ContentRefCounts
-from raftfs.server.state.storage.namespace import VersionRow
+from raftfs.server.state.storage.directory_times import DirectoryTimes, names_changed_ms
+from raftfs.server.state.storage.history_policies import HistoryPolicies
+from raftfs.server.state.storage.namespace import VersionRecord, VersionRow
 from raftfs.server.state.storage.packs import StateConnection
 from raftfs.server.state.storage.schema import ROOT_INODE, StateMeta
+from raftfs.server.state.versioning.id_source import VersionIdSource
 
 _DIRECTORIES_CACHED_MAX = 4096
 
@@ -74,12 +81,25 @@ class FileTree:
         self._uploads = uploads
         self.copied_entries = 0  # files, directories and pieces that the current command has copied
         self.revision_before_command = 0  # reads never see the revisions between this and the command's last one
-        self.is_replicating = False  # during a replicator's transaction, whose files are exact copies
+        self.transaction: Transaction | None = None  # while its operations are being applied
+        self.version_ids = VersionIdSource(db, meta)
+        self.history_policies = HistoryPolicies(db)
+        self.directory_times = DirectoryTimes(db, meta)
         self._chain_cache: dict[str, tuple[int, ...]] = {}  # directory → inodes from the root to it
+
+    @property
+    def is_replicating(self) -> bool:
+        """True during a replicator's transaction, whose files are exact copies."""
+        return self.transaction is not None and self.transaction.marker is not None
+
+    @property
+    def is_restoring_backup(self) -> bool:
+        return self.transaction is not None and self.transaction.marker is None and bool(self.transaction.authors)
 
     def clear_directory_cache(self) -> None:
         """Invalidate the cached directory lookups after a directory was moved or removed, or after a rollback."""
         self._chain_cache.clear()
+        self.version_ids.reset_cache()
 
     def make_directory(self, command: MakeDirectory) -> Result:
         check_path(command.path, self.meta.rules)
@@ -93,7 +113,9 @@ class FileTree:
                 raise Rejected(Code.ALREADY_EXISTS, f"{command.path} already exists")
             return Result(Code.OK, self.meta.revision, namespace.to_stat(command.path, present))
         revision = self.meta.allocate_revision()
-        created = self.add_directory(self.create_parents(resolved, revision)[-1], resolved.name, revision)
+        parent = self.create_parents(resolved, revision)[-1]
+        created = self.add_directory(parent, resolved.name, revision)
+        self.record_name_change(parent)
         return Result(Code.CREATED, revision, namespace.to_stat(command.path, created))
 
     def commit_file(self, command: CommitFile) -> Result:
@@ -131,6 +153,8 @@ class FileTree:
         """Store a new file version with the content id ``content``. ``resolved`` must come from ``check_commit``."""
         old, revision = resolved.present, self.meta.allocate_revision()
         metadata = self.inherit_metadata(command.metadata, command.content_type, old)
+        is_modified = old is not None and (command.in_place or is_modified_by_old_mount(metadata, old))
+        record = self.new_record(command.path, revision, metadata, old if is_modified else None, public=command.public)
         new = VersionRow(
             inode=old.inode if old else self.meta.allocate_inode(),
             rev_from=revision,
@@ -139,10 +163,27 @@ class FileTree:
             modified_ms=self.meta.clock_ms,
             content=content,
             content_type=command.content_type,
-            metadata=namespace.encode_metadata(metadata),
+            metadata=namespace.encode_record(record),
         )
         self.put_version(resolved, new, revision)
         return Result(resolved.write_result_code, revision, namespace.to_stat(command.path, new))
+
+    def new_record(
+        self,
+        path: str,
+        revision: int,
+        metadata: dict[str, str],
+        modified: VersionRow | None = None,
+        *,
+        public: bool = False,
+    ) -> VersionRecord:
+        """Return the record of new data that ``path`` gets at ``revision``. ``modified``: the previous version, if the
+        file is modified in place instead of being replaced."""
+        identity_rev = 0
+        if modified is not None and self.meta.format >= Since.FILE_IDENTITY:
+            identity_rev = namespace.to_stat(path, modified).file_id
+        public_at = namespace.path_digest(path) if public else b""
+        return VersionRecord(0, metadata, self.version_ids.next_id(path, revision), identity_rev, public_at)
 
     def inherit_metadata(
         self, given: dict[str, str], content_type: str | None, old: VersionRow | None
@@ -164,9 +205,11 @@ class FileTree:
         """Return ``original`` with any metadata that it inherits when it is copied over the file ``old``."""
         if old is None or old.is_directory:
             return original
-        given = namespace.decode_metadata(original.metadata)[0]
+        given = namespace.decode_record(original.metadata).metadata
         metadata = self.inherit_metadata(given, original.content_type, old)
-        return original if metadata == given else original._replace(metadata=namespace.encode_metadata(metadata))
+        if metadata == given:
+            return original
+        return original._replace(metadata=namespace.encode_record(VersionRecord(0, metadata)))
 
     def _can_use_fast_create(self, command: CommitFile) -> bool:
         """Return True if the command has inline data and no ``if_match``, and no quota exists that could reject it."""
@@ -177,12 +220,28 @@ class FileTree:
         meta, now, size = self.meta, self.meta.clock_ms, command.size
         revision, inode, content_type = meta.allocate_revision(), meta.allocate_inode(), command.content_type
         attributes = command.metadata and self.inherit_metadata(command.metadata, content_type, None)
-        content, metadata = self.create_content_from_command(command), namespace.encode_metadata(attributes)
-        self._rows.add("version", (inode, revision, size, now, now, content, content_type, metadata))
+        content = self.create_content_from_command(command)
+        record = self.new_record(command.path, revision, attributes, public=command.public)
+        self._rows.add(
+            "version", (inode, revision, size, now, now, content, content_type, namespace.encode_record(record))
+        )
         self._rows.add("dirent", (chain[-1], name, inode, revision))
         self._rows.names.add((chain[-1], name))
         self.quotas.add_usage_to_directories(chain, Usage(1, size))
-        stat = Stat(command.path, False, inode, size, FileRevision(revision), now, now, content_type, attributes)
+        self.record_name_change(chain[-1])
+        stat = Stat(
+            command.path,
+            False,
+            inode,
+            size,
+            FileRevision(revision),
+            now,
+            now,
+            content_type,
+            attributes,
+            version_id=record.version_id,
+            is_public=command.public,
+        )
         return Result(Code.CREATED, revision, stat)
 
     def _check_source(self, source: SourceFile) -> None:
@@ -256,6 +315,7 @@ class FileTree:
         revision = meta.allocate_revision()
         self.quotas.add_usage_to_directories(chain, Usage(-1, -present.size))
         self._rows.retire_name(chain[-1], name, present.inode, named_at, revision, meta.clock_ms)
+        self.record_name_change(chain[-1])
         if meta.format >= Since.REMOVALS:
             self._rows.add("removal", (revision, command.path))
         return Result(Code.OK, revision, namespace.to_stat(command.path, present))
@@ -275,22 +335,38 @@ class FileTree:
             content_type = command.content_type
         if command.if_match is not None:
             require_revision_matches(command.path, present, command.if_match)
-        old, contents_rev = namespace.decode_metadata(present.metadata)
-        merged = {**old, **command.metadata}
+        record = namespace.decode_record(present.metadata)
+        merged = {**record.metadata, **command.metadata}
         metadata = {key: value for key, value in merged.items() if value is not None}
         check_metadata(metadata, self.meta.rules)
-        if (content_type, metadata) == (present.content_type, old):
+        has_stale_mtime = self._has_stale_mtime(present)
+        is_same = (content_type, metadata) == (present.content_type, record.metadata)
+        if is_same and not (has_stale_mtime and command.metadata.get(MTIME)):
             return Result(Code.OK, self.meta.revision, namespace.to_stat(command.path, present))
         if CTIME not in command.metadata:
             metadata = without_stale_ctime(metadata, self.meta.format)
-        new = present._replace(rev_from=self.meta.allocate_revision(), content_type=content_type)
+        if has_stale_mtime and MTIME not in command.metadata:
+            metadata.pop(MTIME, None)
+        changed = present._replace(content_type=content_type)
+        return self.replace_record(command.path, changed, replace(record, metadata=metadata))
+
+    def _has_stale_mtime(self, entry: VersionRow) -> bool:
+        """Return True if a directory's names have changed since its mtime attribute, if any, was set."""
+        if not entry.is_directory or self.meta.format < Since.DIRECTORY_TIMES or self.is_replicating:
+            return False
+        return names_changed_ms(self.db, entry.inode, entry.rev_from) != 0
+
+    def replace_record(self, path: str, present: VersionRow, record: VersionRecord) -> Result:
+        """Add a version of a file or directory that has the same data and another ``record``."""
+        new = present._replace(rev_from=self.meta.allocate_revision())
         if present.is_directory or not self.meta.rules.metadata_leave_contents:
-            new = new._replace(modified_ms=self.meta.clock_ms, metadata=namespace.encode_metadata(metadata))
+            new = new._replace(modified_ms=self.meta.clock_ms)
         else:
-            new = new._replace(metadata=namespace.encode_metadata(metadata, contents_rev or present.rev_from))
+            record = replace(record, contents_rev=record.contents_rev or present.rev_from)
+        new = new._replace(metadata=namespace.encode_record(record))
         self.contents.add_reference(new.content)
         namespace.replace_version(self.db, new, self.meta.clock_ms)
-        return Result(Code.OK, new.rev_from, namespace.to_stat(command.path, new))
+        return Result(Code.OK, new.rev_from, namespace.to_stat(path, new))
 
     def resolve(self, path: str, parents: bool) -> ResolvedPath:
         """Look up a non-root path. Reject it if an ancestor is a file or, without ``parents``, is missing."""
@@ -329,12 +405,33 @@ class FileTree:
         """Reject the command if storing ``amount`` of usage at ``path``, in place of any entry there, would exceed a
         quota. ``source``: the path from which the data is moved, if any."""
         replaced = NO_USAGE if resolved.present is None else self.quotas.usage_of(resolved.present)
-        self.quotas.check(path, resolved.chain, amount.minus(replaced), () if source is None else source.chain)
+        exempt = () if source is None else source.chain
+        self.quotas.check(path, resolved.chain, amount.minus(replaced), self.usage_to_keep(path, resolved), exempt)
+
+    def usage_to_keep(self, path: str, resolved: ResolvedPath) -> Usage:
+        """Return the usage that stays in kept versions if the entry at ``path`` is overwritten."""
+        present = resolved.present
+        if present is None or not self.history_policies.by_path or not self.quotas.has_any_quota:
+            return NO_USAGE
+        policy = self.history_policies.nearest(f"{path}/" if present.is_directory else path)
+        if policy is None or not policy.keeps_anything:
+            return NO_USAGE
+        versioning = self.version_ids.versioning(path)
+        if versioning.status == "Suspended" and not present.is_directory:
+            stat = namespace.to_stat(path, present)
+            if versioning.version_id(stat.version_id, stat.contents_revision) == NULL_ID:
+                return NO_USAGE
+        return self.quotas.usage_of(present)
+
+    def record_name_change(self, directory: int) -> None:
+        if not self.is_restoring_backup:  # it restores the directories' times too
+            self.directory_times.record_change(directory)
 
     def create_parents(self, resolved: ResolvedPath, revision: int) -> tuple[int, ...]:
         """Create the missing ancestors of a path, and return the inodes from the root to its parent."""
         chain = resolved.chain
         for name in resolved.missing:
+            self.record_name_change(chain[-1])
             chain = (*chain, self.add_directory(chain[-1], name, revision).inode)
         return chain
 
@@ -363,18 +460,33 @@ class FileTree:
         self._rows.add("version", new)
         self._rows.add("dirent", (chain[-1], resolved.name, new.inode, revision))
         self._rows.names.add((chain[-1], resolved.name))
+        self.record_name_change(chain[-1])
 
     def link_entry(self, resolved: ResolvedPath, new: VersionRow, revision: int) -> None:
         """Put the unlinked inode of ``new`` at the resolved path, creating parents and updating quota usage."""
         chain = self.create_parents(resolved, revision)
         self.quotas.add_usage_to_directories(chain, self.quotas.usage_of(new))
         namespace.add_dirent(self.db, chain[-1], resolved.name, new.inode, revision)
+        self.record_name_change(chain[-1])
+
+    def keeps_bucket_configuration(self, path: str, entry: VersionRow) -> bool:
+        """Return True if putting ``entry`` at ``path`` must leave the configuration of the bucket there alone."""
+        return entry.is_directory and self.meta.format >= Since.BUCKETS and is_bucket_path(path)
+
+    def relink_entry(self, resolved: ResolvedPath, entry: VersionRow, wanted: VersionRow, revision: int) -> VersionRow:
+        """Like ``link_entry``, but a directory gets the record of ``wanted`` if that differs. Return its version."""
+        if wanted != entry:
+            entry = wanted._replace(rev_from=revision)
+            namespace.replace_version(self.db, entry, self.meta.clock_ms)
+        self.link_entry(resolved, entry, revision)
+        return entry
 
     def unlink_entry(self, resolved: ResolvedPath, revision: int, *, moved: bool = False) -> None:
         """Unlink the entry at a path, because it is removed or ``moved`` to another name."""
         assert resolved.present is not None
         self.quotas.add_usage_to_directories(resolved.chain, NO_USAGE.minus(self.quotas.usage_of(resolved.present)))
         namespace.retire_name(self.db, resolved.chain[-1], resolved.name, revision, self.meta.clock_ms, moved=moved)
+        self.record_name_change(resolved.chain[-1])
         if resolved.present.is_directory:
             self.clear_directory_cache()
 

@@ -15,6 +15,7 @@ from typing import Final
 
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.authorship import has_authorship
+from raftfs.server.state.storage.kept_versions import supports_kept_versions
 from raftfs.server.state.storage.schema import ROOT_INODE
 
 _MARK_RUNS: Final = (
@@ -25,10 +26,7 @@ _INDEXED_REFERENCES: Final = (
     ("version_past", "rev_to"), ("dirent_past", "rev_to"), ("locked_version", "rev_from"),
     ("locked_version", "removed_at"),
 )  # fmt: skip
-_IS_REFERENCED: Final = "SELECT " + " OR ".join(
-    f"EXISTS (SELECT 1 FROM {table} WHERE {column} >= :first AND {column} < :until)"
-    for table, column in _INDEXED_REFERENCES
-)
+_HAS_REFERENCE: Final = "EXISTS (SELECT 1 FROM {0} WHERE {1} >= :first AND {1} < :until)"
 
 
 def does_authorship_need_pruning(db: sqlite3.Connection, rules: Rules) -> bool:
@@ -92,9 +90,13 @@ def _sweep(db: sqlite3.Connection, horizon: int, start: int, limit: int) -> None
         "SELECT revision, until, marked FROM authorship WHERE revision BETWEEN ? AND ? ORDER BY revision LIMIT ?",
         (start, horizon, limit + 1),
     ).fetchall()
+    references = list(_INDEXED_REFERENCES)
+    if supports_kept_versions(db):
+        references.append(("kept_version", "rev_from"))
+    is_referenced = "SELECT " + " OR ".join(_HAS_REFERENCE.format(*each) for each in references)
     for (first, until, marked), (following, _, _) in pairwise(rows):
         run = {"first": first, "until": until or following}
-        if marked != horizon and not db.execute(_IS_REFERENCED, run).fetchone()[0]:
+        if marked != horizon and not db.execute(is_referenced, run).fetchone()[0]:
             db.execute("DELETE FROM authorship WHERE revision = :first", run)
         elif until is None:
             db.execute("UPDATE authorship SET until = :until WHERE revision = :first", run)

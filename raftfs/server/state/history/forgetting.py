@@ -29,7 +29,7 @@ from raftfs.server.state.queries.path_history import NameBinding, PathHistory, R
 from raftfs.server.state.queries.removed_names import find_removed_name
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
-from raftfs.server.state.storage.forgotten import add_forgotten_version, load_forgotten_versions
+from raftfs.server.state.storage.forgotten import add_forgotten_version, find_forgotten_entry
 from raftfs.server.state.storage.namespace import VERSION_COLUMNS, VersionRow
 from raftfs.server.state.storage.revision_spans import first_revision_of_command, last_revision_before_command
 from raftfs.server.state.storage.schema import INTEGER_MAX
@@ -68,15 +68,16 @@ class VersionForgetter:
     def forget(self, command: Forget) -> Result:
         path, rules = command.path, self._meta.rules
         check_path(path, rules)
-        check_range("number of revisions", len(command.revisions), 1, rules.transaction_operations_max)
+        check_range("number of revisions", len(command.revisions), 1, rules.forget_revisions_max)
         if path == paths.ROOT:
             raise Rejected(Code.IS_A_DIRECTORY, "/ is a directory")
         resolved = self._resolve(path)
         if command.if_match is not None:
             require_revision_matches(path, resolved and resolved.present, command.if_match)
         requested = frozenset(revision for revision in command.revisions if 0 < revision <= self._meta.revision)
-        bindings = self._name_bindings_since(path, min(requested, default=INTEGER_MAX))
-        past, forgotten = PathHistory(self._db, self._meta.revision), load_forgotten_versions(self._db, path)
+        bindings, is_complete = self._name_bindings_since(path, min(requested, default=INTEGER_MAX))
+        past = PathHistory(self._db, self._meta.revision)
+        forgotten = {each: found for each in requested if (found := find_forgotten_entry(self._db, path, each))}
         removals = [
             binding.until
             for binding, newer in zip(bindings, [None, *(binding.since for binding in bindings)], strict=False)
@@ -91,6 +92,9 @@ class VersionForgetter:
         done = {end: AppliedOperation(Code.OK, False, 0, 0, end) for end in removals}
         for end in removals:
             add_forgotten_version(self._db, path, end, end)
+        if not is_complete:  # hide what the search did not reach, and leave its rows to pruning
+            for revision in sorted(requested):
+                add_forgotten_version(self._db, path, revision, before + 1)
         spans = [
             span
             for binding in bindings
@@ -116,17 +120,20 @@ class VersionForgetter:
         except Rejected:
             return None
 
-    def _name_bindings_since(self, path: str, oldest: int) -> list[NameBinding]:
-        """Return the path's bindings to inodes, newest first, except those that ended before revision ``oldest``."""
+    def _name_bindings_since(self, path: str, oldest: int) -> tuple[list[NameBinding], bool]:
+        """Return the path's bindings to inodes, newest first, except those that ended before revision ``oldest``, and
+        whether these are all. Only under a history policy, whose versions have rows of their own, may they not be."""
         found: list[NameBinding] = []
         for scanned, binding in enumerate(name_bindings(self._db, path)):
             if scanned >= self._meta.rules.undelete_rows_max:
+                if self._tree.history_policies.nearest(path, even_ended=True) is not None:
+                    return found, False
                 raise Rejected(Code.INVALID, f"the history of {path} is too long to search for revision {oldest}")
             if binding is not None:
                 if binding.until < oldest:
                     break
                 found.append(binding)
-        return found
+        return found, True
 
     def _restore_previous(
         self, path: str, resolved: ResolvedPath | None, requested: frozenset[int], past: PathHistory
@@ -157,7 +164,8 @@ class VersionForgetter:
 
     def _reinstate_previous_version(self, path: str, resolved: ResolvedPath, old: VersionSpan) -> Result:
         """Make an old version current again, under a new inode, because the later ones are being forgotten."""
-        self._tree.check_quota(path, resolved, Usage(1, old.version.size))
+        if not old.is_kept:  # a kept version is counted already, and deleting must not fail
+            self._tree.check_quota(path, resolved, Usage(1, old.version.size))
         revision = self._meta.allocate_revision()
         if resolved.present is not None:
             self._tree.unlink_entry(resolved, revision)

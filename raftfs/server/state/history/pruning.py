@@ -43,6 +43,8 @@ from raftfs.server.state.storage.revision_spans import prune_revision_spans
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 from raftfs.server.state.storage.settings import load_settings
 from raftfs.server.state.storage.time_index import prune_minute_index
+from raftfs.server.state.storage.version_ids import prune_marker_ids
+from raftfs.server.state.versioning.change_tracker import ChangeTracker, do_kept_versions_need_pruning
 
 _SELECT_PAST_ROWS = (
     "SELECT rev_from, rev_to, ended_ms, inode, NULL, parent, name, gone FROM dirent_past"
@@ -98,6 +100,8 @@ def is_prune_due(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
         return True
     if do_locks_need_pruning(db, now_ms, rules) or does_authorship_need_pruning(db, rules):
         return True
+    if do_kept_versions_need_pruning(db, now_ms, rules):
+        return True
     cutoffs = _compute_cutoff_times(db, now_ms, rules)
     oldest, by_age, by_number = db.execute("SELECT oldest, by_age, by_number FROM pruning").fetchone()
     first = next(_history_rows_ended_after(db, by_age, 1), None)
@@ -120,16 +124,26 @@ def _history_rows_ended_after(db: sqlite3.Connection, after: int, limit: int) ->
 
 class HistoryPruner:
     def __init__(
-        self, db: sqlite3.Connection, meta: StateMeta, contents: ContentRefCounts, snapshots: Snapshots, quotas: Quotas
+        self,
+        db: sqlite3.Connection,
+        meta: StateMeta,
+        contents: ContentRefCounts,
+        snapshots: Snapshots,
+        quotas: Quotas,
+        tracker: ChangeTracker,
     ) -> None:
         self._db, self._meta, self._contents, self._snapshots = db, meta, contents, snapshots
         self._quotas = quotas
+        self._tracker = tracker
 
     def prune(self, _command: Prune) -> Result:
         rules = self._meta.rules
         expired = self._snapshots.delete_expired_snapshots()
         cutoffs = _compute_cutoff_times(self._db, self._meta.clock_ms, rules)
+        kept = self._tracker.prune()
         step = _PruneStep(self._db, self._meta.format, self._contents, self._quotas, rules)
+        if self._meta.format >= Since.KEPT_VERSIONS:
+            step.last_revision = self._tracker.jobs.last_prunable_revision()
         step.delete_unreferenced_contents()
         step.prune_removed_subtrees()
         step.prune_by_age(cutoffs.age_ms)
@@ -139,7 +153,7 @@ class HistoryPruner:
         step.prune_forgotten_table()
         step.release_ended_locks(self._meta.clock_ms, self._meta.steady_ms)
         step.prune_authorship()
-        return Result(Code.OK, self._meta.revision, pruned=expired + step.rows_done)
+        return Result(Code.OK, self._meta.revision, pruned=expired + kept + step.rows_done)
 
 
 class _PruneStep:
@@ -153,6 +167,8 @@ class _PruneStep:
             "SELECT oldest, whole, by_age, by_number FROM pruning"
         ).fetchone()
         self._has_forgotten = has_forgotten_rows(db)
+        self._oldest_before = self._oldest_readable
+        self.last_revision = INTEGER_MAX  # rows that ended later must stay for now; see ``keeping_jobs``
         self.rows_done = 0
 
     @property
@@ -167,6 +183,8 @@ class _PruneStep:
         if self._version >= Since.MINUTES:
             prune_minute_index(self._db, self._oldest_readable)
             prune_removals(self._db, self._oldest_readable)
+        if self._version >= Since.VERSION_IDS:
+            prune_marker_ids(self._db, self._oldest_before, self._oldest_readable)
 
     def prune_revision_spans(self) -> None:
         self.rows_done += prune_revision_spans(self._db, self._remaining_row_budget)
@@ -179,6 +197,8 @@ class _PruneStep:
         if self._version >= Since.OBJECT_LOCK:
             for row in find_ended_rows(self._db, now_ms, steady_ms, self._remaining_row_budget):
                 delete_locked_row(self._db, self._contents, row)
+                if row.removed_at is not None and self._version >= Since.VERSION_IDS:
+                    prune_marker_ids(self._db, row.removed_at - 1, min(row.removed_at, self._oldest_readable))
                 self.rows_done += 1
 
     def prune_authorship(self) -> None:
@@ -213,7 +233,8 @@ class _PruneStep:
         if not self._remaining_row_budget:
             return
         for past in _history_rows_ended_after(self._db, self._age_cursor, self._remaining_row_budget):
-            if past.ended_ms > cutoff_ms and past.rev_to > self._oldest_readable:
+            is_retained = past.ended_ms > cutoff_ms or past.rev_to > self.last_revision
+            if is_retained and past.rev_to > self._oldest_readable:
                 break
             self._prune_expired_row(past)
             self._age_cursor = past.rev_to
@@ -226,7 +247,7 @@ class _PruneStep:
         if not self._remaining_row_budget:
             return
         for past in _history_rows_ended_after(self._db, self._count_cursor, self._remaining_row_budget):
-            if past.ended_ms > cutoff_ms:
+            if past.ended_ms > cutoff_ms or past.rev_to > self.last_revision:
                 break
             if past.name is None:
                 if not self._drop_if_forgotten(past):

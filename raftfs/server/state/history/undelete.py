@@ -15,16 +15,17 @@ from raftfs.compatibility.formats import Since
 from raftfs.errors import Pruned
 from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import Code, Result, Undelete
-from raftfs.server.state.files.rename_and_copy import RenameAndCopyHandler, require_target_replaceable
+from raftfs.server.state.files.bucket_replacement import find_deleted_bucket, with_configuration_of
+from raftfs.server.state.files.rename_and_copy import RenameAndCopyHandler, is_public_at, require_target_replaceable
 from raftfs.server.state.files.snapshots import require_revision_not_pruned
 from raftfs.server.state.files.standby import overlaps_replicated_paths
 from raftfs.server.state.files.tree import FileTree, ResolvedPath, require_existing
 from raftfs.server.state.queries.path_history import name_bindings
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
-from raftfs.server.state.storage.forgotten import has_forgotten_rows, load_forgotten_versions
-from raftfs.server.state.storage.locked_versions import find_locked_version_at, has_locked_versions, iter_rows_of_path
+from raftfs.server.state.storage.forgotten import find_forgotten_entry, has_forgotten_entries, has_forgotten_rows
 from raftfs.server.state.storage.namespace import PRUNED_INODE, VersionRow
+from raftfs.server.state.storage.retained_versions import find_last_retained_version, find_retained_version_at
 from raftfs.server.state.storage.revision_spans import effective_read_revision, last_revision_before_command
 from raftfs.server.state.storage.schema import INTEGER_MAX
 
@@ -47,21 +48,27 @@ class Undeleter:
         try:
             return self._restore(command, target)
         except Pruned as error:
-            if (locked := self._find_locked_version(command)) is None:
+            if (retained := self._find_retained_version(command)) is None:
                 raise Rejected(Code.PRUNED, f"{command.path} cannot be restored: {error.detail}") from None
         resolved = self._tree.resolve(target, command.parents)
-        require_target_replaceable(command.path, locked, target, resolved.present, replace=command.replace)
-        restored = self._copier.copy_entry_within_quota(target, locked, resolved)
+        require_target_replaceable(command.path, retained, target, resolved.present, replace=command.replace)
+        restored = self._copier.copy_entry_within_quota(
+            target, retained, resolved, public=is_public_at(target, retained)
+        )
         return Result(resolved.write_result_code, self._meta.revision, namespace.to_stat(target, restored))
 
-    def _find_locked_version(self, command: Undelete) -> VersionRow | None:
-        """Return the locked version that stands in for a pruned one: without a revision, the last that has ended."""
-        if not has_locked_versions(self._db):
-            return None
-        if command.revision is not None:
-            return find_locked_version_at(self._db, command.path, command.revision)
-        rows = iter_rows_of_path(self._db, command.path, INTEGER_MAX)
-        return next((row.version for row in rows if row.until is not None), None)
+    def _find_retained_version(self, command: Undelete) -> VersionRow | None:
+        """Return the version that stands in for a pruned one: without a revision, the last that has ended."""
+        if command.revision is None:
+            return find_last_retained_version(self._db, command.path)
+        return find_retained_version_at(self._db, command.path, command.revision)
+
+    def _with_last_configuration(self, found: VersionRow, target: str, resolved: ResolvedPath) -> VersionRow:
+        """If ``found`` is restored as a bucket, return it with the configuration that this bucket had last."""
+        if not self._tree.keeps_bucket_configuration(target, found):
+            return found
+        bucket = resolved.present or find_deleted_bucket(self._db, resolved.name)
+        return found if bucket is None else with_configuration_of(bucket, found)
 
     def _restore(self, command: Undelete, target: str) -> Result:
         if command.revision is None:
@@ -76,13 +83,17 @@ class Undeleter:
         resolved = self._tree.resolve(target, command.parents)
         require_target_replaceable(command.path, found, target, resolved.present, replace=command.replace)
         removed = self._find_removed_name(command.path, revision) if self._caller_may_write(command.path) else None
+        is_in_place = resolved.present is not None or target == command.path
+        wanted = self._with_last_configuration(found, target, resolved) if is_in_place else found
         if removed is None:
             self._check_subtree(target, found, revision)
-            restored = self._copier.copy_entry_within_quota(target, found, resolved, revision)
+            restored = self._copier.copy_entry_within_quota(
+                target, wanted, resolved, revision, public=is_public_at(target, found)
+            )
         else:
             self._tree.check_quota(target, resolved, self._tree.quotas.usage_of(found))
             self._check_subtree(target, found, None)
-            restored = self._relink_removed_entry(found, removed, resolved)
+            restored = self._relink_removed_entry(found, wanted, removed, resolved)
         return Result(resolved.write_result_code, self._meta.revision, namespace.to_stat(target, restored))
 
     def _caller_may_write(self, path: str) -> bool:
@@ -96,7 +107,7 @@ class Undeleter:
         """Return the last revision at which the path had an entry that has since been removed or replaced. Raise Pruned
         if that entry is no longer available, and reject the command if there was none."""
         oldest = self._db.execute("SELECT oldest FROM pruning").fetchone()[0]
-        forgotten = load_forgotten_versions(self._db, path) if has_forgotten_rows(self._db) else {}
+        has_forgotten = has_forgotten_rows(self._db) and has_forgotten_entries(self._db, path)
         is_exact = self._meta.format >= Since.FORGETTING
         for scanned, binding in enumerate(name_bindings(self._db, path, all_pruned=is_exact)):
             if scanned >= self._meta.rules.undelete_rows_max:
@@ -106,14 +117,16 @@ class Undeleter:
             if binding is not None and binding.until != INTEGER_MAX:
                 if is_exact and last_revision_before_command(self._db, binding.until) < binding.since:
                     continue  # one command created and removed it, so it was never visible
-                last = namespace.version_at(self._db, binding.inode, binding.until - 1) if forgotten else None
-                if last is not None and last.rev_from in forgotten and binding.until <= forgotten[last.rev_from].until:
-                    raise Pruned("its last version was permanently deleted; specify the revision to restore")
+                if has_forgotten:
+                    last = namespace.version_at(self._db, binding.inode, binding.until - 1)
+                    hidden = find_forgotten_entry(self._db, path, last.rev_from)
+                    if hidden is not None and binding.until <= hidden.until:
+                        raise Pruned("its last version was permanently deleted; specify the revision to restore")
                 # A binding that is retained only for a snapshot is not necessarily the last one.
                 if binding.inode == PRUNED_INODE or binding.until <= oldest:
                     raise Pruned("its last version was pruned from the history; specify the revision to restore")
                 return binding.until - 1
-        if self._find_locked_version(Undelete(path)) is not None:
+        if self._find_retained_version(Undelete(path)) is not None:
             raise Pruned("its last version was pruned from the history")
         raise Rejected(Code.NOT_FOUND, f"the history contains no deleted file or directory at {path}")
 
@@ -129,11 +142,10 @@ class Undeleter:
         return row
 
     def _relink_removed_entry(
-        self, found: VersionRow, removed: tuple[int, str, int], resolved: ResolvedPath
+        self, found: VersionRow, wanted: VersionRow, removed: tuple[int, str, int], resolved: ResolvedPath
     ) -> VersionRow:
         revision = self._meta.allocate_revision()
         if resolved.present is not None:
             self._tree.unlink_entry(resolved, revision)
         self._db.execute("UPDATE dirent_past SET gone = 0 WHERE parent = ? AND name = ? AND rev_from = ?", removed)
-        self._tree.link_entry(resolved, found, revision)
-        return found
+        return self._tree.relink_entry(resolved, found, wanted, revision)

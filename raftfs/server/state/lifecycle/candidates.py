@@ -2,6 +2,9 @@
 
 The walk is depth first, in the order of names. A *position* in it is a key. ``a/b`` follows the file of that name and
 precedes the directory; ``a/b/`` follows everything in that directory.
+
+The paths with kept versions come last, because the history may no longer have their names. Their positions start with a
+slash.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ from raftfs.server.state.lifecycle.selection import Selection
 from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule
 from raftfs.server.state.queries.path_history import name_bindings
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
+from raftfs.server.state.storage.kept_versions import next_kept_path, oldest_kept_rows
 from raftfs.server.state.storage.namespace import PRUNED_INODE, VersionRow
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 
@@ -56,6 +60,10 @@ class Step(NamedTuple):
     arrived: int = 0
     has_history: bool = False
 
+    @property
+    def key(self) -> str:
+        return self.position.removeprefix("/")
+
 
 class _Span(NamedTuple):
     """The revisions [``since``, ``until``) during which a directory had a path. Without an end, ``until`` and
@@ -75,6 +83,41 @@ class _Directory(NamedTuple):
     spans: list[_Span]
     rules: Sequence[LifecycleRule]
     after: str = ""
+
+
+def iter_steps(db: sqlite3.Connection, lifecycle: Lifecycle, selection: Selection, after: str) -> Iterator[Step]:
+    """Yield the steps of a pass after a position. Each path's history is a candidate at most once."""
+    kept = _KeptWalk(db, lifecycle, selection)
+    if not after.startswith("/"):
+        for step in CandidateWalk(db, lifecycle, selection, limits.LIFECYCLE_WINDOW_ROWS).steps(after):
+            is_visited_later = step.has_history and selection.has_kept_versions and kept.is_candidate(step.key)
+            yield step._replace(has_history=False) if is_visited_later else step
+        after = "/"
+    if selection.has_kept_versions:
+        yield from kept.steps(after.removeprefix("/"))
+
+
+class _KeptWalk:
+    """Finds the paths whose oldest kept row may be due, with two queries for each path that has such rows."""
+
+    def __init__(self, db: sqlite3.Connection, lifecycle: Lifecycle, selection: Selection) -> None:
+        self._db = db
+        self._top = lifecycle.path.rstrip("/")
+        self._rules = [rule for rule in lifecycle.rules if rule.enabled]
+        self._selection = selection
+
+    def steps(self, after: str) -> Iterator[Step]:
+        while (path := next_kept_path(self._db, f"{self._top}/{after}\0", f"{self._top}0")) is not None:
+            after = path[len(self._top) + 1 :]
+            yield Step(f"/{after}", 2 * limits.LIFECYCLE_QUERY_COST_ROWS, has_history=self.is_candidate(after))
+
+    def is_candidate(self, key: str) -> bool:
+        rules = [rule for rule in self._rules if key.startswith(rule.prefix)]
+        if not rules:
+            return False
+        _, ended_by_ms = self._selection.latest_due_times(rules)
+        oldest = oldest_kept_rows(self._db, f"{self._top}/{key}", 1)
+        return any(row.is_marker or row.ended_ms <= ended_by_ms for row in oldest)
 
 
 class CandidateWalk:

@@ -9,7 +9,16 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from raftfs import paths
-from raftfs.server.state.commands import AppliedOperation, Code, Command, Expire, Remove, Result, SourceFile
+from raftfs.server.state.commands import (
+    AppliedOperation,
+    Author,
+    Code,
+    Command,
+    Expire,
+    Remove,
+    Result,
+    Stat,
+)
 from raftfs.server.state.files.quotas import Usage
 from raftfs.server.state.files.snapshots import load_pinned_read_revision
 from raftfs.server.state.files.tree import FileTree
@@ -19,8 +28,10 @@ from raftfs.server.state.queries.path_history import VersionSpan
 from raftfs.server.state.queries.removed_names import RemovedName
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.authorship import LIFECYCLE
 from raftfs.server.state.storage.batch_insert import InsertBuffer
 from raftfs.server.state.storage.forgotten import add_forgotten_version
+from raftfs.server.state.storage.kept_versions import delete_kept_row, find_kept_revision
 from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.revision_spans import first_revision_of_command
 
@@ -33,6 +44,7 @@ class Expirer:
     ) -> None:
         self._tree, self._rows, self._table, self._execute = tree, rows, table, execute
         self._db, self._meta = tree.db, tree.meta
+        self.authors_of_changes: list[Author] = []  # of the last command, in order
 
     def expire(self, command: Expire) -> Result:
         meta, nominated = self._meta, [*(one.path for one in command.files), *command.histories]
@@ -48,31 +60,49 @@ class Expirer:
         if nominated and load_pinned_read_revision(self._db) is not None:
             raise Rejected(Code.CATCHING_UP, "this standby cluster is applying a large replicated change: try again")
         selection = Selection(self._db, lifecycle, meta)
-        files = [one for one in command.files if self._is_due(one, selection)]
+        self.authors_of_changes = []
+        files = self._find_due_files(command, selection)
         done, finished = self._delete_versions(command.histories, selection)
         done += self._remove_files(files, selection)
         if command.totals is not None:
             self._table.finish_pass(lifecycle, command.totals)
         return Result(Code.OK, meta.revision, pruned=finished, operations=done)
 
-    def _is_due(self, file: SourceFile, selection: Selection) -> bool:
-        found = namespace.find(self._db, file.path)
-        if found is None or found.is_directory or found.rev_from != file.revision:
-            return False
-        return selection.is_file_due(file.path, found)
+    def _find_due_files(self, command: Expire, selection: Selection) -> list[tuple[str, Author]]:
+        """Return the nominated files that have expired, each with the author of the rule that deletes it."""
+        authors = self._table.rule_authors(command.path)
+        due = []
+        for file in command.files:
+            found = namespace.find(self._db, file.path)
+            if found is None or found.is_directory or found.rev_from != file.revision:
+                continue
+            if (rule := selection.find_expiring_rule(file.path, found)) is not None:
+                due.append((file.path, authors.get(rule.id, LIFECYCLE)))
+        return due
 
-    def _remove_files(self, files: Sequence[SourceFile], selection: Selection) -> list[AppliedOperation]:
-        self._rows.prefetcher.expect_paths(one.path for one in files)
-        removed = [stat for one in files if (stat := self._execute(Remove(one.path, "file")).stat) is not None]
+    def _remove_files(self, files: Sequence[tuple[str, Author]], selection: Selection) -> list[AppliedOperation]:
+        self._rows.prefetcher.expect_paths(path for path, _ in files)
+        removed = []
+        parents = dict[str, Author]()
+        for path, author in files:
+            if (stat := self._remove(Remove(path, "file"), author)) is not None:
+                removed.append(AppliedOperation(Code.OK, False, stat.inode, stat.size, stat.revision))
+                parents[paths.split(path)[0]] = author
         self._rows.flush()
         budget = self._meta.rules.copy_entries_max  # names to look up; only absurdly deep paths use it up
-        for parent in sorted({paths.split(stat.path)[0] for stat in removed}, reverse=True):
+        for parent in sorted(parents, reverse=True):
             for directory in (parent, *paths.ancestors(parent)):
                 if budget <= 0 or not self._is_disposable(directory, selection):
                     break
                 budget -= directory.count("/")
-                self._execute(Remove(directory, "directory"))
-        return [AppliedOperation(Code.OK, False, stat.inode, stat.size, stat.revision) for stat in removed]
+                self._remove(Remove(directory, "directory"), parents[parent])
+        return removed
+
+    def _remove(self, command: Remove, author: Author) -> Stat | None:
+        stat = self._execute(command).stat
+        if stat is not None:
+            self.authors_of_changes.append(author)
+        return stat
 
     def _is_disposable(self, path: str, selection: Selection) -> bool:
         """Return True for an empty directory with no settings of its own, which S3 clients would see as a key. A
@@ -85,6 +115,7 @@ class Expirer:
             and not lifecycle_version(self._db, path)
             and not self._db.execute("SELECT 1 FROM lock_configuration WHERE path = ?", (path,)).fetchone()
             and not self._db.execute("SELECT 1 FROM quota WHERE inode = ?", (found.inode,)).fetchone()
+            and path not in self._tree.history_policies.by_path
             and not selection.is_replicated(path)
         )
 
@@ -100,11 +131,20 @@ class Expirer:
             for span in due.versions:
                 if len(done) >= bounds.prune_rows_max:
                     return done, finished
-                self._delete_version(path, span, before, selection)
+                if not span.is_kept or selection.is_deletable(path, span):
+                    self._delete_version(path, span, before, selection)
+                if span.is_kept:
+                    self._delete_kept_row(path, span.revision)
                 done.append(AppliedOperation(Code.OK, False, span.version.inode, span.version.size, span.revision))
             for revision in due.markers:
                 add_forgotten_version(self._db, path, revision, revision)
+                if selection.has_kept_versions:
+                    self._delete_kept_row(path, revision)
         return done, len(histories)
+
+    def _delete_kept_row(self, path: str, revision: int) -> None:
+        if (row := find_kept_revision(self._db, path, revision)) is not None:
+            delete_kept_row(self._db, self._tree.contents, row)
 
     def _delete_version(self, path: str, span: VersionSpan, before: int, selection: Selection) -> None:
         assert span.until is not None, "it is noncurrent"

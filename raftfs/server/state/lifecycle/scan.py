@@ -10,7 +10,7 @@ from raftfs import limits, paths
 from raftfs.errors import InvalidRequest
 from raftfs.server.state.commands import SourceFile
 from raftfs.server.state.lifecycle.ages import last_undated_revision
-from raftfs.server.state.lifecycle.candidates import CandidateWalk
+from raftfs.server.state.lifecycle.candidates import iter_steps
 from raftfs.server.state.lifecycle.selection import Selection
 from raftfs.server.state.lifecycle.table import check_rules, load_lifecycle
 from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule
@@ -57,18 +57,18 @@ def _scan(db: sqlite3.Connection, lifecycle: Lifecycle, after: str, now_ms: int)
     meta, page, examined, scanned = load_meta(db), DuePage(), 0, 0
     meta.clock_ms, meta.steady_ms = now_ms, load_steady_ms(db, now_ms, meta.rules)
     selection = Selection(db, lifecycle, meta)
-    for step in CandidateWalk(db, lifecycle, selection, limits.LIFECYCLE_WINDOW_ROWS).steps(after):
+    for step in iter_steps(db, lifecycle, selection, after):
         if examined >= limits.LIFECYCLE_PAGE_FILES_MAX or scanned >= limits.LIFECYCLE_PAGE_ROWS_MAX:
             page.next = after
             break
-        after, path = step.position, paths.join(lifecycle.path, step.position)
+        after, path = step.position, paths.join(lifecycle.path, step.key)
         scanned += step.rows
         if step.current is None and not step.has_history:
             continue
         examined += 1
         if len(path.encode()) > meta.rules.path_bytes_max:  # no command can name such a file
             continue
-        if step.current is not None and selection.is_file_due(path, step.current, step.arrived):
+        if step.current is not None and selection.find_expiring_rule(path, step.current, step.arrived):
             page.files.append(SourceFile(path, step.current.rev_from))
             page.file_bytes += step.current.size
         if step.has_history:

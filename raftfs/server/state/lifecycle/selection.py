@@ -9,14 +9,15 @@ from itertools import islice
 from typing import NamedTuple
 
 from raftfs import paths
-from raftfs.disk.file_attributes import S3_VERSIONING
+from raftfs.buckets import VERSIONING_KEY
 from raftfs.lifecycle_rules import end_of_age_ms, matches
 from raftfs.server.state.files.standby import are_standby_paths_read_only, load_standby_marker, read_only_reason
 from raftfs.server.state.lifecycle.ages import Ages, Arrival, find_arrival
 from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule
-from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan
+from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan, history_position
 from raftfs.server.state.queries.removed_names import RemovedName, find_removed_name
 from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.kept_versions import oldest_kept_rows
 from raftfs.server.state.storage.locked_versions import has_locked_versions, is_version_locked, origin_of
 from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE, StateMeta
@@ -39,6 +40,7 @@ class Selection:
         self._db, self._lifecycle, self._meta, self._bounds = db, lifecycle, meta, meta.rules
         self._ages, self._history = Ages(db, meta.clock_ms), PathHistory(db, meta.revision)
         self.has_locks = has_locked_versions(db)
+        self.has_kept_versions = self._history.has_kept_versions
         self._snapshots = [row[0] for row in db.execute("SELECT revision FROM snapshot ORDER BY revision")]
         stored = load_standby_marker(db)
         self._standby = stored.marker if stored and are_standby_paths_read_only(db, stored.marker) else None
@@ -64,11 +66,11 @@ class Selection:
     def may_delete_markers(self, directory: str, rules: Sequence[LifecycleRule]) -> bool:
         return any(rule.expire_delete_markers for rule in rules) or self._is_versioned(directory)
 
-    def is_file_due(self, path: str, version: VersionRow, arrived: int | None = None) -> bool:
-        """Return True if the current file at a path has expired. ``arrived``: see ``Arrival``, if it is known."""
+    def find_expiring_rule(self, path: str, version: VersionRow, arrived: int | None = None) -> LifecycleRule | None:
+        """Return a rule by which the current file at a path has expired, if any. ``arrived``: see ``Arrival``."""
         rules = [rule for rule in self._matching_rules(path, version) if self._has_expired(rule, version.modified_ms)]
         if not rules or self.is_replicated(path):
-            return False
+            return None
         if arrived is None:
             directory, name = paths.split(path)
             parent = self._find_directory(directory)
@@ -78,11 +80,11 @@ class Selection:
         if written <= self._replicated_until:  # its time is the source's, which may have moved or restored it since
             arrived = max(arrived, written)
         elif arrived <= written:
-            return True
+            return rules[0]
         if arrived <= self._lifecycle.dated_after:
-            return True
+            return rules[0]
         arrived_ms = self._ages.time_of_revision(arrived)
-        return any(self._has_expired(rule, arrived_ms) for rule in rules)
+        return next((rule for rule in rules if self._has_expired(rule, arrived_ms)), None)
 
     def find_removed_name(self, path: str, revision: int) -> RemovedName | None:
         """Like the function of that name, with a single query for a file that was deleted by itself."""
@@ -106,11 +108,36 @@ class Selection:
             return DueHistory([], [], 0, 1)
         rows = list(islice(self._history.iter_versions_and_deletions(path), self._bounds.undelete_rows_max))
         items = [one for one in rows if isinstance(one, Removal) or (isinstance(one, VersionSpan) and one.is_file)]
+        is_complete = len(rows) < self._bounds.undelete_rows_max
+        due = self._examine_items(path, items, 0, is_complete=is_complete)._replace(scanned=len(rows))
+        if is_complete or not self.has_kept_versions:
+            return due
+        oldest = self._examine_oldest_kept(path, items)
+        return DueHistory(oldest.versions + due.versions, oldest.markers, oldest.locked + due.locked, len(rows))
+
+    def _examine_oldest_kept(self, path: str, newest: list[VersionSpan | Removal]) -> DueHistory:
+        """Examine the far end of a long history, which pruning does not shorten if a policy keeps it."""
+        before = history_position(newest[-1]) if newest else INTEGER_MAX
+        rows = [row for row in oldest_kept_rows(self._db, path, self._bounds.prune_rows_max) if row.since < before]
+        if not rows:
+            return DueHistory([], [], 0, 0)
+        (newer,) = self._db.execute(
+            "SELECT count(*) FROM (SELECT 1 FROM kept_version WHERE path = ? AND since > ? AND content IS NOT NULL"
+            " LIMIT ?)",
+            (path, rows[-1].since, max(rule.noncurrent_keep for rule in self._lifecycle.rules)),
+        ).fetchone()
+        items = [self._history.entry_of_kept_row(row) for row in reversed(rows)]
+        return self._examine_items(path, newest[:1] + items, newer, is_complete=True, skipped=len(newest[:1]))
+
+    def _examine_items(
+        self, path: str, items: list[VersionSpan | Removal], noncurrent: int, *, is_complete: bool, skipped: int = 0
+    ) -> DueHistory:
+        """Examine ``items``, newest first, except the first ``skipped``. ``noncurrent``: the number of newer noncurrent
+        versions, or a lower bound. ``is_complete``: the history has nothing older."""
         versions, markers, locked = list[VersionSpan](), list[int](), 0
         ranks = dict[int, int]()  # revision of a content → 0 if it is current, 1 for the newest noncurrent one, ...
         newest = dict[int, VersionRow]()  # revision of a content → its last row, whose tags S3 shows
-        noncurrent = 0
-        for one in items:
+        for one in items[skipped:]:
             if isinstance(one, Removal):
                 markers.append(one.revision)
                 continue
@@ -124,20 +151,46 @@ class Selection:
             if self._is_version_due(path, one, ranks[written], newest[written]):
                 if self._is_locked(path, written):
                     locked += 1
-                elif self._is_deletable(path, one):
+                elif self.is_deletable(path, one) or (one.is_kept and not self._is_in_history(one)):
                     versions.append(one)
                     continue
+                elif one.is_kept:  # the history lists it for a while longer
+                    versions.append(one)
             markers.clear()  # they hide a version that stays
-        if len(rows) == self._bounds.undelete_rows_max:
+        if not is_complete:
             markers.clear()
         elif markers:
             markers = self._due_markers(path, markers, items[0])
-        return DueHistory(versions[::-1], markers, locked, len(rows))
+        return DueHistory(versions[::-1], markers, locked, 0)
+
+    def _is_in_history(self, span: VersionSpan) -> bool:
+        """Return True if the history may list a kept version even without its kept row."""
+        assert span.until is not None, "it is noncurrent"
+        if span.until <= self._history.oldest_revision and not self._is_in_snapshot(span):
+            return False
+        return self._find_end_of_row(span) is not None
+
+    def _is_in_snapshot(self, span: VersionSpan) -> bool:
+        assert span.until is not None, "it is noncurrent"
+        at = bisect_left(self._snapshots, span.revision)
+        return at < len(self._snapshots) and self._snapshots[at] < span.until
+
+    def _find_end_of_row(self, span: VersionSpan) -> int | None:
+        """Return the revision at which the version's row has ended: INTEGER_MAX if it is live, None if it is pruned."""
+        row = self._db.execute(
+            "SELECT rev_to FROM version_past WHERE inode = :inode AND rev_from = :revision UNION ALL"
+            " SELECT :never FROM version WHERE inode = :inode AND rev_from = :revision",
+            {"inode": span.version.inode, "revision": span.revision, "never": INTEGER_MAX},
+        ).fetchone()
+        return None if row is None else int(row[0])
 
     def _matching_rules(self, path: str, version: VersionRow) -> list[LifecycleRule]:
         if path == self._lifecycle.path or not paths.is_inside(path, self._lifecycle.path):
             return []
-        key, metadata = paths.relative_to(path, self._lifecycle.path), namespace.decode_metadata(version.metadata)[0]
+        key, metadata = (
+            paths.relative_to(path, self._lifecycle.path),
+            namespace.decode_record(version.metadata).metadata,
+        )
         return [rule for rule in self._lifecycle.rules if matches(rule, key, version.size, metadata)]
 
     def _has_expired(self, rule: LifecycleRule, written_ms: int) -> bool:
@@ -160,20 +213,13 @@ class Selection:
                 return True
         return False
 
-    def _is_deletable(self, path: str, span: VersionSpan) -> bool:
+    def is_deletable(self, path: str, span: VersionSpan) -> bool:
         """Return False if a snapshot includes the version, or if it lived on after a rename or an undelete."""
         assert span.until is not None, "it is noncurrent"
-        at = bisect_left(self._snapshots, span.revision)
-        if at < len(self._snapshots) and self._snapshots[at] < span.until:
+        if self._is_in_snapshot(span):
             return False
-        row = self._db.execute(
-            "SELECT rev_to FROM version_past WHERE inode = :inode AND rev_from = :revision UNION ALL"
-            " SELECT NULL FROM version WHERE inode = :inode AND rev_from = :revision",
-            {"inode": span.version.inode, "revision": span.revision},
-        ).fetchone()
-        if row is None:  # only an ended object lock still has it, and pruning deletes that
-            return False
-        return self.find_removed_name(path, span.until) is not None if row[0] is None else row[0] == span.until
+        end = self._find_end_of_row(span)  # None if only a kept row or an ended object lock still has it
+        return self.find_removed_name(path, span.until) is not None if end == INTEGER_MAX else end == span.until
 
     def _is_locked(self, path: str, origin: int) -> bool:
         return self.has_locks and is_version_locked(self._db, path, origin, self._meta.clock_ms, self._meta.steady_ms)
@@ -207,4 +253,4 @@ class Selection:
 
 
 def _has_versioning(directory: VersionRow) -> bool:
-    return S3_VERSIONING in namespace.decode_metadata(directory.metadata)[0]
+    return VERSIONING_KEY in namespace.decode_record(directory.metadata).metadata

@@ -7,25 +7,27 @@ until its next pass is due. It is recognized by a name on its path that is newer
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from typing import Any, Final
 
 import msgspec
 
 from raftfs.compatibility.formats import Since
-from raftfs.server.state.commands import Code, Result, SetLifecycle
+from raftfs.server.state.commands import Author, Code, HistoryPolicy, Result, SetLifecycle
 from raftfs.server.state.files.tree import require_existing
 from raftfs.server.state.lifecycle.ages import date_current_revision, find_arrival, last_undated_revision
 from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule, PassTotals
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.history_policies import find_history_policy
 from raftfs.server.state.storage.schema import StateMeta
 from raftfs.server.state.storage.settings import load_settings
 
 _encode: Final = msgspec.msgpack.Encoder(order="deterministic").encode
 _decode_rules: Final = msgspec.msgpack.Decoder(list[LifecycleRule]).decode
+_decode_authors: Final = msgspec.msgpack.Decoder(dict[str, Author]).decode
 _decode_totals: Final = msgspec.msgpack.Decoder(PassTotals).decode
 
 
@@ -76,10 +78,26 @@ def list_due_passes(db: sqlite3.Connection, now_ms: int, limit: int) -> list[tup
 
 
 class LifecycleTable:
-    """Applies ``SetLifecycle``, which does not change the tree's revision, and records the ends of passes."""
+    """Applies ``SetLifecycle``, which does not change the tree's revision, and records the ends of passes.
+    ``author`` returns the author of the command being applied."""
 
-    def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta, author: Callable[[], Author | None]) -> None:
         self._db, self._meta = db, meta
+        self._author = author
+
+    def rule_authors(self, path: str) -> dict[str, Author]:
+        """Return who has set each rule of a directory, by rule id, as far as it is known."""
+        if self._meta.format < Since.RULE_AUTHORS:
+            return {}
+        row = self._db.execute("SELECT authors FROM lifecycle WHERE path = ?", (path,)).fetchone()
+        return {} if row is None or row[0] is None else _decode_authors(row[0])
+
+    def _authors_after(self, command: SetLifecycle, old_rules: Sequence[LifecycleRule]) -> dict[str, Author]:
+        """Clients write all rules to change one, so an unchanged rule keeps its author."""
+        before = self.rule_authors(command.path)
+        caller = self._author()
+        authors = {rule.id: before.get(rule.id) if rule in old_rules else caller for rule in command.rules}
+        return {rule_id: author for rule_id, author in authors.items() if author is not None}
 
     def set(self, command: SetLifecycle) -> Result:
         path, meta = command.path, self._meta
@@ -96,7 +114,7 @@ class LifecycleTable:
         if command.rules == old_rules:
             return Result(Code.OK, meta.revision)
         check_rules(command.rules, meta.rules)
-        self._require_within_retention([rule for rule in command.rules if rule not in old_rules])
+        self._require_within_retention(path, [rule for rule in command.rules if rule not in old_rules])
         others = self._db.execute("SELECT count(*) FROM lifecycle WHERE path != ?", (path,)).fetchone()[0]
         if command.rules and others >= meta.rules.lifecycle_directories_max:
             raise Rejected(
@@ -104,26 +122,37 @@ class LifecycleTable:
                 f"{others} directories have lifecycle rules, which is the limit: set rules with prefixes on a common "
                 "parent instead",
             )
+        authors = self._authors_after(command, old_rules)
         self._db.execute("DELETE FROM lifecycle WHERE path = ?", (path,))
         if command.rules:
             dated_after = last_undated_revision(self._db, meta) if present is None else present.dated_after
             times = self._schedule(command.rules, meta.clock_ms + meta.rules.lifecycle_first_pass_ms)
             self._db.execute(
-                "INSERT INTO lifecycle VALUES (NULL, ?, ?, ?, ?, ?, ?, NULL, NULL, ?)",
+                "INSERT INTO lifecycle (path, since, dated_after, set_ms, due_ms, late_ms, rules)"
+                " VALUES (?, ?, ?, ?, ?, ?, ?)",
                 (path, meta.revision, dated_after, meta.clock_ms, *times, _encode(command.rules)),
             )
+            if meta.format >= Since.RULE_AUTHORS:
+                self._db.execute("UPDATE lifecycle SET authors = ? WHERE path = ?", (_encode(authors), path))
         return Result(Code.OK, meta.revision)
 
-    def _require_within_retention(self, rules: Sequence[LifecycleRule]) -> None:
-        """Reject rules that promise to keep more history than pruning leaves."""
+    def _require_within_retention(self, path: str, rules: Sequence[LifecycleRule]) -> None:
+        """Reject rules that promise to keep more history than both pruning and the directory's policy leave."""
         settings = load_settings(self._db, self._meta.rules)
+        stored = find_history_policy(self._db, path)
+        policy = HistoryPolicy(0, 0) if stored is None or not stored.policy.keeps_anything else stored.policy
         for rule in rules:
-            for setting, value in (("history_age_s", rule.noncurrent_s), ("history_versions", rule.noncurrent_keep)):
-                if value is not None and value > settings[setting]:
+            bounds = (
+                ("history_age_s", rule.noncurrent_s, policy.age_s),
+                ("history_versions", rule.noncurrent_keep, policy.versions),
+            )
+            for setting, value, by_policy in bounds:
+                if value is not None and by_policy is not None and value > max(settings[setting], by_policy):
                     raise Rejected(
                         Code.INVALID,
                         f"rule {rule.id!r} keeps more noncurrent versions than the cluster does ({setting} is "
-                        f"{settings[setting]}): shorten the rule, or run `raftfs cluster settings {setting}={value}`",
+                        f"{settings[setting]}): shorten the rule, give {path} a longer history policy, or run "
+                        f"`raftfs cluster settings {setting}={value}`",
                     )
 
     def finish_pass(self, lifecycle: Lifecycle, totals: PassTotals) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 import msgspec
 
 from raftfs import paths
-from raftfs.disk.file_attributes import S3_VERSIONING, S3_VERSIONING_TOGGLES
+from raftfs.buckets import TOGGLES_KEY, VERSIONING_KEY
 from raftfs.server.state.commands import Code, Result, SetLockConfiguration, SetMetadata
 from raftfs.server.state.files.standby import StandbyState, overlaps_replicated_paths
 from raftfs.server.state.files.tree import FileTree, require_existing
@@ -89,22 +89,22 @@ class LockedDirectories:
         earlier = (toggles or "").split()
         if len(earlier) % 2 == 0:  # the revisions alternately enable and suspend versioning
             earlier.append(str(self._meta.revision))
-        return {S3_VERSIONING: "Enabled", S3_VERSIONING_TOGGLES: " ".join(earlier)}
+        return {VERSIONING_KEY: "Enabled", TOGGLES_KEY: " ".join(earlier)}
 
     def keep_versioning(self, command: SetMetadata, directory: VersionRow) -> SetMetadata:
         """Reject a change of the versioning of a locked bucket, which could hide locked versions from S3. A
         replicator's change is applied without that part."""
         before = _versioning_of(directory)
         changes = command.metadata
-        after = changes.get(S3_VERSIONING, before[0]), changes.get(S3_VERSIONING_TOGGLES, before[1])
+        after = changes.get(VERSIONING_KEY, before[0]), changes.get(TOGGLES_KEY, before[1])
         if before[0] != "Enabled" or after == before:
             return command
         if not self._tree.is_replicating:
             raise Rejected(Code.OBJECT_LOCKED, f"versioning cannot be changed, because {command.path} has object lock")
-        kept = {key: value for key, value in changes.items() if key not in (S3_VERSIONING, S3_VERSIONING_TOGGLES)}
+        kept = {key: value for key, value in changes.items() if key not in (VERSIONING_KEY, TOGGLES_KEY)}
         return msgspec.structs.replace(command, metadata=kept)
 
 
 def _versioning_of(directory: VersionRow) -> tuple[str | None, str | None]:
-    metadata = namespace.decode_metadata(directory.metadata)[0]
-    return metadata.get(S3_VERSIONING), metadata.get(S3_VERSIONING_TOGGLES)
+    metadata = namespace.decode_record(directory.metadata).metadata
+    return metadata.get(VERSIONING_KEY), metadata.get(TOGGLES_KEY)

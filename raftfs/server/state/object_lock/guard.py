@@ -13,7 +13,7 @@ from raftfs import paths
 from raftfs.server.state import commands
 from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import AppliedOperation, Code, Result
-from raftfs.server.state.erasure.batches import enqueue_version_for_erasure
+from raftfs.server.state.erasure.batches import enqueue_unless_in_history
 from raftfs.server.state.files.standby import StandbyState
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.lock_records import ObjectLock
@@ -124,6 +124,16 @@ class ObjectLockGuard:
             self._versions.record_change(path, changed, Protection())
         return result
 
+    def set_public(self, handler: Handler, command: commands.SetPublic) -> Result:
+        """Like a change of the tags, this is allowed while the version is locked."""
+        path = command.path
+        if self.directories.covering(path) is None or (present := self._find(path)) is None or present.is_directory:
+            return handler(command)
+        result = handler(command)
+        if (changed := self._find(path)) != present:
+            self._versions.record_change(path, changed, Protection())
+        return result
+
     # Deleting, moving, copying and restoring
 
     def _remove(self, handler: Handler, command: commands.Remove) -> Result:
@@ -221,7 +231,7 @@ class ObjectLockGuard:
         if not self.directories.by_path:
             return handler(command)
         check_path(path, rules)
-        check_range("number of revisions", len(command.revisions), 1, rules.transaction_operations_max)
+        check_range("number of revisions", len(command.revisions), 1, rules.forget_revisions_max)
         requested = sorted({revision for revision in command.revisions if 0 < revision <= self._meta.revision})
         rows = [row for revision in requested for row in rows_of_revision(self._db, path, revision)]
         for row in rows:
@@ -254,13 +264,7 @@ class ObjectLockGuard:
 
     def _erase(self, row: LockedRow) -> None:
         """Delete the row of a forgotten version, and queue the version for erasure unless the history still has it."""
-        is_in_history = self._db.execute(
-            "SELECT 1 FROM version WHERE inode = :inode AND rev_from = :revision UNION ALL"
-            " SELECT 1 FROM version_past WHERE inode = :inode AND rev_from = :revision",
-            {"inode": row.version.inode, "revision": row.version.rev_from},
-        ).fetchone()
-        if not is_in_history:
-            enqueue_version_for_erasure(self._db, self._meta, row.version, row.version.rev_from)
+        enqueue_unless_in_history(self._db, self._meta, row.version)
         delete_locked_row(self._db, self._tree.contents, row)
 
     # Subtrees

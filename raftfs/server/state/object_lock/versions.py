@@ -76,7 +76,7 @@ class LockedVersions:
             return  # it is not locked, or this transaction is still writing it
         if command.content_type not in (None, present.content_type):
             _reject(rows[-1], "is locked, so its content type cannot be changed: write a new version")
-        first, current = (namespace.decode_metadata(each.metadata)[0] for each in (rows[0].version, present))
+        first, current = (namespace.decode_record(each.metadata).metadata for each in (rows[0].version, present))
         for key, value in sorted(command.metadata.items()):
             if (
                 value != current.get(key)

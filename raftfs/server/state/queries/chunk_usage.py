@@ -10,8 +10,8 @@ import sqlite3
 from collections.abc import Iterable, Set
 from typing import Literal, NamedTuple
 
-from raftfs.server.state.storage.locked_versions import has_locked_versions
 from raftfs.server.state.storage.patches import supports_patches
+from raftfs.server.state.storage.retained_versions import retaining_tables
 from raftfs.server.state.storage.schema import ROOT_INODE
 
 _VERSIONS_SQL = (
@@ -99,9 +99,9 @@ def _find_uses_of_ranges(
         if not path:
             path = _resolve_path(names, inode, _first_revision_with_path(names, inode, revision)) or f"inode {inode}"
         uses.append((content, ChunkUse(kind, path, size, revision, len(lengths), sum(lengths))))
-    if has_locked_versions(db):
-        listed = {(use.path, use.revision) for _, use in uses}
-        for path, revision, size, content in db.execute("SELECT path, rev_from, size, content FROM locked_version"):
+    listed = {(use.path, use.revision) for _, use in uses}
+    for table in retaining_tables(db):
+        for path, revision, size, content in db.execute(f"SELECT path, rev_from, size, content FROM {table}"):
             if (lengths := _used_lengths(ranges.get(content, ()), size)) and (path, revision) not in listed:
                 listed.add((path, revision))
                 uses.append((content, ChunkUse("version", path, size, revision, len(lengths), sum(lengths))))

@@ -19,10 +19,10 @@ from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.locked_versions import (
     BELOW_SQL,
-    next_locked_path,
     rows_of_revision,
     select_locked_rows,
 )
+from raftfs.server.state.storage.retained_versions import next_retained_path
 from raftfs.server.state.storage.schema import INTEGER_MAX
 
 
@@ -33,8 +33,8 @@ def list_deleted_entries(
     after ``after`` that no longer exists and was not renamed. ``current``: the current revision."""
     history, found = PathHistory(db, current), list[PastVersion]()
     names = _iter_former_names(db, directory, path, after)
-    if history.has_locked_versions:
-        merged = heapq.merge(names, _iter_locked_names(db, directory, path, after))
+    if history.has_retained_versions:
+        merged = heapq.merge(names, _iter_retained_names(db, directory, path, after))
         names = (max(same) for _, same in groupby(merged, key=itemgetter(0)))
     for scanned, (name, is_removed) in enumerate(names):
         if len(found) == limit or scanned == limits.PAGE_SCAN_ENTRIES_MAX:
@@ -46,22 +46,22 @@ def list_deleted_entries(
 
 
 def _last_version_if_deleted(db: sqlite3.Connection, history: PathHistory, path: str) -> list[PastVersion]:
-    """Return the last version of a path that does not exist. A locked version counts even if it was first replaced by a
-    version that has since been pruned."""
+    """Return the last version of a path that does not exist. A retained version counts even if it was first replaced by
+    a version that has since been pruned."""
     return [
         msgspec.structs.replace(one, removed=True)
         for one in history.read_page(path, 1).entries
-        if one.removed or (history.has_locked_versions and rows_of_revision(db, path, one.stat.revision))
+        if one.removed or one.is_kept or (history.has_locked_versions and rows_of_revision(db, path, one.stat.revision))
     ]
 
 
-def _iter_locked_names(db: sqlite3.Connection, directory: int, path: str, after: str) -> Iterator[tuple[str, bool]]:
-    """Yield (name, is deleted) for each file of a directory that has locked versions. A subdirectory with locked
+def _iter_retained_names(db: sqlite3.Connection, directory: int, path: str, after: str) -> Iterator[tuple[str, bool]]:
+    """Yield (name, is deleted) for each file of a directory that has retained versions. A subdirectory with such
     versions is yielded as ("name/", False), so that the caller can bound the work."""
     top = path.rstrip("/")
     while True:
         start = f"{after[:-1]}0" if after.endswith("/") else f"{after}\0"
-        if (found := next_locked_path(db, f"{top}/{start}", f"{top}0")) is None:
+        if (found := next_retained_path(db, f"{top}/{start}", f"{top}0")) is None:
             return
         name, slash, _ = found[len(top) + 1 :].partition("/")
         after = name + slash

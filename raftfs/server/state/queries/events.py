@@ -24,6 +24,7 @@ from raftfs.server.state.commands import (
     Command,
     CommitChunk,
     CommitFile,
+    ConfigureBucket,
     Copy,
     Forget,
     MakeDirectory,
@@ -33,6 +34,7 @@ from raftfs.server.state.commands import (
     Result,
     SetLockConfiguration,
     SetMetadata,
+    SetPublic,
     Undelete,
 )
 from raftfs.server.state.storage.authorship import load_authors
@@ -84,15 +86,15 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(list[Change]).decode
 
 
-def describe_changes(command: Command, result: Result) -> list[Change]:
-    """Return the changes of a command that advanced the revision, omitting implicitly created parent directories."""
+def describe_change(command: Command, result: Result) -> Change:
+    """Return the change of a command that advanced the revision, omitting implicitly created parent directories."""
     source, code = None, result.code
     match command:
         case CommitFile() | CommitChunk() | PatchFile() | Append():
             kind, code = ("created" if code is Code.CREATED else "modified"), Code.OK
         case MakeDirectory():
             kind = "created"
-        case SetMetadata() | SetLockConfiguration():
+        case SetMetadata() | SetLockConfiguration() | ConfigureBucket() | SetPublic():
             kind = "metadata"
         case Remove():
             kind = "removed"
@@ -110,9 +112,7 @@ def describe_changes(command: Command, result: Result) -> list[Change]:
             raise TypeError(f"{type(command).__name__} moved the revision, and nothing says what watchers are told")
     stat = result.stat
     assert stat is not None, "whatever changes the namespace answers with what it changed"
-    return [
-        Change(kind, stat.path, stat.is_directory, stat.size, stat.revision, source, replaced=code is Code.REPLACED)
-    ]
+    return Change(kind, stat.path, stat.is_directory, stat.size, stat.revision, source, replaced=code is Code.REPLACED)
 
 
 def changes_seen_under_prefix(changes: Sequence[Change], prefix: str) -> list[Change]:

@@ -122,9 +122,9 @@ class SubtreeExport(msgspec.Struct, frozen=True):
         try:
             return tree.find(path)
         except Pruned:
-            if not self.placeholders or (locked := tree.locked_version(path)) is None:
+            if not self.placeholders or (retained := tree.retained_version(path)) is None:
                 raise
-            return locked
+            return retained
 
     def _walk_from(
         self, db: StateConnection, top: VersionRow, cursor: _ExportCursor | None

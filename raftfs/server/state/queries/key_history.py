@@ -17,8 +17,8 @@ from raftfs.server.state.queries.listing import KeyWalk
 from raftfs.server.state.queries.path_history import PastVersion, PathHistory, Removal, is_directory, name_bindings
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
-from raftfs.server.state.storage.locked_versions import next_locked_path
 from raftfs.server.state.storage.namespace import PRUNED_INODE, VersionRow
+from raftfs.server.state.storage.retained_versions import next_retained_path
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 
 _FILE_STUB = VersionRow(0, 0, 0, 0, 0, 0, None, None)
@@ -133,11 +133,7 @@ def read_key_history(
 
     if before is not None and (full := add_versions(after, before)) is not None:
         return full
-    keys = walk_historical_keys(db, path, prefix, after)
-    if history.has_locked_versions:
-        merged = heapq.merge(keys, _iter_locked_keys(db, path, prefix, after), key=itemgetter(0))
-        keys = (next(same) for _, same in groupby(merged, key=itemgetter(0)))
-    for scanned, (key, version) in enumerate(keys):
+    for scanned, (key, version) in enumerate(iter_all_keys(history, db, path, prefix, after)):
         if scanned >= limits.PAGE_HISTORIES_MAX:
             return KeyHistoryPage(entries, removals, after)
         if not version.is_directory:
@@ -151,11 +147,22 @@ def read_key_history(
     return KeyHistoryPage(entries, removals)
 
 
-def _iter_locked_keys(db: sqlite3.Connection, path: str, prefix: str, after: str) -> Iterator[tuple[str, VersionRow]]:
-    """Yield the keys after ``after`` that have locked versions, whose names the history may no longer have."""
+def iter_all_keys(
+    history: PathHistory, db: sqlite3.Connection, path: str, prefix: str, after: str
+) -> Iterator[tuple[str, VersionRow]]:
+    """Like ``walk_historical_keys``, including the keys that only retained versions still have."""
+    keys = walk_historical_keys(db, path, prefix, after)
+    if not history.has_retained_versions:
+        return keys
+    merged = heapq.merge(keys, _iter_retained_keys(db, path, prefix, after), key=itemgetter(0))
+    return (next(same) for _, same in groupby(merged, key=itemgetter(0)))
+
+
+def _iter_retained_keys(db: sqlite3.Connection, path: str, prefix: str, after: str) -> Iterator[tuple[str, VersionRow]]:
+    """Yield the keys after ``after`` that have locked or kept versions."""
     top = path.rstrip("/")
     start = f"{top}/" + max(prefix, f"{after}\0")
-    while (found := next_locked_path(db, start, f"{top}0")) is not None and found.startswith(f"{top}/{prefix}"):
+    while (found := next_retained_path(db, start, f"{top}0")) is not None and found.startswith(f"{top}/{prefix}"):
         yield found[len(top) + 1 :], _FILE_STUB
         start = f"{found}\0"
 

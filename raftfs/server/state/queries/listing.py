@@ -27,8 +27,8 @@ from raftfs.server.state.commands import Page, Stat
 from raftfs.server.state.queries.glob import GlobMatcher
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
-from raftfs.server.state.storage.locked_versions import find_locked_version_at
 from raftfs.server.state.storage.namespace import PRUNED_INODE, VersionRow
+from raftfs.server.state.storage.retained_versions import find_retained_version_at
 from raftfs.server.state.storage.schema import ROOT_INODE
 
 CursorT = TypeVar("CursorT", bound=msgspec.Struct)
@@ -132,9 +132,9 @@ class TreeView:
                 raise
             return placeholder
 
-    def locked_version(self, path: str) -> VersionRow | None:
-        """Return the version that object lock retains for a path whose entry was pruned, if any."""
-        return None if self._revision is None else find_locked_version_at(self._db, path, self._revision)
+    def retained_version(self, path: str) -> VersionRow | None:
+        """Return the locked or kept version for a path whose entry was pruned, if any."""
+        return None if self._revision is None else find_retained_version_at(self._db, path, self._revision)
 
     def children(self, inode: int, after: str, limit: int) -> list[tuple[str, VersionRow]]:
         """Return up to ``limit`` entries of a directory, sorted by name, starting after the name ``after``."""
@@ -238,7 +238,7 @@ class PathOrderWalk:
             name, version = found
             names = [*level.names, name]
             if version.is_placeholder and not version.is_directory:
-                version = self._tree.locked_version(paths.join(self._path, "/".join(names))) or version
+                version = self._tree.retained_version(paths.join(self._path, "/".join(names))) or version
             positions, matches = self._step_glob(level.positions, name)
             yield names, version, matches
             if self._recursive and version.is_directory and (self._glob is None or positions):

@@ -18,16 +18,24 @@ from raftfs.errors import Pruned
 from raftfs.server.state.commands import Stat
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
-from raftfs.server.state.storage.forgotten import has_forgotten_rows, load_forgotten_versions
+from raftfs.server.state.storage.forgotten import (
+    HiddenHistoryEntry,
+    find_forgotten_entry,
+    has_forgotten_entries,
+    has_forgotten_rows,
+)
+from raftfs.server.state.storage.kept_versions import KeptRow, find_kept_data, has_kept_versions, iter_kept_rows
 from raftfs.server.state.storage.locked_versions import (
     LockedRow,
     has_locked_versions,
     iter_rows_of_path,
+    origin_of,
     rows_of_revision,
 )
 from raftfs.server.state.storage.namespace import PRUNED_INODE, VERSION_COLUMNS, VersionRow
 from raftfs.server.state.storage.revision_spans import last_revision_before_command
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
+from raftfs.server.state.storage.version_ids import load_marker_id, supports_version_ids
 
 _ROWS_PER_QUERY = 32
 
@@ -44,7 +52,8 @@ class NameBinding(NamedTuple):
 
 class PastVersion(msgspec.Struct, frozen=True):
     """A version that was at a path during the revisions [``since``, ``until``); ``until`` is None if it is current.
-    ``ended_ms``: when it ended. ``removed``: it was deleted, not replaced. ``at``: a revision where it is readable."""
+    ``ended_ms``: when it ended. ``removed``: it was deleted, not replaced. ``at``: a revision where it is readable.
+    ``is_kept``: it has a row in ``kept_version``."""
 
     stat: Stat
     since: int
@@ -52,14 +61,18 @@ class PastVersion(msgspec.Struct, frozen=True):
     ended_ms: int | None
     removed: bool
     at: int
+    is_kept: bool = False
 
 
 class Removal(msgspec.Struct, frozen=True):
-    """The deletion of a file. ``revision`` is the first revision at which ``path`` did not exist."""
+    """The deletion of a file. ``revision`` is the first revision at which ``path`` did not exist. ``version_id``: the
+    stored ID of its delete marker, if it has one; see ``version_lookup.with_marker_id``."""
 
     path: str
     revision: int
     removed_ms: int
+    version_id: str = ""
+    is_kept: bool = False
 
 
 class HistoryPage(msgspec.Struct, frozen=True):
@@ -80,6 +93,7 @@ class VersionSpan(NamedTuple):
     ended_ms: int | None
     removed: bool
     at: int
+    is_kept: bool = False
 
     @property
     def revision(self) -> int:
@@ -90,9 +104,8 @@ class VersionSpan(NamedTuple):
         return not self.version.is_directory
 
     def to_past_version(self, path: str) -> PastVersion:
-        return PastVersion(
-            namespace.to_stat(path, self.version), self.since, self.until, self.ended_ms, self.removed, self.at
-        )
+        stat = namespace.to_stat(path, self.version)
+        return PastVersion(stat, self.since, self.until, self.ended_ms, self.removed, self.at, self.is_kept)
 
 
 def name_bindings(db: sqlite3.Connection, path: str, *, all_pruned: bool = False) -> Iterator[NameBinding | None]:
@@ -149,14 +162,18 @@ class PathHistory:
 
     def __init__(self, db: sqlite3.Connection, current: int) -> None:
         self._db, self._current = db, current
-        self._oldest_revision = db.execute("SELECT oldest FROM pruning").fetchone()[
-            0
-        ]  # older revisions need a snapshot
+        (self.oldest_revision,) = db.execute("SELECT oldest FROM pruning").fetchone()  # older ones need a snapshot
         self._snapshot_revisions = [
             row[0] for row in db.execute("SELECT revision FROM snapshot ORDER BY revision DESC")
         ]
         self._has_forgotten = has_forgotten_rows(db)
+        self._has_marker_ids = supports_version_ids(db)
         self.has_locked_versions = has_locked_versions(db)
+        self.has_kept_versions = has_kept_versions(db)
+
+    @property
+    def has_retained_versions(self) -> bool:
+        return self.has_locked_versions or self.has_kept_versions
 
     def read_page(self, path: str, limit: int, before: int | None = None, *, only_files: bool = False) -> HistoryPage:
         """Return a page of up to ``limit`` versions older than the revision ``before`` (None: from the newest)."""
@@ -177,7 +194,7 @@ class PathHistory:
         return HistoryPage(entries, removals + following)
 
     def iter_versions_and_deletions(
-        self, path: str, before: int | None = None
+        self, path: str, before: int | None = None, *, with_kept: bool = True
     ) -> Iterator[VersionSpan | Removal | int]:
         """Yield the versions and deletions older than the revision ``before`` (None: all), newest first.
 
@@ -185,8 +202,47 @@ class PathHistory:
         Interspersed integers are resume points: everything that follows is older than that revision, so a caller that
         has scanned enough can start the next page there. 0 is not a valid resume point.
         """
-        unpruned = self._iter_unpruned(path, before)
-        return self._merge_locked(path, before or INTEGER_MAX, unpruned) if self.has_locked_versions else unpruned
+        entries = self._iter_unpruned(path, before)
+        if self.has_locked_versions:
+            entries = self._merge_locked(path, before or INTEGER_MAX, entries)
+        if self.has_kept_versions and with_kept:
+            entries = self._merge_kept(path, before or INTEGER_MAX, entries)
+        return entries
+
+    def _merge_kept(
+        self, path: str, before: int, others: Iterator[VersionSpan | Removal | int]
+    ) -> Iterator[VersionSpan | Removal | int]:
+        """Add the kept versions and delete markers of a path to its history, replacing their entries in it."""
+        kept = iter_kept_rows(self._db, path, before)
+        waiting = next(kept, None)
+        if waiting is None and before == INTEGER_MAX:
+            yield from others
+            return
+        for one in others:
+            while waiting is not None and one != 0 and waiting.since >= history_position(one):
+                yield self.entry_of_kept_row(waiting)
+                waiting = next(kept, None)
+            if isinstance(one, int) or not self._has_kept_row(path, one):
+                yield one
+        if waiting is not None:
+            yield from map(self.entry_of_kept_row, chain([waiting], kept))
+
+    def _has_kept_row(self, path: str, entry: VersionSpan | Removal) -> bool:
+        if isinstance(entry, Removal):
+            row = find_kept_data(self._db, path, entry.revision)
+            return row is not None and row.is_marker
+        row = None if entry.until is None else find_kept_data(self._db, path, origin_of(entry.version))
+        return row is not None and row.until == entry.until
+
+    def entry_of_kept_row(self, row: KeptRow) -> VersionSpan | Removal:
+        if row.is_marker:
+            return Removal(row.path, row.since, row.ended_ms, row.version_id, is_kept=True)
+        at = last_revision_before_command(self._db, row.until)
+        return VersionSpan(row.version, row.since, row.until, row.ended_ms, bool(row.removed), at, is_kept=True)
+
+    def _removal(self, path: str, revision: int, removed_ms: int | None) -> Removal:
+        version_id = load_marker_id(self._db, revision) if self._has_marker_ids else ""
+        return Removal(path, revision, removed_ms or 0, version_id)
 
     def _merge_locked(
         self, path: str, before: int, unpruned: Iterator[VersionSpan | Removal | int]
@@ -195,7 +251,9 @@ class PathHistory:
         locked, removals = self._iter_locked(path, before), set[int]()
         waiting = next(locked, None)
         for one in chain(unpruned, [None]):
-            while waiting is not None and one != 0 and (one is None or _position(waiting) >= _position(one)):
+            while (
+                waiting is not None and one != 0 and (one is None or history_position(waiting) >= history_position(one))
+            ):
                 if isinstance(waiting, Removal):
                     removals.add(waiting.revision)
                 yield waiting
@@ -210,7 +268,7 @@ class PathHistory:
     def _iter_locked(self, path: str, before: int) -> Iterator[VersionSpan | Removal]:
         for row in iter_rows_of_path(self._db, path, before):
             if row.removed_at is not None and row.removed_at < before:
-                yield Removal(path, row.removed_at, row.removed_ms or 0)
+                yield self._removal(path, row.removed_at, row.removed_ms)
             yield self.span_of_locked_row(row)
             before = row.since
 
@@ -222,7 +280,11 @@ class PathHistory:
         return VersionSpan(row.version, row.since, row.until, row.ended_ms, is_removed, at)
 
     def _iter_unpruned(self, path: str, before: int | None) -> Iterator[VersionSpan | Removal | int]:
-        forgotten = load_forgotten_versions(self._db, path) if self._has_forgotten else {}
+        has_forgotten = self._has_forgotten and has_forgotten_entries(self._db, path)
+
+        def forgotten(revision: int) -> HiddenHistoryEntry | None:
+            return find_forgotten_entry(self._db, path, revision) if has_forgotten else None
+
         limit, newer = before or INTEGER_MAX, None  # newer: the revision at which the next binding started
         root = iter([NameBinding(ROOT_INODE, 0, INTEGER_MAX, None)])
         for binding in name_bindings(self._db, path) if path != paths.ROOT else root:
@@ -230,11 +292,11 @@ class PathHistory:
                 yield 0
                 continue
             yield min(binding.until, limit)
-            if binding.until < limit and binding.until not in forgotten and self.ends_in_deletion(path, binding, newer):
-                yield Removal(path, binding.until, binding.ended_ms or 0)
+            if binding.until < limit and not forgotten(binding.until) and self.ends_in_deletion(path, binding, newer):
+                yield self._removal(path, binding.until, binding.ended_ms)
             is_removed = binding.until not in (newer, INTEGER_MAX)
             for span in self._versions_during_binding(binding, limit, is_removed=is_removed):
-                hidden = forgotten.get(span.revision)
+                hidden = forgotten(span.revision)
                 if hidden is not None and span.since < hidden.until:
                     continue
                 since = hidden.since if hidden is not None and span.since == hidden.reinstated_at else span.since
@@ -247,7 +309,7 @@ class PathHistory:
         afterwards. ``newer``: the revision at which the path next referred to an inode, or None if it never did."""
         if binding.inode == PRUNED_INODE or binding.until in (newer, INTEGER_MAX):
             return False
-        if binding.until <= self._oldest_revision:  # the next binding may have been pruned
+        if binding.until <= self.oldest_revision:  # the next binding may have been pruned
             return False
         if newer is not None and last_revision_before_command(self._db, newer) < binding.until:
             return False
@@ -259,7 +321,7 @@ class PathHistory:
     def _last_readable_revision(self, since: int, until: int) -> int | None:
         """Return the last revision in [since, until) that clients can read and that is not due for pruning, if any."""
         last = self._current if until > self._current else last_revision_before_command(self._db, until)
-        if last >= self._oldest_revision:
+        if last >= self.oldest_revision:
             return last if last >= since else None
         return next((revision for revision in self._snapshot_revisions if since <= revision <= last), None)
 
@@ -297,8 +359,11 @@ class PathHistory:
             limit = rows[-1][1]
 
 
-def _position(one: VersionSpan | Removal | int) -> int:
-    return one if isinstance(one, int) else one.since if isinstance(one, VersionSpan) else one.revision
+def history_position(one: VersionSpan | Removal | int) -> int:
+    """Return the revision by which the items of a path's history are sorted."""
+    if isinstance(one, int):
+        return one
+    return one.since if isinstance(one, VersionSpan) else one.revision
 
 
 def is_directory(db: sqlite3.Connection, inode: int) -> bool:

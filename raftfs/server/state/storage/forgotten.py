@@ -30,12 +30,15 @@ class HiddenHistoryEntry(NamedTuple):
     since: int
 
 
-def load_forgotten_versions(db: sqlite3.Connection, path: str) -> dict[int, HiddenHistoryEntry]:
-    """Return the forgotten entries of a path, keyed by the revision of the version or deletion."""
-    rows = db.execute(
-        "SELECT revision, max(until), max(back), max(since) FROM forgotten WHERE path = ? GROUP BY revision", (path,)
-    ).fetchall()
-    return {revision: HiddenHistoryEntry(*row) for revision, *row in rows}
+def has_forgotten_entries(db: sqlite3.Connection, path: str) -> bool:
+    return db.execute("SELECT 1 FROM forgotten WHERE path = ? LIMIT 1", (path,)).fetchone() is not None
+
+
+def find_forgotten_entry(db: sqlite3.Connection, path: str, revision: int) -> HiddenHistoryEntry | None:
+    """Return what the history of a path hides of the version or deletion with this revision, if anything."""
+    query = "SELECT max(until), max(back), max(since) FROM forgotten WHERE path = ? AND revision = ? GROUP BY revision"
+    row = db.execute(query, (path, revision)).fetchone()
+    return None if row is None else HiddenHistoryEntry(*row)
 
 
 def add_forgotten_version(

@@ -123,7 +123,7 @@ def select_locked_rows(db: sqlite3.Connection, clauses: str, **parameters: Any) 
 
 def origin_of(version: VersionRow) -> int:
     """Return the revision at which a version's data was written."""
-    return namespace.decode_metadata(version.metadata)[1] or version.rev_from
+    return namespace.decode_record(version.metadata).contents_rev or version.rev_from
 
 
 def rows_of_data(db: sqlite3.Connection, path: str, origin: int) -> list[LockedRow]:
@@ -174,17 +174,6 @@ def is_version_locked(db: sqlite3.Connection, path: str, origin: int, now_ms: in
 def delete_locked_row(db: sqlite3.Connection, contents: ContentRefCounts, row: LockedRow) -> None:
     db.execute("DELETE FROM locked_version WHERE id = ?", (row.id,))
     contents.release(row.version.content)
-
-
-def locked_size_of_content(db: sqlite3.Connection, content: int) -> int:
-    """Return how many bytes of a content locked versions need, either directly or as the base of their patches."""
-    (size,) = db.execute(
-        "SELECT max(coalesce((SELECT max(size) FROM locked_version WHERE content = :id), 0), coalesce(("
-        "SELECT max(patched.size) FROM series JOIN patched ON patched.series = series.id WHERE base = :id"
-        " AND EXISTS (SELECT 1 FROM locked_version WHERE content = patched.content)), 0))",
-        {"id": content},
-    ).fetchone()
-    return int(size)
 
 
 def find_ended_rows(db: sqlite3.Connection, now_ms: int, steady_ms: int, limit: int) -> list[LockedRow]:

@@ -13,6 +13,7 @@ from functools import cache, partial
 from typing import NamedTuple
 
 import msgspec
+from blake3 import blake3
 
 from raftfs import paths
 from raftfs.errors import Pruned
@@ -28,13 +29,30 @@ then, but its inode is no longer known."""
 PRUNED_REVISION = -1
 """The revision of a placeholder, which stands for a pruned version in a listing. It is never stored."""
 
+_PATH_DIGEST_BYTES = 16
+
+
+class VersionRecord(msgspec.Struct, frozen=True, array_like=True):
+    """The contents of a version's ``metadata`` column, which holds more so that all formats have the same columns.
+
+    ``contents_rev``, ``version_id`` and ``identity_rev`` are as in Stat. ``public_at``: the digest of the path at which
+    the version is public, if any. A file is thus private after it or one of its ancestors was moved.
+    """
+
+    contents_rev: int
+    metadata: dict[str, str]
+    version_id: str = ""
+    identity_rev: int = 0
+    public_at: bytes = b""
+
+
 _metadata_encoder = msgspec.msgpack.Encoder(order="deterministic")
-_metadata_decoder = msgspec.msgpack.Decoder(dict[str, str] | tuple[int, dict[str, str]])
+_metadata_decoder = msgspec.msgpack.Decoder(dict[str, str] | VersionRecord)
 
 
 class VersionRow(NamedTuple):
     """A row of the ``version`` table: the state of an inode from the revision ``rev_from`` on. ``content``: the id of a
-    file's content, or None for a directory. ``metadata``: see ``encode_metadata``."""
+    file's content, or None for a directory. ``metadata``: see ``VersionRecord``."""
 
     inode: int
     rev_from: int
@@ -58,23 +76,27 @@ _to_version_row: Callable[[Sequence[object]], VersionRow] = partial(tuple.__new_
 """Like ``VersionRow._make``, at half the cost."""
 
 
-def encode_metadata(metadata: dict[str, str], contents_rev: int = 0) -> bytes | None:
-    """Encode the ``metadata`` column. ``contents_rev``: the revision at which a file's content was written, if only its
-    metadata changed since. It is stored here so that all formats have the same columns."""
-    if contents_rev:
-        return _metadata_encoder.encode((contents_rev, metadata))
-    return _metadata_encoder.encode(metadata) if metadata else None
+def encode_record(record: VersionRecord) -> bytes | None:
+    """Encode the ``metadata`` column in the oldest form that can hold the record."""
+    if record.version_id or record.identity_rev or record.public_at:
+        return _metadata_encoder.encode(record)
+    if record.contents_rev:
+        return _metadata_encoder.encode((record.contents_rev, record.metadata))
+    return _metadata_encoder.encode(record.metadata) if record.metadata else None
 
 
-def decode_metadata(data: bytes | None) -> tuple[dict[str, str], int]:
-    """Return (metadata, ``contents_rev``); the inverse of ``encode_metadata``."""
+def decode_record(data: bytes | None) -> VersionRecord:
     found = _metadata_decoder.decode(data) if data else {}
-    return (found, 0) if isinstance(found, dict) else (found[1], found[0])
+    return VersionRecord(0, found) if isinstance(found, dict) else found
+
+
+def path_digest(path: str) -> bytes:
+    return blake3(path.encode()).digest(_PATH_DIGEST_BYTES)
 
 
 def to_stat(path: str, version: VersionRow) -> Stat:
     inode, revision, size, created_ms, modified_ms, content, content_type, encoded = version
-    metadata, contents_rev = decode_metadata(encoded)
+    record = decode_record(encoded)
     return Stat(
         path,
         content is None,
@@ -84,8 +106,11 @@ def to_stat(path: str, version: VersionRow) -> Stat:
         created_ms,
         modified_ms,
         content_type,
-        metadata,
-        contents_rev,
+        record.metadata,
+        record.contents_rev,
+        record.version_id,
+        bool(record.public_at) and record.public_at == path_digest(path),
+        record.identity_rev,
     )
 
 
@@ -222,4 +247,11 @@ def list_children_at(
         " LEFT JOIN version v ON v.inode = n.inode AND v.rev_from <= :at ORDER BY n.name",
         {"parent": parent, "after": after, "at": revision, "limit": limit},
     ).fetchall()
-    return [(row[0], read_old(db, row[1], revision) if row[2] is None else _to_version_row(row[1:])) for row in rows]
+    entries = []
+    for row in rows:
+        name, inode, live_since = row[:3]
+        if live_since is None:
+            entries.append((name, read_old(db, inode, revision)))
+        else:
+            entries.append((name, _to_version_row(row[1:])))
+    return entries

@@ -73,7 +73,7 @@ _BASE_SCHEMA: Final = (
         PRIMARY KEY (parent, name, rev_from)) WITHOUT ROWID""",
     "CREATE INDEX dirent_past_by_end ON dirent_past (rev_to)",
     # gone: the inode was deleted with this name, and its last version is still a live row (see history.pruning).
-    # content is NULL for a directory. metadata is MessagePack, or NULL if empty (see namespace.encode_metadata).
+    # content is NULL for a directory. metadata is MessagePack, or NULL if empty (see namespace.VersionRecord).
     """CREATE TABLE version (
         inode INTEGER PRIMARY KEY, rev_from INTEGER NOT NULL, size INTEGER NOT NULL, created_ms INTEGER NOT NULL,
         modified_ms INTEGER NOT NULL, content INTEGER, content_type TEXT, metadata BLOB)""",

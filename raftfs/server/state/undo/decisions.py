@@ -12,7 +12,7 @@ from functools import cache, lru_cache, partial
 from typing import Final, Literal, NamedTuple
 
 from raftfs import limits, paths
-from raftfs.disk.file_attributes import S3_VERSIONING, S3_VERSIONING_TOGGLES
+from raftfs.buckets import TOGGLES_KEY, VERSIONING_KEY
 from raftfs.server.state.commands import (
     Author,
     Condition,
@@ -26,14 +26,14 @@ from raftfs.server.state.commands import (
 from raftfs.server.state.queries.events import Event
 from raftfs.server.state.storage.authorship import is_delayed, load_authors
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
-from raftfs.server.state.storage.forgotten import load_forgotten_versions
+from raftfs.server.state.storage.forgotten import find_forgotten_entry
 from raftfs.server.state.storage.revision_spans import effective_read_revision, last_revision_before_command
 from raftfs.server.state.undo.changes import Selection, author_id, load_event
 from raftfs.server.state.undo.path_states import PathState, is_subtree_unchanged, last_changes_of_children, state_at
 
 NOT_EMPTY: Final = "it contains entries that were not undone"
 _DELAYED: Final = "it was copied from a backup or another cluster, and may be older than the range to undo"
-_VERSIONING_KEYS: Final = (S3_VERSIONING, S3_VERSIONING_TOGGLES)  # the IDs of a bucket's versions depend on them
+_VERSIONING_KEYS: Final = (VERSIONING_KEY, TOGGLES_KEY)  # the IDs of a bucket's versions depend on them
 
 
 class UndoStep(NamedTuple):
@@ -192,7 +192,7 @@ class UndoDecider:
 
     def _is_purged(self, path: str, state: PathState) -> bool:
         """Return True if the version was permanently deleted, even if its row still exists."""
-        hidden = state.version and load_forgotten_versions(self._db, path).get(state.version.rev_from)
+        hidden = state.version and find_forgotten_entry(self._db, path, state.version.rev_from)
         return bool(hidden and state.since < hidden.until and not hidden.reinstated_at)
 
     def _has_foreign_children(self, directory: PathState, event: Event) -> bool:

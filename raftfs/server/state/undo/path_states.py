@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
 from raftfs import limits, paths
-from raftfs.server.state.storage.locked_versions import find_locked_version_at
-from raftfs.server.state.storage.namespace import PRUNED_INODE, VERSION_COLUMNS, VersionRow, decode_metadata
+from raftfs.server.state.storage.namespace import PRUNED_INODE, VERSION_COLUMNS, VersionRow, decode_record
+from raftfs.server.state.storage.retained_versions import find_retained_version_at
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 
 _NAME: Final = "parent = :parent AND name = :name"
@@ -40,7 +40,7 @@ class PathState(NamedTuple):
 
     @property
     def metadata(self) -> dict[str, str]:
-        return {} if self.version is None else decode_metadata(self.version.metadata)[0]
+        return {} if self.version is None else decode_record(self.version.metadata).metadata
 
     def has_same_data(self, other: PathState) -> bool:
         """Return True for two directories, or for files that share their content, as a restored version does."""
@@ -64,15 +64,15 @@ def state_at(db: sqlite3.Connection, path: str, at: int) -> PathState:
             return PathState(None, None, since, min(until, _next_start(db, "dirent", _NAME, key)))
         inode, named, parent_named, until = row[0], max(named, row[1]), named, min(until, row[-1])
         if inode == PRUNED_INODE:
-            return PathState(inode, find_locked_version_at(db, path, at), named, until, named, parent_named)
+            return PathState(inode, find_retained_version_at(db, path, at), named, until, named, parent_named)
     key = {"inode": inode, "at": at}
     row = _last_row(db, "version", VERSION_COLUMNS, "inode = :inode", key)
     if row is not None and row[-1] > at:
         version, since, end = VersionRow._make(row[:-1]), row[1], row[-1]
         return PathState(inode, version, max(named, since), min(until, end), named, parent_named)
     since, end = 0 if row is None else row[-1], _next_start(db, "version", "inode = :inode", key)
-    locked = find_locked_version_at(db, path, at)
-    return PathState(inode, locked, max(named, since), min(until, end), named, parent_named)
+    retained = find_retained_version_at(db, path, at)
+    return PathState(inode, retained, max(named, since), min(until, end), named, parent_named)
 
 
 def _last_row(

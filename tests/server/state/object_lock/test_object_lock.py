@@ -12,7 +12,7 @@ from raftfs import limits
 from raftfs.errors import InvalidRequest, Pruned
 from raftfs.server import state
 from raftfs.server.state import Code, CommitFile, DefaultRetention, Forget, ObjectLock, Remove, Retention, SetRetention
-from raftfs.server.state.commands import TruncateContent, omit_unused_locks
+from raftfs.server.state.commands import TruncateContent, omit_unused_fields
 from raftfs.server.state.erasure.remnants import find_next_erasure_batch, find_unreachable_content_tails
 from raftfs.server.state.standby_markers import EntryTimestamps, StandbyMarker, StandbyMarkerChange
 from tests.server.state.driver import chunk
@@ -306,7 +306,7 @@ def test_other_directories_need_no_query_for_object_lock(store: LockedStore) -> 
 
 def test_write_without_a_lock_has_the_fingerprint_of_format_4() -> None:
     write = ["CommitFile", "/f", 0, None, None, "application/octet-stream", {}, None, False, False, []]
-    encoded = msgspec.msgpack.encode(omit_unused_locks(state.Transaction([], [CommitFile("/f", 0)])))
+    encoded = msgspec.msgpack.encode(omit_unused_fields(state.Transaction([], [CommitFile("/f", 0)])))
     assert msgspec.msgpack.decode(encoded) == ["Transaction", [], [write], None]
 
 

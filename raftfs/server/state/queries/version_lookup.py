@@ -1,0 +1,126 @@
+"""Finds versions and delete markers by their IDs, and adds the IDs to pages of the history."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Collection
+from itertools import islice
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from raftfs.buckets import NULL_ID, Versioning, bucket_of
+from raftfs.server.state.commands import Stat
+from raftfs.server.state.queries.path_history import PastVersion, PathHistory, Removal, VersionSpan, history_position
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.kept_versions import find_kept_data, find_kept_id
+from raftfs.server.state.storage.locked_versions import origin_of, rows_of_data
+from raftfs.server.state.storage.version_ids import load_versioning, names_version
+
+
+class HistoryTooLong(Exception):
+    """An ID is neither kept nor among the newest entries of a path's history, and older entries were not searched."""
+
+
+class FoundVersion(NamedTuple):
+    """The ``entry`` that a version ID names. ``revisions``: all entries of the history that must be forgotten to delete
+    it, which include those with older metadata and the null versions that it has replaced."""
+
+    entry: VersionSpan | Removal
+    revisions: set[int]
+
+
+def with_version_id(stat: Stat, versioning: Versioning) -> Stat:
+    """Replace the stored ID of a file with the one that S3 shows: none unless its bucket has versioning."""
+    if stat.is_directory:
+        return stat
+    version_id = versioning.version_id(stat.version_id, stat.contents_revision)
+    return stat if version_id == stat.version_id else replace(stat, version_id=version_id)
+
+
+def with_marker_id(removal: Removal, versioning: Versioning) -> Removal:
+    return replace(removal, version_id=versioning.marker_id(removal.version_id, removal.revision))
+
+
+def add_version_ids(db: sqlite3.Connection, versions: list[PastVersion], removals: list[Removal]) -> None:
+    """Give the items of both lists the IDs that S3 shows. Raises MalformedSetting."""
+    by_bucket = dict[str | None, Versioning]()
+
+    def versioning_of(path: str) -> Versioning:
+        bucket = bucket_of(path)
+        if bucket not in by_bucket:
+            by_bucket[bucket] = load_versioning(db, path)
+        return by_bucket[bucket]
+
+    versions[:] = [replace(one, stat=with_version_id(one.stat, versioning_of(one.stat.path))) for one in versions]
+    removals[:] = [with_marker_id(one, versioning_of(one.path)) for one in removals]
+
+
+def find_versions(
+    db: sqlite3.Connection, current: int, path: str, ids: Collection[str], rows_max: int
+) -> dict[str, FoundVersion]:
+    """Return those versions and markers of a path that have one of the ``ids``, by ID. Without versioning, only the
+    current version has an ID, which is null. The work does not depend on the number of kept versions, and is at most
+    ``rows_max`` other entries. Raises MalformedSetting, HistoryTooLong."""
+    versioning = load_versioning(db, path)
+    history = PathHistory(db, current)
+    rows = list(islice(history.iter_versions_and_deletions(path, with_kept=False), rows_max))
+    entries = [one for one in rows if isinstance(one, Removal) or (isinstance(one, VersionSpan) and one.is_file)]
+    if versioning.status is None:
+        is_current = bool(entries) and isinstance(entries[0], VersionSpan) and entries[0].until is None
+        return {NULL_ID: FoundVersion(entries[0], {entries[0].revision})} if is_current and NULL_ID in ids else {}
+
+    by_id = _group_by_id(db, history, path, entries, versioning)
+    found = {}
+    for requested in ids:
+        same = by_id.get(requested) or next((by_id[each] for each in by_id if names_version(requested, each)), [])
+        revisions = {one.revision for one in same}
+        kept = find_kept_id(db, path, requested) if history.has_kept_versions else None
+        entry: VersionSpan | Removal
+        if same and isinstance(same[0], VersionSpan) and same[0].until is None:
+            entry = same[0]
+        elif kept is not None and not (same and history_position(same[0]) > kept.since):
+            entry = history.entry_of_kept_row(kept)
+        elif same:
+            entry = same[0]
+        elif len(rows) == rows_max:
+            raise HistoryTooLong
+        else:
+            continue
+        if kept is not None:
+            revisions.add(kept.version.rev_from)
+        if history.has_locked_versions and isinstance(entry, VersionSpan):
+            revisions.update(row.version.rev_from for row in rows_of_data(db, path, origin_of(entry.version)))
+        found[requested] = FoundVersion(entry, revisions)
+    return found
+
+
+def _group_by_id(
+    db: sqlite3.Connection,
+    history: PathHistory,
+    path: str,
+    entries: list[VersionSpan | Removal],
+    versioning: Versioning,
+) -> dict[str, list[VersionSpan | Removal]]:
+    """Return the entries that have each ID, newest first."""
+    by_id = dict[str, list[VersionSpan | Removal]]()
+    newest_null = None  # its origin
+    for entry in entries:
+        if isinstance(entry, Removal):
+            origin = entry.revision
+            version_id = versioning.marker_id(entry.version_id, origin)
+        else:
+            origin = origin_of(entry.version)
+            version_id = versioning.version_id(namespace.decode_record(entry.version.metadata).version_id, origin)
+        if version_id in ("", NULL_ID):
+            newest_null = newest_null or origin
+            kept = find_kept_data(db, path, origin) if history.has_kept_versions else None
+            if kept is not None:  # it may have got an ID of its own
+                version_id = kept.version_id
+            elif origin != newest_null and history.has_locked_versions and rows_of_data(db, path, origin):
+                version_id = str(origin)  # an old file was moved over it, which must not hide a locked version
+            elif origin != newest_null and NULL_ID not in by_id:  # it was deleted before versioning began
+                continue
+        if version_id:
+            by_id.setdefault(version_id, []).append(entry)
+    return by_id

@@ -1,0 +1,55 @@
+"""The last change of each directory's names: when an entry was added, removed or renamed in it.
+
+It is stored in the directory's row of ``below``, which such a change updates anyway. It has no history, and creates no
+version of the directory.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+
+import msgspec
+
+from raftfs.compatibility.formats import Since
+from raftfs.server.state.commands import Stat
+from raftfs.server.state.storage.schema import StateMeta
+
+
+def names_changed_ms(db: sqlite3.Connection, inode: int, after: int) -> int:
+    """Return the time of a directory's last change of names, or 0 unless it came after the revision ``after``."""
+    row = db.execute("SELECT names_ms FROM below WHERE inode = ? AND names_revision > ?", (inode, after)).fetchone()
+    return 0 if row is None else int(row[0])
+
+
+def with_names_changed(db: sqlite3.Connection, stat: Stat) -> Stat:
+    """Fill in ``names_changed_ms`` if ``stat`` is the current version of a directory. Requires format 6."""
+    if not stat.is_directory:
+        return stat
+    return msgspec.structs.replace(stat, names_changed_ms=names_changed_ms(db, stat.inode, stat.revision))
+
+
+class DirectoryTimes:
+    """Collects the changes of a log entry, so that a hundred new files in one directory update its row once."""
+
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
+        self._db = db
+        self._meta = meta
+        self._changes: dict[int, tuple[int, int]] = {}  # directory → (revision, time)
+
+    def record_change(self, directory: int) -> None:
+        """Record a change at the current revision."""
+        if self._meta.format >= Since.DIRECTORY_TIMES:
+            self._changes[directory] = self._meta.revision, self._meta.clock_ms
+
+    def discard(self) -> None:
+        self._changes.clear()
+
+    def flush(self) -> None:
+        if not self._changes:
+            return
+        self._db.executemany(
+            "INSERT INTO below VALUES (?, 0, 0, ?, ?)"
+            " ON CONFLICT DO UPDATE SET names_revision = excluded.names_revision, names_ms = excluded.names_ms",
+            [(directory, *change) for directory, change in self._changes.items()],
+        )
+        self._changes.clear()

@@ -1,0 +1,67 @@
+"""Version IDs: their form, and the table ``marker_id``. The ID of a version is in its record; see ``namespace``.
+
+A generated ID has 32 hexadecimal digits: the revision, then a digest that differs between any two histories. Gateways
+of earlier releases hand out the revision in decimal instead, so that *alias* names the version too.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from typing import Final
+
+from raftfs.buckets import Versioning, bucket_of, decode_versioning
+from raftfs.compatibility.formats import Since
+from raftfs.server.state.storage import namespace
+
+_NO_ALIAS: Final = 2**63  # above every revision
+
+
+def supports_version_ids(db: sqlite3.Connection) -> bool:
+    return bool(db.execute("PRAGMA user_version").fetchone()[0] >= Since.VERSION_IDS)
+
+
+def make_version_id(revision: int, digest: bytes, *, has_alias: bool) -> str:
+    number = revision if has_alias else revision + _NO_ALIAS
+    return f"{number:016x}{digest[:8].hex()}"
+
+
+def prefix_of_alias(version_id: str) -> str | None:
+    """Return the start of the generated ID for which a decimal ID is the alias; None if it cannot be an alias."""
+    if not (version_id.isascii() and version_id.isdigit() and len(version_id) <= 18):
+        return None
+    return f"{int(version_id):016x}"
+
+
+def names_version(requested: str, version_id: str) -> bool:
+    """Return True if ``requested`` is the ID ``version_id`` or its alias."""
+    if requested == version_id:
+        return True
+    return len(version_id) == 32 and version_id[:16] == prefix_of_alias(requested)
+
+
+def load_versioning(db: sqlite3.Connection, path: str) -> Versioning:
+    """Return the versioning of the bucket that contains ``path``. Raises MalformedSetting."""
+    bucket = bucket_of(path)
+    found = None if bucket is None else namespace.find(db, bucket)
+    if found is None or not found.is_directory:
+        return Versioning()
+    return decode_versioning(namespace.decode_record(found.metadata).metadata)
+
+
+def load_marker_id(db: sqlite3.Connection, revision: int) -> str:
+    """Return the stored ID of the delete markers that were created at a revision, or "" if there is none."""
+    row = db.execute("SELECT id FROM marker_id WHERE revision = ?", (revision,)).fetchone()
+    return "" if row is None else str(row[0])
+
+
+def store_marker_id(db: sqlite3.Connection, revision: int, version_id: str) -> None:
+    db.execute("REPLACE INTO marker_id VALUES (?, ?)", (revision, version_id))
+
+
+def prune_marker_ids(db: sqlite3.Connection, after: int, until: int) -> None:
+    """Delete the IDs of the revisions (after, until], unless object lock retains their markers."""
+    db.execute(
+        "DELETE FROM marker_id WHERE revision > ? AND revision <= ?"
+        " AND NOT EXISTS (SELECT 1 FROM locked_version WHERE removed_at = revision)",
+        (after, until),
+    )

@@ -1,0 +1,244 @@
+"""Follows the changes of the tree: stores the IDs of delete markers, keeps the versions that have ended, and moves,
+ends and revives history policies with their directories. Also applies ``SetHistoryPolicy``."""
+
+from __future__ import annotations
+
+import sqlite3
+
+import msgspec
+
+from raftfs import paths
+from raftfs.buckets import MalformedSetting, decode_setting, is_bucket_path
+from raftfs.compatibility.formats import Since
+from raftfs.server.state.commands import Code, HistoryPolicy, Result, SetHistoryPolicy
+from raftfs.server.state.files.tree import FileTree, require_existing
+from raftfs.server.state.queries.events import Change
+from raftfs.server.state.queries.path_history import PathHistory
+from raftfs.server.state.rejections import Rejected, check_path, check_range
+from raftfs.server.state.rules import Rules
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.batch_insert import InsertBuffer
+from raftfs.server.state.storage.history_policies import StoredPolicy, list_policies_in, select_policies
+from raftfs.server.state.storage.kept_versions import has_kept_rows_below, supports_kept_versions
+from raftfs.server.state.storage.settings import load_settings
+from raftfs.server.state.storage.version_ids import store_marker_id
+from raftfs.server.state.versioning.keeper import VersionKeeper, are_kept_versions_due
+from raftfs.server.state.versioning.keeping_jobs import KeepingJobs, has_keeping_jobs
+
+
+def do_kept_versions_need_pruning(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
+    if not supports_kept_versions(db):
+        return False
+    return has_keeping_jobs(db) or are_kept_versions_due(db, now_ms) or bool(_find_obsolete_policy(db, now_ms, rules))
+
+
+def _find_obsolete_policy(db: sqlite3.Connection, now_ms: int, rules: Rules) -> list[StoredPolicy]:
+    """Return a policy, if there is one, whose bucket was deleted too long ago to be restored."""
+    cutoff_ms = now_ms - load_settings(db, rules)["history_age_s"] * 1000
+    return select_policies(db, "ended_ms <= :cutoff ORDER BY ended_ms, path LIMIT 1", cutoff=cutoff_ms)
+
+
+class ChangeTracker:
+    def __init__(self, tree: FileTree, rows: InsertBuffer) -> None:
+        self._tree = tree
+        self._rows = rows
+        self._db = tree.db
+        self._meta = tree.meta
+        self._policies = tree.history_policies
+        self.keeper = VersionKeeper(tree)
+        self.jobs = KeepingJobs(tree.db, tree.meta, self.keeper)
+        self._empty_directories = set[str]()  # where this command has moved or removed a directory without files
+
+    # Changes of the tree
+
+    def after_operation(self, change: Change, result: Result) -> Result:
+        """Handle a command or one operation of a transaction, and return its result with the ID of its marker."""
+        if self._meta.format < Since.VERSION_IDS:
+            return result
+        if change.is_directory:
+            self._after_directory_operation(change, result)
+        if change.kind == "renamed":
+            assert change.source is not None
+            marker_id = self._new_marker_id(change.source)
+            if change.is_directory and change.replaced:  # both buckets may get markers, which must not be null
+                marker_id = self._tree.version_ids.generate(self._meta.revision)
+        elif change.kind == "removed" or (change.is_directory and change.replaced):
+            marker_id = self._new_marker_id(change.path)
+        else:
+            return result
+        if not marker_id:
+            return result
+        store_marker_id(self._db, self._meta.revision, marker_id)
+        return msgspec.structs.replace(result, marker_id=marker_id)
+
+    def _new_marker_id(self, path: str) -> str:
+        return self._tree.version_ids.next_id(f"{path}/", self._meta.revision, is_marker=True)
+
+    def _after_directory_operation(self, change: Change, result: Result) -> None:
+        if is_bucket_path(change.path) or is_bucket_path(change.source or ""):
+            self._tree.version_ids.reset_cache()
+        if change.kind not in ("removed", "renamed"):
+            return
+        assert result.stat is not None
+        if self._tree.quotas.directory_usage(result.stat.inode).files == 0:
+            self._empty_directories.add(change.source or change.path)
+        else:
+            self._empty_directories.discard(change.source or change.path)
+
+    def after_command(self, before: int, changes: list[Change]) -> None:
+        """Handle the ``changes`` of a whole command, which began after the revision ``before``."""
+        if self._meta.format < Since.KEPT_VERSIONS:
+            return
+        files = dict[str, None]()  # an ordered set
+        directories = dict[str, int]()  # path → first revision of its job
+        for change in changes:
+            if change.is_directory:
+                self._follow_directory(change, before, directories)
+            elif self._policies.by_path:
+                files |= dict.fromkeys(self._paths_with_ended_versions(change))
+        self._empty_directories.clear()
+        if not (files or directories):
+            return
+        self._rows.flush()
+        history = PathHistory(self._db, self._meta.revision)
+        budget = self._meta.rules.keeping_rows_per_command
+        for path in files:
+            self.keeper.keep_ended(history, path, before + 1, budget)
+        for path, first in directories.items():
+            budget -= self.jobs.start(path, first, budget)
+
+    def _paths_with_ended_versions(self, change: Change) -> list[str]:
+        if change.kind == "metadata":
+            return []
+        changed = [change.path]
+        if change.kind == "renamed":
+            assert change.source is not None
+            changed.append(change.source)
+        changed = [path for path in changed if self._policies.nearest(path) is not None]
+        if change.kind == "created":  # it ends nothing, but may replace a null version
+            return [path for path in changed if self._tree.version_ids.versioning(path).status == "Suspended"]
+        return changed
+
+    def _follow_directory(self, change: Change, before: int, jobs: dict[str, int]) -> None:
+        """Update the policies after a change of a directory, and add the ``jobs`` that it needs."""
+        path = change.path
+        if is_bucket_path(path) and change.kind in ("metadata", "copied"):
+            self._keep_all_if_versioning_began(path, before, jobs)
+        if not self._policies.by_path or change.kind in ("created", "metadata"):
+            return
+        has_files = (change.source or path) not in self._empty_directories
+        if change.kind == "removed":
+            if is_bucket_path(path) and not self._is_directory(path):
+                self._set_ended(path, self._meta.clock_ms)
+            if has_files and self._is_under_policy(path):
+                jobs.setdefault(path, before + 1)
+            return
+        if change.kind == "restored":
+            self._set_ended(path, None)
+        elif change.kind == "renamed":
+            assert change.source is not None
+            if has_files and self._policies.nearest(change.source) is not None:
+                jobs.setdefault(change.source, before + 1)
+            self._move_policies(change.source, path, keeps_source=change.source in jobs)
+        if self._is_under_policy(path) and (change.replaced or has_kept_rows_below(self._db, path)):
+            jobs.setdefault(path, before + 1)
+
+    def _keep_all_if_versioning_began(self, bucket: str, before: int, jobs: dict[str, int]) -> None:
+        """A standby gets no policy, because the source's permanent deletions do not reach it."""
+        transaction = self._tree.transaction
+        if transaction is not None and transaction.marker is not None:
+            return
+        self._rows.flush()
+        if self._versioning_status(bucket, None) != "Enabled":
+            return
+        earlier = self._versioning_status(bucket, before)
+        unlimited = StoredPolicy(bucket, HistoryPolicy())
+        if earlier == "Enabled" or self._policies.by_path.get(bucket) == unlimited:
+            return
+        self._policies.store(unlimited)
+        if earlier is not None or has_kept_rows_below(self._db, bucket):  # otherwise it has no noncurrent versions
+            jobs[bucket] = 0
+
+    def _versioning_status(self, bucket: str, revision: int | None) -> object:
+        found = namespace.find(self._db, bucket, revision)
+        if found is None or not found.is_directory:
+            return None
+        try:
+            return decode_setting(namespace.decode_record(found.metadata).metadata, "versioning")
+        except MalformedSetting:
+            return "malformed"
+
+    def _is_directory(self, path: str) -> bool:
+        self._rows.flush()
+        found = namespace.find(self._db, path)
+        return found is not None and found.is_directory
+
+    def _is_under_policy(self, directory: str) -> bool:
+        """Return True if a policy that has not ended applies to some files in the directory."""
+        if self._policies.nearest(directory) is not None:
+            return True
+        return any(stored.ended_ms is None for stored in list_policies_in(self._db, directory))
+
+    def _set_ended(self, directory: str, ended_ms: int | None) -> None:
+        for stored in list_policies_in(self._db, directory):
+            if (stored.ended_ms is None) != (ended_ms is None):
+                self._policies.store(stored._replace(ended_ms=ended_ms))
+
+    def _move_policies(self, source: str, target: str, *, keeps_source: bool) -> None:
+        """The history stays at the old path, so a policy also stays there if it has versions to keep."""
+        for stored in list_policies_in(self._db, source):
+            if stored.ended_ms is not None:
+                continue
+            path = target + stored.path.removeprefix(source)
+            present = self._policies.by_path.get(path)
+            if present is None or present.ended_ms is not None:
+                self._policies.store(stored._replace(path=path))
+            if not (keeps_source or has_kept_rows_below(self._db, stored.path) or has_keeping_jobs(self._db)):
+                self._policies.delete(stored.path)
+
+    # Commands
+
+    def set_policy(self, command: SetHistoryPolicy) -> Result:
+        path, policy, rules = command.path, command.policy, self._meta.rules
+        check_path(path, rules)
+        present = self._policies.by_path.get(path)
+        if policy is None:
+            if present is None:
+                return Result(Code.OK, self._meta.revision)
+            self._policies.delete(path)
+        else:
+            self._check_policy(path, policy)
+            if present == StoredPolicy(path, policy):
+                return Result(Code.OK, self._meta.revision)
+            self._policies.store(StoredPolicy(path, policy))
+        self.jobs.start(path, 0, rules.keeping_rows_per_command)
+        return Result(Code.OK, self._meta.revision)
+
+    def _check_policy(self, path: str, policy: HistoryPolicy) -> None:
+        rules = self._meta.rules
+        check_range("the age of a history policy", policy.age_s or 0, 0, rules.settings["history_age_s"].high)
+        check_range("the versions of a history policy", policy.versions or 0, 0, rules.policy_versions_max)
+        if path in self._policies.by_path:  # its directory may have been moved or deleted
+            return
+        if not require_existing(path, namespace.find(self._db, path)).is_directory:
+            raise Rejected(Code.NOT_A_DIRECTORY, f"{path} is a file, but a history policy belongs to a directory")
+        is_nested = path != paths.ROOT and not is_bucket_path(path)
+        if is_nested and len(self._policies.by_path) >= rules.history_policies_max:
+            raise Rejected(
+                Code.INVALID,
+                f"the limit of {rules.history_policies_max} history policies has been reached: set one for a common "
+                "parent instead",
+            )
+
+    def prune(self) -> int:
+        """Do one bounded step of the background work, and return a number that is positive unless there was none."""
+        if self._meta.format < Since.KEPT_VERSIONS:
+            return 0
+        rules = self._meta.rules
+        done = 0
+        for stored in _find_obsolete_policy(self._db, self._meta.clock_ms, rules):
+            self._policies.delete(stored.path)
+            self.jobs.start(stored.path, 0, 0)
+            done += 1
+        done += self.jobs.run_oldest(rules.keeping_rows_per_prune)
+        return done + self.keeper.delete_expired(rules.keeping_rows_per_prune)

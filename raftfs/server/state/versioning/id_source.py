@@ -1,0 +1,71 @@
+"""Gives new versions and delete markers their IDs; see ``storage.version_ids``."""
+
+from __future__ import annotations
+
+import sqlite3
+from typing import Final
+
+import msgspec
+from blake3 import blake3
+
+from raftfs.buckets import NULL_ID, MalformedSetting, Versioning, bucket_of
+from raftfs.compatibility.formats import Since
+from raftfs.server.state.commands import Envelope, Transaction
+from raftfs.server.state.storage.schema import StateMeta
+from raftfs.server.state.storage.version_ids import load_versioning, make_version_id
+
+_BUCKETS_CACHED_MAX: Final = 4096
+_UNKNOWN_VERSIONING: Final = Versioning("Enabled", (0,))
+"""Stands in for malformed settings. It gives every version an ID of its own, so that none replaces another."""
+
+
+class VersionIdSource:
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
+        self._db = db
+        self._meta = meta
+        self._cache: dict[str, Versioning] = {}  # by bucket
+        self.envelope: Envelope | None = None  # of the command being applied
+        self.supplied_id = ""  # for the operation being applied; see ``Transaction.version_ids``
+
+    def reset_cache(self) -> None:
+        self._cache.clear()
+
+    def versioning(self, path: str) -> Versioning:
+        """Return the versioning of the bucket that contains ``path``."""
+        bucket = bucket_of(path)
+        if bucket is None:
+            return Versioning()
+        found = self._cache.get(bucket)
+        if found is None:
+            try:
+                found = load_versioning(self._db, path)
+            except MalformedSetting:
+                found = _UNKNOWN_VERSIONING
+            if len(self._cache) >= _BUCKETS_CACHED_MAX:
+                self._cache.clear()
+            self._cache[bucket] = found
+        return found
+
+    def next_id(self, path: str, revision: int, *, is_marker: bool = False) -> str:
+        """Return the ID to store for the version or marker that ``path`` gets at ``revision``; "" for none."""
+        if self._meta.format < Since.VERSION_IDS or self.supplied_id:
+            return self.supplied_id
+        status = self.versioning(path).status
+        if status == "Enabled":
+            return self.generate(revision)
+        if status == "Suspended":
+            return NULL_ID
+        # The revisions at which the source enables versioning later cannot be compared with a standby's.
+        return NULL_ID if self._is_copy() and not is_marker else ""
+
+    def generate(self, revision: int) -> str:
+        """Return a new ID. A cluster that was restored from older disks repeats revisions and state hashes, but its
+        commands have other times and idempotency keys."""
+        assert self.envelope is not None
+        seed = msgspec.msgpack.encode((self._meta.state_hash, self.envelope.time_ms, self.envelope.key))
+        return make_version_id(revision, blake3(seed).digest(), has_alias=not self._is_copy())
+
+    def _is_copy(self) -> bool:
+        """Return True if the command copies another cluster's files, whose decimal IDs are not our revisions."""
+        command = self.envelope and self.envelope.command
+        return type(command) is Transaction and (command.marker is not None or bool(command.authors))

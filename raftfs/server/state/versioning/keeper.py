@@ -1,0 +1,223 @@
+"""Copies the versions that have ended under a history policy into ``kept_version``, and deletes them when they expire.
+
+It reads a path's history after the command has changed it, so no command needs to know about it. Only what a
+transaction leaves behind is kept.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator
+from itertools import islice
+
+import msgspec
+
+from raftfs.buckets import NULL_ID, Versioning
+from raftfs.server.state.commands import HistoryPolicy
+from raftfs.server.state.files.tree import FileTree
+from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan, history_position
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.forgotten import find_forgotten_entry
+from raftfs.server.state.storage.kept_versions import (
+    KeptRow,
+    delete_kept_row,
+    find_kept_data,
+    find_kept_id,
+    insert_kept_row,
+    select_kept_rows,
+    update_kept_row,
+)
+from raftfs.server.state.storage.locked_versions import origin_of
+from raftfs.server.state.storage.namespace import VersionRow
+from raftfs.server.state.storage.settings import load_settings
+
+
+def are_kept_versions_due(db: sqlite3.Connection, now_ms: int) -> bool:
+    return db.execute("SELECT 1 FROM kept_version WHERE due_ms <= ? LIMIT 1", (now_ms,)).fetchone() is not None
+
+
+class VersionKeeper:
+    def __init__(self, tree: FileTree) -> None:
+        self._tree = tree
+        self._db = tree.db
+        self._meta = tree.meta
+        self._policies = tree.history_policies
+
+    def keep_ended(
+        self, history: PathHistory, path: str, first: int, limit: int, before: int | None = None
+    ) -> tuple[int, int | None]:
+        """Keep the versions and markers of a path that ended at or after the revision ``first``. With 0, also apply
+        the policy to those that are kept already.
+
+        Examine up to ``limit`` of them, starting below the revision ``before``. Return the number examined, and the
+        next ``before`` (None at the end).
+        """
+        policy = self._policies.nearest(path)
+        versioning = self._tree.version_ids.versioning(path)
+        current = self._settle_current(path, versioning)
+        entries = list(islice(_iter_ended(history, path, first, before), limit))
+        for entry in entries:
+            if entry.is_kept:
+                self._reschedule(find_kept_data(self._db, path, _origin(entry)))
+            elif policy is not None and policy.keeps_anything:
+                self._keep(path, entry, current, versioning, is_backlog=first == 0)
+        if entries and policy is not None and policy.versions is not None:
+            self._delete_excess(path, policy.versions, 2 * limit)
+        return len(entries), history_position(entries[-1]) if len(entries) == limit else None
+
+    def _settle_current(self, path: str, versioning: Versioning) -> VersionRow | None:
+        """Return the current file at a path, if any, after removing the rows that it supersedes."""
+        current = namespace.find(self._db, path)
+        if current is None or current.is_directory:
+            return None
+        if (row := find_kept_data(self._db, path, origin_of(current))) is not None:  # it is current again
+            self.delete(row)
+        if _version_id(current, versioning) == NULL_ID and (row := find_kept_id(self._db, path, NULL_ID)):
+            self._supersede_null(row, versioning)
+        return current
+
+    def _keep(
+        self,
+        path: str,
+        entry: VersionSpan | Removal,
+        current: VersionRow | None,
+        versioning: Versioning,
+        *,
+        is_backlog: bool,
+    ) -> None:
+        """Add a row for an entry. ``is_backlog``: it ended before the policy was set, so S3 may have replaced it."""
+        if current is not None and origin_of(current) == _origin(entry):  # only its metadata has changed
+            return
+        same_data = find_kept_data(self._db, path, _origin(entry))
+        if same_data is not None and same_data.since >= history_position(entry):
+            return
+        row = self.new_row(path, entry, versioning)
+        if is_backlog and versioning.status is not None and _has_ended_before(row, entry, versioning):
+            return
+        if same_data is not None:
+            self.delete(same_data)
+        if row.version_id == NULL_ID:
+            other = find_kept_id(self._db, path, NULL_ID)
+            is_current_null = current is not None and _version_id(current, versioning) == NULL_ID
+            if is_current_null or (other is not None and other.since > row.since):
+                if is_backlog or row.is_marker or versioning.status == "Suspended":
+                    return
+                row = _with_id(row, self._tree.version_ids.generate(row.origin))
+            elif other is not None:
+                self._supersede_null(other, versioning)
+        insert_kept_row(self._db, self._tree.contents, row)
+
+    def _supersede_null(self, row: KeptRow, versioning: Versioning) -> None:
+        """Make way for a newer null version. As in S3, it replaces this one while versioning is suspended. Otherwise
+        it is an old file that was moved here, which must not destroy a version."""
+        if row.is_marker or versioning.status == "Suspended":
+            self.delete(row)
+            return
+        renamed = _with_id(row, self._tree.version_ids.generate(row.origin))
+        update_kept_row(self._db, row, version_id=renamed.version_id, metadata=renamed.version.metadata)
+
+    def new_row(self, path: str, entry: VersionSpan | Removal, versioning: Versioning) -> KeptRow:
+        """Return the row for an entry that has ended. Without versioning, it gets an ID for the time when there is."""
+        if isinstance(entry, Removal):
+            revision = entry.revision
+            marker = VersionRow(0, revision, 0, entry.removed_ms, entry.removed_ms, None, None, None)
+            row = KeptRow(None, path, revision, revision, entry.removed_ms, True, revision, "", None, marker)
+            version_id = versioning.marker_id(entry.version_id, revision)
+        else:
+            assert entry.until is not None, "it has ended"
+            assert entry.ended_ms is not None
+            since = self._readable_since(path, entry)
+            origin = origin_of(entry.version)
+            row = KeptRow(
+                None, path, since, entry.until, entry.ended_ms, entry.removed, origin, "", None, entry.version
+            )
+            version_id = _version_id(entry.version, versioning)
+        row = _with_id(row, version_id or self._tree.version_ids.generate(row.origin))
+        return row._replace(due_ms=self._due_ms(row))
+
+    def _readable_since(self, path: str, span: VersionSpan) -> int:
+        """The history lists a reinstated version at its first position, but other versions were current in between."""
+        hidden = find_forgotten_entry(self._db, path, span.revision)
+        if hidden is not None and span.until is not None and span.since < hidden.reinstated_at < span.until:
+            return hidden.reinstated_at
+        return span.since
+
+    def _due_ms(self, row: KeptRow) -> int | None:
+        """Without a policy, a row lasts as long as the history would."""
+        policy = self._policies.nearest(row.path, even_ended=True)
+        if policy is None:
+            policy = HistoryPolicy(age_s=load_settings(self._db, self._meta.rules)["history_age_s"])
+        return None if policy.age_s is None else row.ended_ms + policy.age_s * 1000
+
+    def _reschedule(self, row: KeptRow | None) -> None:
+        if row is not None and (due_ms := self._due_ms(row)) != row.due_ms:
+            update_kept_row(self._db, row, due_ms=due_ms)
+
+    def _delete_excess(self, path: str, versions: int, limit: int) -> None:
+        """Delete up to ``limit`` of the rows that are older than the newest ``versions`` versions."""
+        clauses = "path = :path"
+        oldest_kept = None
+        if versions:
+            newest_first = "path = :path AND content IS NOT NULL ORDER BY since DESC LIMIT 1 OFFSET :newer"
+            found = select_kept_rows(self._db, newest_first, path=path, newer=versions - 1)
+            if not found:
+                return
+            clauses += " AND since < :oldest"
+            oldest_kept = found[0].since
+        clauses += " ORDER BY since DESC LIMIT :limit"
+        for row in select_kept_rows(self._db, clauses, path=path, oldest=oldest_kept, limit=limit):
+            self.delete(row)
+
+    def delete_expired(self, limit: int) -> int:
+        """Examine up to ``limit`` rows that are due, and return their number. The policy decides again for each, since
+        it may have been extended."""
+        now_ms = self._meta.clock_ms
+        rows = select_kept_rows(self._db, "due_ms <= :now ORDER BY due_ms, id LIMIT :limit", now=now_ms, limit=limit)
+        for row in rows:
+            due_ms = self._due_ms(row)
+            if due_ms is not None and due_ms <= now_ms:
+                self.delete(row)
+            else:
+                update_kept_row(self._db, row, due_ms=due_ms)
+        return len(rows)
+
+    def delete(self, row: KeptRow) -> None:
+        delete_kept_row(self._db, self._tree.contents, row)
+
+
+def _iter_ended(history: PathHistory, path: str, first: int, before: int | None) -> Iterator[VersionSpan | Removal]:
+    """Yield the noncurrent file versions and the deletions of a path, newest first, back to the revision ``first``."""
+    for entry in history.iter_versions_and_deletions(path, before):
+        if isinstance(entry, int):
+            if 0 < entry < first:
+                return
+            continue
+        end = entry.revision if isinstance(entry, Removal) else entry.until
+        if end is None:
+            continue
+        if end < first:
+            return
+        if isinstance(entry, Removal) or entry.is_file:
+            yield entry
+
+
+def _origin(entry: VersionSpan | Removal) -> int:
+    return entry.revision if isinstance(entry, Removal) else origin_of(entry.version)
+
+
+def _version_id(version: VersionRow, versioning: Versioning) -> str:
+    return versioning.version_id(namespace.decode_record(version.metadata).version_id, origin_of(version))
+
+
+def _has_ended_before(row: KeptRow, entry: VersionSpan | Removal, versioning: Versioning) -> bool:
+    """Return True if an entry ended before versioning was configured, so that S3 has never shown it as a version."""
+    if isinstance(entry, Removal):
+        return not versioning.marker_id(entry.version_id, entry.revision)
+    return row.version_id == NULL_ID and versioning.predates(row.until)
+
+
+def _with_id(row: KeptRow, version_id: str) -> KeptRow:
+    if row.is_marker:
+        return row._replace(version_id=version_id)
+    record = msgspec.structs.replace(namespace.decode_record(row.version.metadata), version_id=version_id)
+    return row._replace(version_id=version_id, version=row.version._replace(metadata=namespace.encode_record(record)))

@@ -1,0 +1,140 @@
+"""The commands that address versions by their IDs: deleting them, tagging them, and making them public or private."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+
+from msgspec.structs import replace
+
+from raftfs.buckets import MalformedSetting
+from raftfs.compatibility.formats import Since
+from raftfs.lifecycle_rules import TAGS_KEY
+from raftfs.server.state.commands import AppliedOperation, Code, Forget, Result, SetPublic, TagVersion
+from raftfs.server.state.erasure.batches import enqueue_unless_in_history
+from raftfs.server.state.files.tree import FileTree, require_existing, require_revision_matches
+from raftfs.server.state.queries.path_history import Removal, VersionSpan
+from raftfs.server.state.queries.version_lookup import FoundVersion, HistoryTooLong, find_versions
+from raftfs.server.state.rejections import Rejected, check_metadata, check_path, check_range
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.kept_versions import (
+    KeptRow,
+    find_kept_data,
+    find_kept_revision,
+    has_kept_versions,
+    insert_kept_row,
+    update_kept_row,
+)
+from raftfs.server.state.storage.locked_versions import origin_of
+from raftfs.server.state.storage.namespace import VersionRecord
+from raftfs.server.state.versioning.keeper import VersionKeeper
+
+
+class VersionCommandHandler:
+    """``forget`` applies a ``Forget`` to the history, with the checks of object lock."""
+
+    def __init__(self, tree: FileTree, keeper: VersionKeeper, forget: Callable[[Forget], Result]) -> None:
+        self._tree = tree
+        self._db = tree.db
+        self._meta = tree.meta
+        self._keeper = keeper
+        self._forget = forget
+
+    def _find(self, path: str, ids: Collection[str]) -> dict[str, FoundVersion]:
+        check_path(path, self._meta.rules)
+        try:
+            return find_versions(self._db, self._meta.revision, path, ids, self._meta.rules.undelete_rows_max)
+        except MalformedSetting as error:
+            raise Rejected(Code.INVALID, str(error)) from None
+        except HistoryTooLong:
+            raise Rejected(
+                Code.INVALID, f"the history of {path} is too long to search: set a history policy for its bucket"
+            ) from None
+
+    # Deleting
+
+    def forget(self, command: Forget) -> Result:
+        if self._meta.format < Since.KEPT_VERSIONS:
+            return self._forget(command)
+        check_range("number of version IDs", len(command.version_ids), 0, self._meta.rules.transaction_operations_max)
+        revisions = set(command.revisions)
+        id_by_revision = dict[int, str]()
+        if command.version_ids:
+            for version_id, found in self._find(command.path, command.version_ids).items():
+                revisions |= found.revisions
+                id_by_revision[found.entry.revision] = version_id
+            if not revisions:
+                return Result(Code.OK, self._meta.revision)
+        result = self._forget(replace(command, revisions=sorted(revisions), version_ids=[]))
+
+        done = {one.revision: one for one in result.operations}
+        detail = result.detail
+        if has_kept_versions(self._db):
+            for revision in sorted(each for each in revisions if 0 < each <= self._meta.revision):
+                if (row := find_kept_revision(self._db, command.path, revision)) is not None:
+                    done.setdefault(revision, self._erase(row))
+            detail = detail or self._describe_kept_elsewhere(command.path, done.values())
+        operations = [replace(done[each], version_id=id_by_revision.get(each, "")) for each in sorted(done)]
+        return replace(result, operations=operations, detail=detail)
+
+    def _erase(self, row: KeptRow) -> AppliedOperation:
+        version = row.version
+        enqueue_unless_in_history(self._db, self._meta, version)
+        self._keeper.delete(row)
+        return AppliedOperation(Code.OK, False, version.inode, version.size, version.rev_from)
+
+    def _describe_kept_elsewhere(self, path: str, forgotten: Collection[AppliedOperation]) -> str:
+        """Return a warning if a forgotten version is still kept at another path that the file had, else ""."""
+        query = "SELECT 1 FROM kept_version WHERE rev_from = ? AND content IS NOT NULL"
+        for one in forgotten:
+            if one.inode and self._db.execute(query, (one.revision,)).fetchone():
+                return f"revision {one.revision} of {path} is still kept at another path of the file, which was renamed"
+        return ""
+
+    # Attributes
+
+    def set_public(self, command: SetPublic) -> Result:
+        path = command.path
+        check_path(path, self._meta.rules)
+        if command.version_id and (span := self._require_version(path, command.version_id)).until is not None:
+            if command.public:
+                raise Rejected(Code.INVALID, f"only the current version of {path} can be made public")
+            return self._amend(path, span, replace(namespace.decode_record(span.version.metadata), public_at=b""))
+        present = require_existing(path, namespace.find(self._db, path))
+        if command.if_match is not None:
+            require_revision_matches(path, present, command.if_match)
+        record = namespace.decode_record(present.metadata)
+        public_at = namespace.path_digest(path) if command.public else b""
+        if public_at == record.public_at:
+            return Result(Code.OK, self._meta.revision, namespace.to_stat(path, present))
+        return self._tree.replace_record(path, present, replace(record, public_at=public_at))
+
+    def tag_version(self, command: TagVersion) -> Result:
+        span = self._require_version(command.path, command.version_id)
+        if span.until is None:
+            raise Rejected(Code.PRECONDITION_FAILED, f"this is the current version of {command.path}: set its metadata")
+        record = namespace.decode_record(span.version.metadata)
+        metadata = {key: value for key, value in record.metadata.items() if key != TAGS_KEY}
+        if command.tags is not None:
+            metadata[TAGS_KEY] = command.tags
+        check_metadata(metadata, self._meta.rules)
+        return self._amend(command.path, span, replace(record, metadata=metadata))
+
+    def _require_version(self, path: str, version_id: str) -> VersionSpan:
+        found = self._find(path, [version_id]).get(version_id)
+        if found is None:
+            raise Rejected(Code.NOT_FOUND, f"{path} has no version {version_id!r}")
+        if isinstance(found.entry, Removal):
+            raise Rejected(Code.INVALID, f"version {version_id!r} of {path} is a delete marker")
+        return found.entry
+
+    def _amend(self, path: str, span: VersionSpan, record: VersionRecord) -> Result:
+        """Change the record of a noncurrent version. Snapshots and other paths may share its row in the history, so
+        the change goes into a kept row, which takes precedence."""
+        amended = span.version._replace(metadata=namespace.encode_record(record))
+        if amended != span.version:
+            row = self._keeper.new_row(path, span._replace(version=amended), self._tree.version_ids.versioning(path))
+            if (present := find_kept_data(self._db, path, origin_of(amended))) is not None:
+                update_kept_row(self._db, present, metadata=row.version.metadata)
+            else:
+                insert_kept_row(self._db, self._tree.contents, row)
+        return Result(Code.OK, self._meta.revision, namespace.to_stat(path, amended))
