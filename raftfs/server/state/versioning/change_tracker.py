@@ -59,11 +59,11 @@ class ChangeTracker:
             self._after_directory_operation(change, result)
         if change.kind == "renamed":
             assert change.source is not None
-            marker_id = self._new_marker_id(change.source)
+            marker_id = self._new_marker_id(change.source, change)
             if change.is_directory and change.replaced:  # both buckets may get markers, which must not be null
                 marker_id = self._tree.version_ids.generate(self._meta.revision)
         elif change.kind == "removed" or (change.is_directory and change.replaced):
-            marker_id = self._new_marker_id(change.path)
+            marker_id = self._new_marker_id(change.path, change)
         else:
             return result
         if not marker_id:
@@ -71,8 +71,9 @@ class ChangeTracker:
         store_marker_id(self._db, self._meta.revision, marker_id)
         return msgspec.structs.replace(result, marker_id=marker_id)
 
-    def _new_marker_id(self, path: str) -> str:
-        return self._tree.version_ids.next_id(f"{path}/", self._meta.revision, is_marker=True)
+    def _new_marker_id(self, path: str, change: Change) -> str:
+        inside = f"{path}/" if change.is_directory else path  # the directory may be a bucket
+        return self._tree.version_ids.next_id(inside, self._meta.revision, is_marker=True)
 
     def _after_directory_operation(self, change: Change, result: Result) -> None:
         if is_bucket_path(change.path) or is_bucket_path(change.source or ""):

@@ -13,6 +13,7 @@ from typing import Any, ClassVar
 from blake3 import blake3
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
+from msgspec.structs import replace
 
 from raftfs.errors import Pruned
 from raftfs.fault_injection.simulation.checks.authorship import AuthorshipChecker
@@ -483,7 +484,7 @@ class Comparison(RuleBasedStateMachine):
         """Assert that every version in a path's history can be read."""
         for path in map(joined_path, sorted_paths(self.model.tree)):
             for version in self.driver.reader.history(path, limit=1_000).entries:
-                assert self.driver.stat(path, version.at) == version.stat
+                assert replace(self.driver.stat(path, version.at), names_changed_ms=0) == version.stat
 
     def compare_key_history(self) -> None:
         """Assert that the history of all files lists nothing that was forgotten, and everything else not pruned."""
@@ -528,6 +529,8 @@ class Comparison(RuleBasedStateMachine):
             self.compare_stat(stat, stat.path, tree[path])
             if not stat.is_directory:
                 self.compare_content(stat.path, revision, tree[path])
+            elif revision is None:
+                assert stat.names_changed_ms == (self.model.names_changed_ms(tree[path]) or 0), stat
         self.compare_path("/", revision, tree)
 
     def compare_path(self, path: str, revision: int | None, tree: dict[Names, ModelEntry]) -> None:

@@ -187,6 +187,24 @@ class Model:
             return item.revision <= self.whole
         return not any(map(self.is_retained, self.visible.intersection(range(item.since, item.until))))
 
+    def names_changed_ms(self, directory: ModelEntry) -> int | None:
+        """Return when a directory's entries last changed, if they have since its own version."""
+
+        def entries_at(revision: int) -> set[tuple[str, int]] | None:
+            tree = self.history[revision]
+            top = next((names for names, node in tree.items() if node.identity == directory.identity), None)
+            if top is None:
+                return None
+            return {(names[-1], node.identity) for names, node in tree.items() if names and names[:-1] == top}
+
+        after = entries_at(self.revision)
+        for revision in range(self.revision, directory.revision, -1):
+            before = entries_at(revision - 1)
+            if None not in (before, after) and before != after:
+                return self.times[revision]
+            after = before
+        return None
+
     # Helpers shared by the commands.
 
     def new_identity(self) -> int:
@@ -410,10 +428,13 @@ class Model:
             metadata=tuple(sorted((key, value) for key, value in merged.items() if value is not None)),
             content_type=command.content_type or node.content_type,
         )
-        if new == node:
+        has_stale_mtime = node.is_directory and self.names_changed_ms(node) is not None
+        if new == node and not (has_stale_mtime and command.metadata.get("mtime")):
             return Expected(Code.OK, self.revision, command.path, node)
         if "ctime" not in command.metadata:
             new = replace(new, metadata=entries.without_keys(new.metadata, "ctime"))
+        if has_stale_mtime and "mtime" not in command.metadata:
+            new = replace(new, metadata=entries.without_keys(new.metadata, "mtime"))
         new = replace(new, revision=self.revision + 1, contents_rev=node.contents_revision)
         self.tree[names] = replace(new, modified_ms=self.now_ms) if node.is_directory else new
         return Expected(Code.OK, self.commit(), command.path, self.tree[names])

@@ -12,21 +12,25 @@ from tests.server.state.reference_model.namespace import Model
 _REFERENCES = {
     "the count of versions that share a content is wrong": """
         SELECT id, count(*) FROM (SELECT content AS id FROM version UNION ALL SELECT content FROM version_past
-            UNION ALL SELECT content FROM locked_version UNION ALL SELECT base FROM series)
+            UNION ALL SELECT content FROM locked_version UNION ALL SELECT content FROM kept_version
+            UNION ALL SELECT base FROM series)
         WHERE id IS NOT NULL GROUP BY id
         HAVING count(*) != 1 + coalesce((SELECT more FROM content_share WHERE content = id), 0)""",
     "a share of a content that no version has": """
         SELECT content FROM content_share WHERE content NOT IN (
             SELECT content FROM version WHERE content IS NOT NULL UNION SELECT content FROM locked_version UNION
+            SELECT content FROM kept_version WHERE content IS NOT NULL UNION
             SELECT content FROM version_past WHERE content IS NOT NULL UNION SELECT base FROM series)""",
     "bytes that nobody refers to": """
         SELECT id FROM content WHERE id NOT IN (
             SELECT content FROM version WHERE content IS NOT NULL UNION SELECT content FROM locked_version UNION
+            SELECT content FROM kept_version WHERE content IS NOT NULL UNION
             SELECT content FROM version_past WHERE content IS NOT NULL UNION
             SELECT base FROM series UNION SELECT content FROM patch)""",
     "a patched content that no version has": """
         SELECT content FROM patched WHERE content NOT IN (
             SELECT content FROM version WHERE content IS NOT NULL UNION SELECT content FROM locked_version UNION
+            SELECT content FROM kept_version WHERE content IS NOT NULL UNION
             SELECT content FROM version_past WHERE content IS NOT NULL)""",
     "a series that no content shows, or over a patched one": """
         SELECT id FROM series WHERE id NOT IN (SELECT series FROM patched) OR base IN (SELECT content FROM patched)""",
@@ -37,6 +41,7 @@ _REFERENCES = {
         SELECT content FROM (SELECT content FROM content_chunk UNION SELECT content FROM content_appended)
         WHERE content NOT IN (
             SELECT content FROM version WHERE content IS NOT NULL UNION SELECT content FROM locked_version UNION
+            SELECT content FROM kept_version WHERE content IS NOT NULL UNION
             SELECT content FROM version_past WHERE content IS NOT NULL UNION
             SELECT id FROM upload UNION SELECT content FROM content_freed UNION SELECT base FROM series)""",
     "the count of holds of a chunk is wrong": """
@@ -51,6 +56,15 @@ _REFERENCES = {
     "a locked version outside the directories with object lock": """
         SELECT path FROM locked_version l
         WHERE NOT EXISTS (SELECT 1 FROM lock_configuration WHERE instr(l.path, path || '/') = 1)""",
+    "kept rows of a path with the same start, data or ID": """
+        SELECT path FROM kept_version GROUP BY path, since HAVING count(*) > 1 UNION ALL
+        SELECT path FROM kept_version GROUP BY path, origin HAVING count(*) > 1 UNION ALL
+        SELECT path FROM kept_version WHERE version_id = 'null' GROUP BY path HAVING count(*) > 1""",
+    "the total of the kept versions below a directory is wrong": """
+        SELECT path FROM (SELECT * FROM kept_below
+            UNION ALL SELECT '/', 0, 0 WHERE NOT EXISTS (SELECT 1 FROM kept_below)) b
+        WHERE (versions, bytes) != (SELECT count(content), coalesce(sum(size), 0) FROM kept_version k
+            WHERE instr(k.path, rtrim(b.path, '/') || '/') = 1)""",
     "a live inode without a name that leads to it": """
         SELECT inode FROM version WHERE inode != 1 AND inode NOT IN (
             SELECT inode FROM dirent UNION SELECT inode FROM dirent_past WHERE gone)""",
