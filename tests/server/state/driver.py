@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -164,3 +164,8 @@ class Driver:
 
 def chunk(number: int, length: int = 100) -> ChunkRef:
     return ChunkRef(number.to_bytes(32, "big"), length)
+
+
+def without_directory_times(entries: Iterable[Stat]) -> list[Stat]:
+    """Remove the last change of names, which has no history."""
+    return [msgspec.structs.replace(stat, names_changed_ms=0) for stat in entries]

@@ -55,7 +55,8 @@ class VersionCommandHandler:
     def forget(self, command: Forget) -> Result:
         if self._meta.format < Since.KEPT_VERSIONS:
             return self._forget(command)
-        check_range("number of version IDs", len(command.version_ids), 0, self._meta.rules.transaction_operations_max)
+        requested = len(command.revisions) + len(command.version_ids)
+        check_range("number of revisions and version IDs", requested, 1, self._meta.rules.transaction_operations_max)
         revisions = set(command.revisions)
         id_by_revision = dict[int, str]()
         if command.version_ids:

@@ -24,7 +24,7 @@ def test_write_over_the_quota_is_rejected_with_the_current_usage(driver: Driver)
     driver.do(MakeDirectory("/out"))
     driver.put("/out/g", b"1234")
     assert driver.do(SetQuota("/a", files=2, bytes=6)).code is Code.OK
-    assert driver.reader.quota("/a") == Quota("/a", 2, 6, 1, 3)
+    assert driver.reader.quota("/a") == Quota("/a", 2, 6, 1, 3, counts_kept=True)
     for command in (
         CommitFile("/a/b/g", 4, data=b"1234"),
         CommitFile("/a/new/g", 4, data=b"1234", parents=True),
@@ -64,7 +64,7 @@ def test_quota_follows_its_directory_through_rename_and_undelete(driver: Driver)
     driver.do(Remove("/e", recursive=True))
     assert driver.reader.quota("/") == Quota("/", None, None, 0, 0)
     driver.do(Undelete("/e"))
-    assert driver.reader.quota("/e") == Quota("/e", 1, None, 1, 1)
+    assert driver.reader.quota("/e") == Quota("/e", 1, None, 1, 1, counts_kept=True)
     driver.do(Copy("/e", "/copy"))
     assert driver.reader.quota("/copy") == Quota("/copy", None, None, 1, 1)
 
@@ -80,7 +80,7 @@ def test_quotas_are_listed_by_their_current_paths(driver: Driver) -> None:
         driver.do(SetQuota(path, files=7))
     assert listed() == ["/", "/a", "/a/b/c", "/a b", "/gone/deep"], "in path order, as recursive lists"
     assert listed("/a", 2) == ["/a/b/c", "/a b"]
-    assert driver.reader.quotas(["/"], "/a", 1) == ([Quota("/a/b/c", 7, None, 1, 3)], "/a/b/c")
+    assert driver.reader.quotas(["/"], "/a", 1) == ([Quota("/a/b/c", 7, None, 1, 3, counts_kept=True)], "/a/b/c")
     assert driver.reader.quotas(["/"], "/gone/deep", 1) == ([], None)
     apart = ["/gone", "/no", "/a/b"]
     for after, shown in (("", ["/a/b/c", "/gone/deep"]), ("/a/b/c", ["/gone/deep"]), ("/a/b/was", ["/gone/deep"])):
@@ -99,7 +99,7 @@ def test_rejected_transaction_does_not_change_the_usage(driver: Driver) -> None:
     files = [CommitFile(f"/d/{number}", 1, data=b"x") for number in range(4)]
     result = driver.do(Transaction([], files))
     assert (result.code, result.detail[:6]) == (Code.QUOTA_EXCEEDED, "do[3]:")
-    assert driver.reader.quota("/d") == Quota("/d", 3, None, 0, 0)
+    assert driver.reader.quota("/d") == Quota("/d", 3, None, 0, 0, counts_kept=True)
     assert driver.do(Transaction([], files[:3])).code is Code.OK
 
 

@@ -14,6 +14,7 @@ from raftfs.server.state import (
     MakeDirectory,
     Prune,
     Result,
+    SetHistoryPolicy,
     SetLockConfiguration,
     SetSettings,
     encode,
@@ -26,13 +27,14 @@ DAY_MS = 24 * HOUR_MS
 
 
 class LockedStore(Driver):
-    """New versions below /b are retained for a day in compliance mode. The history retains nothing."""
+    """New versions below /b are retained for a day in compliance mode. Nothing else retains them."""
 
     def __init__(self, path: Path, **rules: Any) -> None:
         super().__init__(path, partial(open_test_machine, **rules))
         self.now_ms = 1000 * DAY_MS
         self.must(MakeDirectory("/b"))
         self.must(SetLockConfiguration("/b", DefaultRetention("compliance", days=1)))
+        self.must(SetHistoryPolicy("/b", None))
         self.must(SetSettings({"history_age_s": 0}))
 
     def must(self, command: Command, token: int = 0) -> Result:

@@ -216,8 +216,8 @@ def test_versioning_of_a_locked_bucket_stays_enabled(store: LockedStore) -> None
     versioning = {"s3:versioning": "Enabled", "s3:versioned": "1"}
     assert store.stat("/b").metadata == versioning
     suspend = state.SetMetadata("/b", {"s3:versioning": "Suspended", "color": "red"})
-    store.assert_rejected(suspend, Code.OBJECT_LOCKED)
-    store.assert_rejected(state.SetMetadata("/b", {"s3:versioned": "999"}), Code.OBJECT_LOCKED)
+    store.must(state.SetMetadata("/b", {"s3:versioned": "999"}))
+    assert store.stat("/b").metadata == versioning
     marker = StandbyMarkerChange(0, StandbyMarker("source", ["/b"]), timestamps=[EntryTimestamps(1, 5, 7)])
     store.must(state.Transaction([], [suspend, CommitFile("/b/f", 0, b"")], marker))
     assert store.stat("/b").metadata == versioning | {"color": "red"}

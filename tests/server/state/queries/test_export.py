@@ -24,7 +24,7 @@ from raftfs.server.state import (
 )
 from raftfs.server.state.queries.export import SubtreeExport
 from raftfs.server.state.storage import namespace, schema
-from tests.server.state.driver import Driver, chunk
+from tests.server.state.driver import Driver, chunk, without_directory_times
 from tests.support.seeds import choose_seed
 
 SMALL_PAGE_BYTES = 1_000
@@ -73,7 +73,7 @@ def test_export_lists_entries_in_path_order_with_their_chunks(tree: Driver) -> N
     assert by_path["/a/nothing"].chunks == ()
     assert by_path["/large"].chunks == tuple(chunk(number) for number in range(60))
     assert by_path["/a"].stat.metadata == {"owner": "me"}
-    assert [one.stat for one in found[1:]] == tree.all_entries("/")
+    assert [one.stat for one in found[1:]] == without_directory_times(tree.all_entries("/"))
 
 
 def test_export_includes_small_file_data_only_if_changed_after_since(tree: Driver) -> None:
@@ -138,7 +138,7 @@ def test_export_is_complete_when_small_files_need_several_queries(driver: Driver
         driver.do(CommitFile(f"/{number % 7}/{number}", 3, data=b"%03d" % number, parents=True))
     driver.put("/3/3", b"changed")
     driver.do(Remove("/3/10"))
-    assert [one.stat for one in export_all(driver, limit=150)[1:]] == driver.all_entries("/")
+    assert [one.stat for one in export_all(driver, limit=150)[1:]] == without_directory_times(driver.all_entries("/"))
     before = export_all(driver, limit=150, revision=driver.machine.revision - 2, since=0)
     assert {one.data for one in before if not one.stat.is_directory} == {b"%03d" % number for number in range(230)}
 

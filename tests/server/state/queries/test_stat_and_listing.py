@@ -9,7 +9,7 @@ from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, NotFound
 from raftfs.server.state import CommitFile, Copy, Envelope, MakeDirectory, Remove, Rename, SetMetadata, encode
 from raftfs.server.state.queries.glob import GlobMatcher
 from raftfs.server.state.queries.listing import ListingQuery, encode_listing_cursor
-from tests.server.state.driver import Driver
+from tests.server.state.driver import Driver, without_directory_times
 
 
 @pytest.fixture
@@ -112,7 +112,7 @@ def test_later_pages_show_the_revision_of_the_first(tree: Driver, recursive: boo
             tree.do(changes.pop(0))
         page = tree.reader.list("/", limit=1, recursive=recursive, cursor=page.next)
         seen += page.entries
-    assert seen == whole
+    assert without_directory_times(seen) == without_directory_times(whole)
 
 
 def test_cursor_stays_valid_after_the_directory_is_deleted(tree: Driver) -> None:

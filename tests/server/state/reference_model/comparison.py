@@ -13,7 +13,6 @@ from typing import Any, ClassVar
 from blake3 import blake3
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
-from msgspec.structs import replace
 
 from raftfs.errors import Pruned
 from raftfs.fault_injection.simulation.checks.authorship import AuthorshipChecker
@@ -484,7 +483,7 @@ class Comparison(RuleBasedStateMachine):
         """Assert that every version in a path's history can be read."""
         for path in map(joined_path, sorted_paths(self.model.tree)):
             for version in self.driver.reader.history(path, limit=1_000).entries:
-                assert replace(self.driver.stat(path, version.at), names_changed_ms=0) == version.stat
+                assert self.driver.stat(path, version.at) == version.stat
 
     def compare_key_history(self) -> None:
         """Assert that the history of all files lists nothing that was forgotten, and everything else not pruned."""
