@@ -61,6 +61,7 @@ ROUTES: Final = {
     ),
     "rename": Route("/v1/rename", _POST_PATHS),
     "copy": Route("/v1/copy", _POST_PATHS),
+    "public": Route("/v1/public", _POST_PATHS),
     "undelete": Route("/v1/undelete", _POST_PATHS),
     "forget": Route("/v1/forget", _POST_PATHS),
     "changes": Route("/v1/changes", {"GET": RequiredAccess.ADMIN}),

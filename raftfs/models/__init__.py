@@ -116,6 +116,8 @@ class Entry(_Response):
       Metadata changes do not affect them.
     - ``object_lock``: the version's retention and legal hold, if it has any. It is reported for a single file and in
       its history, but not in directory listings or in the response to a write.
+    - ``public``: true if this version is marked as readable without a token (S3's ``public-read``). A public access
+      block can suspend the mark, and a share can expose a file that lacks it.
     - ``author``: who made its last change. It is reported in a history and in an export; for a single entry and in a
       listing only on request; and never through a share.
     """
@@ -133,6 +135,7 @@ class Entry(_Response):
     contents_revision: FileRevision = FileRevision(0)
     object_lock: ObjectLock | None = None
     author: Author | None = None
+    public: bool = False
 
     def model_post_init(self, context: object, /) -> None:
         if not self.contents_revision:  # missing from older servers, where every change counts as a content change
@@ -1103,7 +1106,7 @@ class SnapshotList(_Response):
 
 
 class Settings(_Response):
-    """The cluster-wide settings. All but the first two are null before data format 5.
+    """The cluster-wide settings. All but the first two are null before data format 5, the last before format 6.
 
     - ``history_age_s``, ``history_versions``: overwritten and deleted versions are retained for this many seconds, up
       to this many versions per file.
@@ -1113,6 +1116,7 @@ class Settings(_Response):
     - ``retention_days_max``: the longest period for which a version or a snapshot can be locked.
     - ``session_s``: how many seconds a session lasts after a sign-in.
     - ``personal_key_s``: how many seconds a personal key lasts after its owner's last sign-in; 0 allows no new keys.
+    - ``ignore_public_acls``: 1 applies S3's ``IgnorePublicAcls`` to the whole cluster, whatever a bucket specifies.
     """
 
     history_age_s: int
@@ -1123,6 +1127,7 @@ class Settings(_Response):
     retention_days_max: int | None = None
     session_s: int | None = None
     personal_key_s: int | None = None
+    ignore_public_acls: int | None = None
 
 
 class SettingsPatch(_Request):
@@ -1136,6 +1141,7 @@ class SettingsPatch(_Request):
     retention_days_max: int | None = Field(default=None, ge=0, le=limits.RETENTION_DAYS_MAX)
     session_s: int | None = Field(default=None, ge=1, le=limits.SESSION_S_MAX)
     personal_key_s: int | None = Field(default=None, ge=0, le=limits.PERSONAL_KEY_S_MAX)
+    ignore_public_acls: int | None = Field(default=None, ge=0, le=1)
 
 
 class CorsOrigins(_Response):
@@ -1176,9 +1182,20 @@ class MoveRequest(_Request):
 
 class CopyRequest(MoveRequest):
     """The body of ``POST /v1/copy``, with the fields of ``POST /v1/rename``. Each copied file gets ``object_lock``; the
-    lock of the original is never copied."""
+    lock of the original is never copied. ``public`` makes the copy of a single file public; otherwise it is private."""
 
     object_lock: ObjectLockRequest | None = None
+    public: bool | None = None
+
+
+class PublicRequest(_Request):
+    """The body of ``POST /v1/public``. ``if_match`` is the revision that the entry must have. ``version_id`` selects a
+    version other than the current one, which can only be made private."""
+
+    path: str
+    public: bool
+    if_match: _FileRevision | None = None
+    version_id: str | None = Field(default=None, min_length=1)
 
 
 class MetadataPatch(_Request):

@@ -15,6 +15,7 @@ from raftfs.models import (
     MetadataPatch,
     MoveRequest,
     ObjectLockRequest,
+    PublicRequest,
     _FileRevision,
     _Request,
     _Response,
@@ -71,6 +72,7 @@ class WriteOperation(_FileContent):
     if_absent: bool = False
     parents: bool = False
     object_lock: ObjectLockRequest | None = None
+    public: bool | None = None
 
 
 class FilePart(_Request):
@@ -123,6 +125,7 @@ class ComposeRequest(_Request):
     if_absent: bool = False
     parents: bool = False
     object_lock: ObjectLockRequest | None = None
+    public: bool | None = None
 
 
 class ComposeOperation(ComposeRequest):
@@ -193,6 +196,12 @@ class ObjectLockOperation(ObjectLockConfigRequest):
     path: str
 
 
+class PublicOperation(PublicRequest):
+    """Make a version public or private, like ``POST /v1/public``."""
+
+    op: Literal["public"] = "public"
+
+
 class RevertOperation(_Request):
     """Restore the file at ``path`` to its state at ``revision``. This replaces the current file, creates missing
     parent directories, and copies no data.
@@ -213,6 +222,7 @@ Operation = Annotated[
     | CopyOperation
     | MetadataOperation
     | ObjectLockOperation
+    | PublicOperation
     | RevertOperation,
     Field(discriminator="op"),
 ]

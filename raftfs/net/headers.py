@@ -15,6 +15,8 @@ OBJECT_LOCK_HEADERS: Final = {
 }  # fmt: skip
 """Headers for the fields of an entry's ``object_lock``. A version that has one always has the last header."""
 
+PUBLIC: Final = "Raftfs-Public"  # "true", or absent
+
 WANTS_AUTHORS: Final = "Raftfs-Authors"  # not a query parameter, which a node of an older release would reject
 AUTHOR: Final = "Raftfs-Author"
 

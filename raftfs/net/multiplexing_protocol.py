@@ -63,6 +63,7 @@ class FramedEntry(msgspec.Struct, array_like=True, frozen=True):
     metadata: dict[str, str]
     start: int
     read_revision: int
+    is_public: bool = False
 
 
 class FramedResponse(msgspec.Struct, array_like=True, frozen=True):

@@ -75,6 +75,7 @@ class ComposeMixin(BaseClientMixin):
         parents: bool = False,
         ack: Ack = "quorum",
         object_lock: ObjectLockRequest | None = None,
+        public: bool = False,
         lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Entry:
@@ -116,7 +117,7 @@ class ComposeMixin(BaseClientMixin):
             request = build_model(
                 ComposeRequest, path=target, parts=file_parts, content_type=content_type,
                 metadata=encoding.check_metadata(metadata), if_match=if_match, if_absent=if_absent, parents=parents,
-                object_lock=object_lock,
+                object_lock=object_lock, public=public or None,
             )  # fmt: skip
             query = encoding.ack_query_params(ack)
             headers = {**encoding.condition_headers(None, lease=lease), **self._slice_headers}

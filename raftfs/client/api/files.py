@@ -103,6 +103,7 @@ class FileOperationsMixin(ListingMixin):
         ack: Ack = "quorum",
         checksum: bool = False,
         object_lock: ObjectLockRequest | None = None,
+        public: bool = False,
         lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Entry:
@@ -118,6 +119,7 @@ class FileOperationsMixin(ListingMixin):
         - ``checksum``: send a SHA-256 checksum for the server to verify. This reads the data twice.
         - ``object_lock``: the retention and legal hold of the new version, which are set atomically with the write.
           Raises ObjectLockNotEnabled unless object lock is enabled for the path.
+        - ``public``: let anyone read the new version without a token; see ``set_public``.
         - ``lease``: write only while this lease is held; otherwise raise LeaseLost.
 
         Raises NotFound if the parent directory does not exist, IsADirectory, NotADirectory, StorageFull, Unavailable,
@@ -127,7 +129,7 @@ class FileOperationsMixin(ListingMixin):
         headers |= encoding.condition_headers(if_match, if_absent, lease)
         with translate_if_absent_failure(if_absent):
             return await self._send_write_request(
-                "PUT", path, data, headers, parents, ack, checksum, timeout, object_lock
+                "PUT", path, data, headers, parents, ack, checksum, timeout, object_lock, public=public
             )
 
     async def write_text(
@@ -156,7 +158,7 @@ class FileOperationsMixin(ListingMixin):
 
     async def _send_write_request(
         self, method: str, path: StorePath, data: Source, headers: dict[str, str], parents: bool, ack: Ack,
-        checksum: bool, timeout: float | None, object_lock: ObjectLockRequest | None = None,
+        checksum: bool, timeout: float | None, object_lock: ObjectLockRequest | None = None, *, public: bool = False,
     ) -> Entry:  # fmt: skip
         target, body = encoding.file_url_path(path), make_body(data)
         if body.size is None and not parents:
@@ -166,6 +168,8 @@ class FileOperationsMixin(ListingMixin):
             headers |= await encoding.compute_digest_header(body.chunks())
         query = encoding.flag_query_params(parents=parents) | encoding.ack_query_params(ack)
         query |= encoding.object_lock_query_params(object_lock)
+        if public:
+            query["acl"] = "public-read"  # an older node would ignore a header, but rejects this
         large = body.size is None or body.size > limits.BUFFERED_BODY_BYTES_MAX
         resumable = large and method == "PUT" and isinstance(body, SeekableBody)
         request = Request(
@@ -298,6 +302,7 @@ class FileOperationsMixin(ListingMixin):
         parents: bool = False,
         if_match: FileRevision | None = None,
         object_lock: ObjectLockRequest | None = None,
+        public: bool = False,
         lease: HeldLease | None = None,
         timeout: float | None = None,
     ) -> Entry:
@@ -305,9 +310,11 @@ class FileOperationsMixin(ListingMixin):
         file contents are transferred.
 
         A directory tree can have up to 100,000 entries; copy a larger one in parts. ``object_lock`` applies to each
-        copied file, as for ``write``. The other arguments and errors are the same as for ``rename``.
+        copied file, as for ``write``. A copy is private, unless it is a single file and ``public`` is set. The other
+        arguments and errors are the same as for ``rename``.
         """
         options = {"replace": replace, "parents": parents, "if_match": if_match, "object_lock": object_lock}
+        options["public"] = public or None  # nodes of an older release reject the field
         return await self._rename_or_copy("/v1/copy", source, target, options, lease, timeout)
 
     async def _rename_or_copy(

@@ -1,4 +1,4 @@
-"""The ``AsyncClient`` methods for share links and public paths, which grant read access without a token."""
+"""The ``AsyncClient`` methods for share links, public paths and public versions, which need no token to read."""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ from urllib.parse import quote
 
 from raftfs import paths
 from raftfs.client.api.cluster import ClusterAdminMixin
+from raftfs.client.api.listing import ListingMixin
 from raftfs.client.http import encoding
 from raftfs.client.http.request import Request, json_request
-from raftfs.errors import InvalidRequest, NotFound, UpgradeUnfinished
-from raftfs.models import ShareEntry, ShareList, ShareRequest
+from raftfs.errors import Forbidden, InvalidRequest, NoSuchRoute, NotADirectory, NotFound, UpgradeUnfinished
+from raftfs.models import Entry, PublicRequest, ShareEntry, ShareList, ShareRequest
 from raftfs.models.validation import build_model
 from raftfs.net.tokens import make_share_secret, share_digest, share_name
 from raftfs.paths import StorePath
@@ -19,7 +20,7 @@ from raftfs.revisions import FileRevision
 _SHARE_LINK_PREFIX = "/s/"
 
 
-class ShareLinkMixin(ClusterAdminMixin):
+class ShareLinkMixin(ClusterAdminMixin, ListingMixin):
     async def share(
         self, path: StorePath, *, expires_s: float | None = None, password: str | None = None, public: bool = False,
         listing: bool = True, revision: FileRevision | None = None, timeout: float | None = None,
@@ -58,6 +59,35 @@ class ShareLinkMixin(ClusterAdminMixin):
         entry = await self._fetch_json(json_request("POST", "/v1/shares", body, timeout), ShareEntry)
         return f"{endpoint}{encoding.file_url_path(normal) if public else _SHARE_LINK_PREFIX + secret}", entry
 
+    async def set_public(
+        self,
+        path: StorePath,
+        public: bool = True,
+        *,
+        if_match: FileRevision | None = None,
+        version_id: str | None = None,
+        timeout: float | None = None,
+    ) -> Entry:
+        """Let anyone read the current version of a file without a token, or stop that, and return its entry. This is
+        S3's ACL ``public-read``. The file is private again once it is overwritten, appended to or moved. A public
+        directory exposes its metadata, but none of its entries.
+
+        Unlike a share, this does not end with your token, and any number of files can be public.
+
+        - ``if_match``: change the entry only if it has this revision; otherwise raise PreconditionFailed.
+        - ``version_id``: make this older version private, so that restoring it does not publish it again.
+
+        Raises NotFound, UpgradeUnfinished before data format 6, and Forbidden if you do not have write permission on
+        the path or its bucket blocks public ACLs.
+        """
+        normal = paths.normalize(path)
+        body = build_model(PublicRequest, path=normal, public=public, if_match=if_match, version_id=version_id)
+        try:
+            return await self._fetch_json(json_request("POST", "/v1/public", body, timeout), Entry)
+        except NoSuchRoute:
+            detail = "public versions require data format 6: upgrade all nodes and frontends"
+            raise UpgradeUnfinished(detail, outcome="not_applied") from None
+
     async def shares(self, *, token: str | None = None, timeout: float | None = None) -> list[ShareEntry]:
         """Return the shares on paths where you have write permission, sorted by path. ``token``: return only those that
         ``token_revoke(token, shares=True)`` would revoke."""
@@ -72,7 +102,8 @@ class ShareLinkMixin(ClusterAdminMixin):
 
     async def unshare(self, share: StorePath, *, timeout: float | None = None) -> None:
         """Revoke a share, effective from the next request. ``share`` is the link, its name as returned by ``shares``,
-        or a path, which revokes all shares of that path. Raises NotFound, Forbidden."""
+        or a path, which revokes all shares of that path and makes its current version private (see ``set_public``).
+        Raises NotFound, Forbidden."""
         text = str(share)
         digest = share_digest(text.partition(_SHARE_LINK_PREFIX)[2].partition("/")[0]) if "://" in text else None
         if digest is not None:
@@ -80,12 +111,20 @@ class ShareLinkMixin(ClusterAdminMixin):
         elif text.startswith("/"):
             path = paths.normalize(text)
             names = [one.name for one in await self.shares(timeout=timeout) if one.path == path]
-            if not names:
+            if await self._is_public_version(path, timeout):
+                await self.set_public(path, False, timeout=timeout)
+            elif not names:
                 raise NotFound(f"{path} is not shared")
         else:
             names = [text]
         for name in names:
             await self._send_delete(f"/v1/shares/{quote(name, safe='')}", timeout)
+
+    async def _is_public_version(self, path: str, timeout: float | None) -> bool:
+        try:
+            return (await self.stat(path, timeout=timeout)).public
+        except (NotFound, NotADirectory, Forbidden):
+            return False
 
 
 async def revoke_token_and_its_shares(client: ShareLinkMixin, name: str) -> None:

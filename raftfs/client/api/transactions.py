@@ -36,6 +36,7 @@ from raftfs.models.transactions import (
     ObjectLockOperation,
     Operation,
     Precondition,
+    PublicOperation,
     RemoveOperation,
     RenameOperation,
     TransactionRequest,
@@ -94,12 +95,13 @@ class Transaction:
         metadata: Mapping[str, str] | None = None,
         parents: bool = False,
         object_lock: ObjectLockRequest | None = None,
+        public: bool = False,
     ) -> None:
         """Create or replace a file. The arguments are the same as for the client's ``write``, except that streams are
         not supported. A file object must be seekable and remain open until the block ends."""
         self._add_write(
             _to_seekable_body(data), path=path, if_absent=if_absent, if_match=if_match, content_type=content_type,
-            metadata=metadata, parents=parents, object_lock=object_lock,
+            metadata=metadata, parents=parents, object_lock=object_lock, public=public or None,
         )  # fmt: skip
 
     def put(
@@ -113,13 +115,14 @@ class Transaction:
         metadata: Mapping[str, str] | None = None,
         parents: bool = False,
         object_lock: ObjectLockRequest | None = None,
+        public: bool = False,
     ) -> None:
         """Create or replace a file with the contents of the local file ``local``, which is read when the block ends. A
         pipe or device is read until end of file. The other arguments are the same as for ``write``. Raises OSError."""
         os.stat(local)
         self._add_write(
             Path(local), path=remote, if_absent=if_absent, if_match=if_match, content_type=content_type,
-            metadata=metadata, parents=parents, object_lock=object_lock,
+            metadata=metadata, parents=parents, object_lock=object_lock, public=public or None,
         )  # fmt: skip
 
     def _add_write(self, body: SeekableBody | Path, *, metadata: Mapping[str, str] | None, **options: Any) -> None:
@@ -187,12 +190,12 @@ class Transaction:
 
     def copy(
         self, source: str, target: str, *, replace: bool = False, parents: bool = False,
-        if_match: FileRevision | None = None, object_lock: ObjectLockRequest | None = None,
+        if_match: FileRevision | None = None, object_lock: ObjectLockRequest | None = None, public: bool = False,
     ) -> None:  # fmt: skip
         """Copy a file or directory, with the arguments of the client's ``copy``. No file contents are transferred."""
         self._add_operation(
             CopyOperation, source=source, target=target, replace=replace, parents=parents, if_match=if_match,
-            object_lock=object_lock,
+            object_lock=object_lock, public=public or None,
         )  # fmt: skip
 
     def compose(
@@ -206,13 +209,14 @@ class Transaction:
         metadata: Mapping[str, str] | None = None,
         parents: bool = False,
         object_lock: ObjectLockRequest | None = None,
+        public: bool = False,
     ) -> None:
         """Create or replace a file by concatenating ``parts``, like the client's ``compose``. Source files are read as
         they were before the transaction. New bytes are sent inline in the request and must total less than 1 MiB."""
         self._add_operation(
             ComposeOperation, path=path, parts=[to_file_part(part) for part in parts], content_type=content_type,
             metadata=encoding.check_metadata(metadata), if_match=if_match, if_absent=if_absent, parents=parents,
-            object_lock=object_lock,
+            object_lock=object_lock, public=public or None,
         )  # fmt: skip
 
     def set_metadata(
@@ -229,6 +233,10 @@ class Transaction:
         self._add_operation(
             MetadataOperation, path=path, metadata=changes, content_type=content_type, if_match=if_match
         )
+
+    def set_public(self, path: str, public: bool = True, *, if_match: FileRevision | None = None) -> None:
+        """Make the current version public or private, like the client's ``set_public``."""
+        self._add_operation(PublicOperation, path=path, public=public, if_match=if_match)
 
     def set_object_lock_config(
         self, path: str, mode: RetentionMode | None = None, *, days: int | None = None, years: int | None = None

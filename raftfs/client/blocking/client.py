@@ -329,6 +329,7 @@ class Client(Configured):
     cluster_wait = blocking_method(AsyncClient.cluster_wait)
     cluster_wait_erased = blocking_method(AsyncClient.cluster_wait_erased)
 
+    set_public = blocking_method(AsyncClient.set_public)
     share = blocking_method(AsyncClient.share)
     shares = blocking_method(AsyncClient.shares)
     unshare = blocking_method(AsyncClient.unshare)

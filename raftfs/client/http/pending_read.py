@@ -10,7 +10,7 @@ import msgspec
 from msgspec.structs import replace
 
 from raftfs.client.http.encoding import content_headers
-from raftfs.net.headers import ENTRY_HEADERS
+from raftfs.net.headers import ENTRY_HEADERS, PUBLIC
 from raftfs.net.multiplexing_protocol import FramedEntry, FramedResponse
 from raftfs.outgoing.buffered_response import BufferedResponse
 from raftfs.outgoing.multiplexing import MultiplexedConnection, ResponseDeadline
@@ -81,6 +81,8 @@ def _entry_headers(entry: FramedEntry, response: FramedResponse) -> list[tuple[s
         "Raftfs-Revision": str(entry.read_revision),
         **{name: str(getattr(entry, field)) for field, name in ENTRY_HEADERS.items()},
     }
+    if entry.is_public:
+        headers[PUBLIC] = "true"
     if response.status == 206:
         headers["Content-Range"] = f"bytes {entry.start}-{entry.start + len(response.body) - 1}/{entry.size}"
     return list(headers.items())

@@ -17,7 +17,7 @@ from raftfs.errors import AlreadyExists, BadAnswer, LeaseLost, PreconditionFaile
 from raftfs.limits import CLIENT_ANSWER_BYTES_MAX
 from raftfs.models import Author, Entry, ObjectLock, Problem, wrong_fields
 from raftfs.models.validation import error_reason
-from raftfs.net.headers import AUTHOR, ENTRY_HEADERS, OBJECT_LOCK_HEADERS
+from raftfs.net.headers import AUTHOR, ENTRY_HEADERS, OBJECT_LOCK_HEADERS, PUBLIC
 from raftfs.outgoing.sessions import NodeResponse, read_body, response_url
 from raftfs.revisions import StoreRevision
 
@@ -28,6 +28,7 @@ _METADATA_PREFIX: Final = "raftfs-meta-"
 _ENTRY_FIELDS: Final = tuple((field, istr(name)) for field, name in ENTRY_HEADERS.items())  # istr is faster
 _LEGAL_HOLD: Final = istr(OBJECT_LOCK_HEADERS["legal_hold"])
 _AUTHOR: Final = istr(AUTHOR)
+_PUBLIC: Final = istr(PUBLIC)
 _UNSATISFIED_RANGE: Final = re.compile(r"bytes \*/([0-9]{1,18})")
 
 _ERRORS_BY_STATUS: Final[Mapping[int, type[RaftfsError]]] = {
@@ -174,6 +175,7 @@ def parse_entry(path: str, headers: Mapping[str, str], url: str, size: int | Non
             content_type=None if kind == "directory" else headers.get("Content-Type"),
             metadata=_parse_metadata(headers),
             object_lock=_parse_object_lock(headers) if _LEGAL_HOLD in headers else None,
+            public=_PUBLIC in headers,
             author=Author.model_validate_json(unquote(headers[_AUTHOR])) if _AUTHOR in headers else None,
             **{field: value for field, name in _ENTRY_FIELDS if (value := headers.get(name)) is not None},
         )

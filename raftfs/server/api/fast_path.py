@@ -25,6 +25,7 @@ from raftfs.server.api.files.writing import (
     put_file_command,
     put_response,
     revision_headers,
+    with_acl,
 )
 from raftfs.server.api.protocol.conditions import parse_write_if_match
 from raftfs.server.api.protocol.entry_fields import parse_idempotency_key
@@ -130,6 +131,8 @@ class NodeFastPath:
         assert isinstance(data, bytes), "fast-path requests have complete bodies"
         command, key = _parse_put_headers(request.headers, request.query_contains("parents=true"))
         command = replace(command, path=request.path, size=len(data), data=data)
+        if "?acl=" in request.target:
+            command = with_acl(command, request.text_parameter("acl"))
         return partial(put_response, command, self._propose(call, command, key, self._send_entry))
 
     def _propose(

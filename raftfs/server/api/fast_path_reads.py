@@ -213,6 +213,7 @@ def _framed_entry(stat: Stat, info: ReadInfo, start: int) -> FramedEntry:
     return FramedEntry(
         stat.size, stat.revision, stat.contents_revision, stat.created_ms, stat.modified_ms, stat.inode,
         stat.content_type or "application/octet-stream", stat.metadata, start, info.revision,
+        is_public=stat.is_public,
     )  # fmt: skip
 
 

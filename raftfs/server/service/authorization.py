@@ -54,6 +54,7 @@ class Caller(msgspec.Struct):
     member: str = ""  # id of the cluster member whose certificate the caller presented; "" if none
     # the share through which the caller reads (current state only); None if its token grants the access
     share: Share | None = None
+    public_read: public_shares.PublicRead | None = None  # the request that ``share`` allows, unless that is a link
     requests_per_s: int = 0
     # the paths that the request has accessed so far, in order; at most AUDIT_PATHS_MAX
     touched: dict[str, None] = msgspec.field(default_factory=dict)
@@ -146,11 +147,19 @@ def require_listing_access(path: str, prefix: str) -> None:
         raise Forbidden(f"{path} is not publicly listable: only single files can be read without a token")
 
 
+def can_list(path: str) -> bool:
+    """Return False if the caller reads through a share that hides the directory's names."""
+    caller = _caller.get()
+    return caller is None or caller.share is None or public_shares.allows_listing(caller.share, path)
+
+
 def require_visible_entry(reader: Reader, path: str) -> None:
     """Raise NotFound if the caller reads through a share that hides the entry. A directory that cannot be listed looks
     like a missing path, so that its name cannot be confirmed by guessing."""
     caller = _caller.get()
     if caller is None or (share := caller.share) is None or public_shares.is_unrestricted(share):
+        return
+    if public_shares.stands_for_version(share):  # ``require_valid_credentials`` checks the entry itself
         return
     with suppress(NotADirectory):
         if (found := reader.stat(path)) is not None:
@@ -259,7 +268,7 @@ class AccessControl:
     async def caller_with_public_access(
         self, read: public_shares.PublicRead, caller: Caller | None, timeout_s: float, *, needs_quorum: bool
     ) -> Caller | None:
-        """Return the caller (None: anonymous), with read access to the path added if a public share allows the read.
+        """Return the caller (None: anonymous), with read access to the path added if the read is public.
         With ``needs_quorum``, raise Unavailable or DeadlineExceeded instead of overlooking a share that may be new."""
         try:
             path = paths.normalize(read.path)
@@ -268,7 +277,7 @@ class AccessControl:
         if caller is not None and caller.has_role("reader", path):
             return caller
         read, clocks = read._replace(path=path), self._consensus.clocks
-        share = public_shares.choose_share(self._reader.public_shares(path, clocks.time_ms()), read)
+        share = public_shares.find_public_access(self._reader, read, clocks.time_ms())
         if caller is not None and caller.has_access_below(path):
             if share is not None and not public_shares.allows_listing(share, path):
                 return caller  # the share would hide the directories that lead to the caller's own paths
@@ -279,13 +288,13 @@ class AccessControl:
             except RaftfsError:
                 if needs_quorum:
                     raise
-            share = public_shares.choose_share(self._reader.public_shares(path, clocks.time_ms()), read)
+            share = public_shares.find_public_access(self._reader, read, clocks.time_ms())
         if share is None:
             return caller
         grant = Grant("reader", share.path if public_shares.is_unrestricted(share) else path)
         if caller is None:
-            return Caller("everybody", [grant], share=share)
-        return msgspec.structs.replace(caller, grants=[*caller.grants, grant], share=share)
+            return Caller("everybody", [grant], share=share, public_read=read)
+        return msgspec.structs.replace(caller, grants=[*caller.grants, grant], share=share, public_read=read)
 
     async def acting_as_anonymous(
         self, read: public_shares.PublicRead, timeout_s: float
@@ -356,8 +365,14 @@ class AccessControl:
             raise Unauthorized("the token or certificate was revoked, or has expired")
         if caller.member and caller.member not in self.member_ids:
             raise Unauthorized(f"{caller.member} is no longer a member")
-        if (share := caller.share) is not None and not reader.is_share_valid(share, self._consensus.clocks.time_ms()):
-            raise Unauthorized(f"the share of {share.path} was revoked, or has expired")
+        if (share := caller.share) is None:
+            return
+        now_ms = self._consensus.clocks.time_ms()
+        if caller.public_read is None:
+            if not reader.is_share_valid(share, now_ms):
+                raise Unauthorized(f"the share of {share.path} was revoked, or has expired")
+        elif not public_shares.is_still_public(reader, share, caller.public_read, now_ms):
+            raise Unauthorized(f"{caller.public_read.path} is not publicly readable")
 
     def authorize(self, command: Command) -> int:
         """Raise Forbidden unless the current caller may execute the command. Return the caller's token id."""
@@ -441,7 +456,7 @@ class AccessControl:
             case commands.Delegate() | commands.ReturnDelegation():
                 yield "writer", command.path
                 yield "writer", command.lease.name
-            case commands.ShareCreate() | commands.SetPolicy():
+            case commands.ShareCreate() | commands.SetPolicy() | commands.SetPublic():
                 yield "writer", command.path
             case commands.ShareRevoke():
                 shared = self._reader.share(name=command.name)

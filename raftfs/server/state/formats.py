@@ -112,6 +112,7 @@ FIELD_FORMATS: Final[Mapping[type[Command], Mapping[str, int]]] = {
         "lock": Since.OBJECT_LOCK,
         "public": Since.PUBLIC_VERSIONS,
         "in_place": Since.FILE_IDENTITY,
+        "private": Since.PUBLIC_VERSIONS,
     },
     Append: {"lock": Since.OBJECT_LOCK},
     Copy: {"lock": Since.OBJECT_LOCK, "public": Since.PUBLIC_VERSIONS},

@@ -19,7 +19,7 @@ from raftfs.net.tls import dns_names
 from raftfs.net.tokens import digest_of
 from raftfs.paths import ROOT
 from raftfs.server.service.authorization import ALL_PERMISSIONS, AccessControl, Caller
-from raftfs.server.service.public_shares import PublicRead
+from raftfs.server.service.public_shares import PublicRead, Scope
 from raftfs.server.state import Author
 
 if TYPE_CHECKING:
@@ -30,6 +30,7 @@ _REQUIRED_ROLES: Final = ("reader", "writer")  # for a file, indexed by ``reques
 _ROOT_AUTHOR: Final = Author("root", "root")
 _DOWNLOAD_ROUTES: Final = ("files", "archive")
 _PUBLIC_ROUTES: Final = ("files", "dirs", "archive")  # routes that serve publicly shared paths without a token
+_PROBE_SCOPES: Final = {"all": Scope.ACLS, "shares": Scope.ACL_SHARES}  # older gateways send "true"
 
 
 class Authenticator:
@@ -174,7 +175,10 @@ def _record_for_audit(request: Request, caller: Caller) -> None:
 
 def describe_public_read(request: Request) -> PublicRead:
     prefix = None if request.route == "files" else request.text_parameter("prefix")
-    return PublicRead(request.path, prefix, header_names.ACL_ONLY in request.headers)
+    probe = request.headers.get(header_names.ACL_ONLY)
+    if probe is None:
+        return PublicRead(request.path, prefix)
+    return PublicRead(request.path, prefix, _PROBE_SCOPES.get(probe, Scope.FILE_ACLS))
 
 
 @lru_cache(256)

@@ -1,4 +1,4 @@
-"""Routes for writes that a JSON body describes: rename, copy, undelete, compose and transactions."""
+"""Routes for writes that a JSON body describes: rename, copy, the public flag, undelete, compose and transactions."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import msgspec
 from raftfs import errors
 from raftfs.http import Request, Response, header_names, json_response
 from raftfs.limits import TRANSACTION_BODY_BYTES_MAX
-from raftfs.models import CopyRequest, MoveRequest, UndeleteRequest
+from raftfs.models import CopyRequest, MoveRequest, PublicRequest, UndeleteRequest
 from raftfs.models import transactions as shapes
 from raftfs.net.headers import STORE_REVISIONS
 from raftfs.paths import normalize
@@ -69,6 +69,19 @@ class TransactionRoutes(RouteGroup):
     )
     async def copy(self, request: Request, write: WriteOptions, body: CopyRequest) -> Response:
         return entry_response(await self.service.proposer.write(_move_command(body), write), status=200)
+
+    @json_write_endpoint(
+        "POST /v1/public",
+        "Let anyone read the current version of a file without a token, or stop that.",
+        text="Requires the `writer` role on the path. The file is private again once it is overwritten or moved. For a "
+        "directory, this exposes its attributes and metadata, but none of its entries.",
+        query=(ACK,),
+        body=PublicRequest,
+        responses={200: ENTRY_UPDATED},
+        raises=(errors.NotFound, errors.PreconditionFailed, errors.UpgradeUnfinished),
+    )
+    async def set_public(self, request: Request, write: WriteOptions, body: PublicRequest) -> Response:
+        return entry_response(await self.service.proposer.write(_set_public_command(body), write))
 
     @json_write_endpoint(
         "POST /v1/undelete",
@@ -189,13 +202,21 @@ def _parse_operation(body: shapes.Operation) -> state.Operation:
             return _commit_file_command(body)
         case shapes.ObjectLockOperation():
             return lock_configuration_command(body.path, body)
+        case shapes.PublicOperation():
+            return _set_public_command(body)
         case shapes.RevertOperation():
             return state.Undelete(normalize(body.path), body.revision, replace=True, parents=True)
 
 
 def _move_command(body: MoveRequest) -> state.Rename | state.Copy:
     move = normalize(body.source), normalize(body.target), body.replace, body.parents, body.if_match
-    return state.Copy(*move, to_object_lock(body.object_lock)) if isinstance(body, CopyRequest) else state.Rename(*move)
+    if isinstance(body, CopyRequest):
+        return state.Copy(*move, to_object_lock(body.object_lock), bool(body.public))
+    return state.Rename(*move)
+
+
+def _set_public_command(body: PublicRequest) -> state.SetPublic:
+    return state.SetPublic(normalize(body.path), body.public, body.if_match, body.version_id or "")
 
 
 def _write_or_append_command(body: shapes.WriteOperation | shapes.AppendOperation) -> state.CommitFile | state.Append:
@@ -216,6 +237,7 @@ def _commit_file_command(
     return state.CommitFile(
         normalize(body.path), size, data, content_type=check_content_type(body.content_type), metadata=body.metadata,
         if_match=body.if_match, if_absent=body.if_absent, parents=body.parents, lock=to_object_lock(body.object_lock),
+        public=bool(body.public),
     )  # fmt: skip
 
 

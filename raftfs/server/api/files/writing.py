@@ -73,6 +73,12 @@ _UPLOAD_PARAMETERS: Final = (
         {"type": "string", "pattern": "^[0-9]*$"},
     ),
 )
+_ACL: Final = Parameter(
+    "acl",
+    "`public-read` lets anyone read the new version without a token. `private` fails with 412 if a public share with "
+    "listing would expose it. Requires data format 6.",
+    {"type": "string", "enum": ["public-read", "private"]},
+)
 _PART_STORED: Final = ResponseSpec(
     "The partial upload is stored durably.",
     headers=(Parameter("Upload-Offset", "The number of bytes of the upload that are stored durably.", int_schema()),),
@@ -86,7 +92,7 @@ class WriteRoutes(RouteGroup):
         "Create or replace a file with the request body as its content.",
         text="`Content-Type` is stored with the file, and `Raftfs-Meta-NAME` headers become its metadata. The new "
         "version becomes visible atomically, once all of it is durable.",
-        query=(*WRITE_QUERY, PARENTS, *_UPLOAD_PARAMETERS, *OBJECT_LOCK_QUERY),
+        query=(*WRITE_QUERY, PARENTS, _ACL, *_UPLOAD_PARAMETERS, *OBJECT_LOCK_QUERY),
         headers=(*_CONDITION_HEADERS, IF_ABSENT, DIGEST),
         body="*/*",
         responses={201: ENTRY_CREATED, 200: ENTRY_REPLACED, 204: _PART_STORED},
@@ -102,6 +108,7 @@ class WriteRoutes(RouteGroup):
         upload, offset = parse_upload_options(request.query)
         more, size = _parse_upload_size(request, upload, offset)
         template = put_file_command(request.headers, request.query.get("parents"))
+        template = with_acl(template, request.query.get("acl"))
         sha256, lock = parse_repr_digest(request.headers), parse_object_lock_query(request.query)
         require_whole_plain_body(request.headers)
         reject_append_headers(request.headers)
@@ -235,6 +242,10 @@ def put_file_command(headers: Headers, parents: bool) -> CommitFile:
         "", 0, content_type=check_content_type(headers.get("Content-Type")), metadata=parse_metadata(headers),
         if_match=if_match, if_absent=parse_if_none_match_star(headers), parents=parents,
     )  # fmt: skip
+
+
+def with_acl(command: CommitFile, acl: str | None) -> CommitFile:
+    return replace(command, public=acl == "public-read", private=acl == "private")
 
 
 async def put_response(command: CommitFile, put: Awaitable[Result]) -> Response:

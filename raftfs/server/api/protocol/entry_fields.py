@@ -15,7 +15,7 @@ from raftfs.errors import InvalidRequest, TooLarge
 from raftfs.http import header_names
 from raftfs.http.request import percent_decode
 from raftfs.http.response import http_date
-from raftfs.net.headers import ENTRY_HEADERS
+from raftfs.net.headers import ENTRY_HEADERS, PUBLIC
 from raftfs.server.state.commands import Stat
 
 _DIGEST_ITEM: Final = re.compile(r"\s*([a-z][a-z0-9_.*-]*)=:([A-Za-z0-9+/]*={0,2}):\s*")
@@ -28,7 +28,7 @@ _META_PREFIX: Final = header_names.META_PREFIX.lower()
 
 def entry_json(stat: Stat) -> dict[str, Any]:
     """Return a ``raftfs.models.Entry`` as JSON."""
-    return {
+    fields = {
         "path": stat.path,
         "name": "" if stat.path == paths.ROOT else stat.path.rpartition("/")[2],
         "type": "directory" if stat.is_directory else "file",
@@ -41,6 +41,9 @@ def entry_json(stat: Stat) -> dict[str, Any]:
         "inode": stat.inode,
         "contents_revision": stat.contents_revision,
     }
+    if stat.is_public:
+        fields["public"] = True
+    return fields
 
 
 def stat_headers(stat: Stat) -> dict[str, str]:
@@ -51,6 +54,8 @@ def stat_headers(stat: Stat) -> dict[str, str]:
     }
     for field, name in ENTRY_HEADERS.items():
         headers[name] = str(getattr(stat, field))
+    if stat.is_public:
+        headers[PUBLIC] = "true"
     for key, value in stat.metadata.items():
         headers[header_names.META_PREFIX + _quote_metadata_key(key)] = quote(value, safe=_VALUE_SAFE_CHARS)
     return headers

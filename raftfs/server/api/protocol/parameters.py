@@ -10,6 +10,7 @@ from raftfs.http.request import FLAG_SCHEMA as FLAG_SCHEMA
 from raftfs.http.request import Schema
 from raftfs.limits import REVISIONS_MAX
 from raftfs.net.headers import ENTRY_HEADERS
+from raftfs.net.headers import PUBLIC as PUBLIC_HEADER
 from raftfs.server.api.protocol.operations import Parameter
 
 
@@ -146,5 +147,6 @@ _ENTRY_FIELD_HEADERS: Final = tuple(
     Parameter(name, f"The `{field}` field of the `Entry`.", int_schema(), required=True)
     for field, name in ENTRY_HEADERS.items()
 )
-STAT_HEADERS: Final = (ETAG, ENTRY_TYPE, *_ENTRY_FIELD_HEADERS, *READ_HEADERS)
+_IS_PUBLIC: Final = Parameter(PUBLIC_HEADER, "Present if the `public` field of the `Entry` is true.", {"const": "true"})
+STAT_HEADERS: Final = (ETAG, ENTRY_TYPE, _IS_PUBLIC, *_ENTRY_FIELD_HEADERS, *READ_HEADERS)
 WRITE_HEADERS: Final = (ETAG, REVISION, REPLAYED)

@@ -14,6 +14,7 @@ from raftfs.paths import normalize
 from raftfs.revisions import StoreRevision
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.authorization import (
+    can_list,
     is_share_visitor,
     readable_subtrees,
     require_history_access,
@@ -62,6 +63,8 @@ class Files:
         """Return the entry at the path, or raise NotFound. Metadata is omitted for a directory that the caller sees
         only as an ancestor of readable paths."""
         found, info = await self._authorize_and_look_up(path, read, self._reader.stat)
+        if found.names_changed_ms and not can_list(found.path):
+            found = msgspec.structs.replace(found, names_changed_ms=0)
         return msgspec.structs.replace(found, metadata={}) if readable_subtrees(found.path) else found, info
 
     async def open(self, path: str, read: ReadOptions) -> OpenFile:

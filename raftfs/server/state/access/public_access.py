@@ -1,0 +1,205 @@
+"""S3's public access block, which limits what public versions and public shares expose (docs/design/security.md).
+
+The functions decide which of them are in effect. ``PublicAccessGuard`` rejects the commands that would add more.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from raftfs import buckets, paths
+from raftfs.buckets import MalformedSetting, PublicAccessBlock
+from raftfs.compatibility.formats import Since
+from raftfs.server.state.access.shares import find_public_shares
+from raftfs.server.state.access.tokens import token_has_role
+from raftfs.server.state.commands import (
+    Code,
+    CommitChunk,
+    CommitFile,
+    Copy,
+    PatchFile,
+    Result,
+    SetPolicy,
+    SetPublic,
+    Share,
+    ShareCreate,
+)
+from raftfs.server.state.files.standby import StandbyState
+from raftfs.server.state.files.tree import FileTree
+from raftfs.server.state.rejections import Rejected, check_path
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.schema import ROOT_INODE
+
+CommandHandler = Callable[[Any], Result]
+
+_EVERYTHING_BLOCKED: Final = PublicAccessBlock(True, True, True, True)
+
+
+class Restrictions(NamedTuple):
+    """The settings of a bucket that limit public access. ``is_owner_enforced``: its object ownership disables ACLs."""
+
+    block: PublicAccessBlock = PublicAccessBlock()
+    is_owner_enforced: bool = False
+
+
+def _decode_restrictions(encoded: bytes | None) -> Restrictions:
+    """Return the restrictions in the record of a bucket's directory. Malformed settings allow nothing."""
+    metadata = namespace.decode_record(encoded).metadata
+    try:
+        block = buckets.decode_setting(metadata, "public_access_block")
+        ownership = buckets.decode_setting(metadata, "ownership")
+    except MalformedSetting:
+        return Restrictions(_EVERYTHING_BLOCKED)
+    return Restrictions(block or PublicAccessBlock(), ownership == "BucketOwnerEnforced")
+
+
+def _load_restrictions(db: sqlite3.Connection, path: str) -> Restrictions:
+    """Return the restrictions of the bucket that is or contains ``path``."""
+    found = None if path == paths.ROOT else namespace.find(db, buckets.bucket_of(path) or path)
+    if found is None or not found.is_directory:
+        return Restrictions()
+    return _decode_restrictions(found.metadata)
+
+
+def _cluster_ignores_acls(db: sqlite3.Connection) -> bool:
+    return db.execute("SELECT 1 FROM setting WHERE name = 'ignore_public_acls' AND value").fetchone() is not None
+
+
+def _is_acl(share: Share | ShareCreate) -> bool:
+    """Return True if S3 shows a public share as the ACL ``public-read`` of the objects that it covers."""
+    has_policy = isinstance(share, Share) and share.policy is not None
+    return share.revision is not None or (share.lists and not has_policy)
+
+
+def _is_part_of_policy(share: Share | ShareCreate) -> bool:
+    """Return True if S3 shows a public share in a bucket's policy. One of a subdirectory is also an ACL."""
+    if share.revision is not None:
+        return False
+    return not _is_acl(share) or buckets.bucket_of(share.path) is not None
+
+
+def _suspends(block: PublicAccessBlock, share: Share) -> bool:
+    if block.ignore_public_acls and _is_acl(share):
+        return True
+    return block.restrict_public_buckets and _is_part_of_policy(share)
+
+
+def is_share_suspended(db: sqlite3.Connection, share: Share, path: str, lists: bool = False) -> bool:
+    """Return True if a public share has no effect at ``path``. ``lists``: the read includes the path's subtree."""
+    if _is_acl(share) and _cluster_ignores_acls(db):
+        return True
+    if path != paths.ROOT or not lists:
+        return _suspends(_load_restrictions(db, path).block, share)
+    # A listing or an archive of the root would expose every bucket.
+    records = db.execute(
+        "SELECT v.metadata FROM dirent d CROSS JOIN version v ON v.inode = d.inode"
+        " WHERE d.parent = ? AND v.content IS NULL AND v.metadata IS NOT NULL",
+        (ROOT_INODE,),
+    ).fetchall()
+    return any(_suspends(_decode_restrictions(record).block, share) for (record,) in records)
+
+
+def are_public_versions_suspended(db: sqlite3.Connection, path: str) -> bool:
+    """Return True if the public flag of a version at ``path`` has no effect."""
+    restrictions = _load_restrictions(db, path)
+    return restrictions.is_owner_enforced or restrictions.block.ignore_public_acls or _cluster_ignores_acls(db)
+
+
+class PublicAccessGuard:
+    """Checks the commands that make something public against the restrictions of its bucket."""
+
+    def __init__(self, tree: FileTree, standby: StandbyState) -> None:
+        self._tree = tree
+        self._db = tree.db
+        self._meta = tree.meta
+        self._standby = standby
+
+    def wrap_handlers(self, handlers: Mapping[type, CommandHandler]) -> dict[type, CommandHandler]:
+        guards: dict[type, Callable[[CommandHandler, Any], Result]] = {
+            CommitFile: self._commit_file,
+            CommitChunk: self._commit_inner_file,
+            PatchFile: self._commit_inner_file,
+            Copy: self._copy,
+            SetPublic: self._set_public,
+            ShareCreate: self._create_share,
+            SetPolicy: self._set_policy,
+        }
+        return {**handlers, **{kind: partial(guard, handlers[kind]) for kind, guard in guards.items()}}
+
+    def _commit_file(self, handler: CommandHandler, command: CommitFile) -> Result:
+        if command.public or command.private:
+            self._check_file(command)
+        return handler(command)
+
+    def _commit_inner_file(self, handler: CommandHandler, command: CommitChunk | PatchFile) -> Result:
+        self._check_file(command.file)
+        return handler(command)
+
+    def _copy(self, handler: CommandHandler, command: Copy) -> Result:
+        if command.public:
+            self._check_public_version(command.target)
+        return handler(command)
+
+    def _set_public(self, handler: CommandHandler, command: SetPublic) -> Result:
+        if command.public:
+            self._check_public_version(command.path)
+        return handler(command)
+
+    def _create_share(self, handler: CommandHandler, command: ShareCreate) -> Result:
+        if command.digest is None and self._meta.format >= Since.PUBLIC_VERSIONS:
+            block = self._restrictions(command.path).block
+            if block.block_public_acls and _is_acl(command):
+                raise _blocked(command.path, "BlockPublicAcls")
+            if block.block_public_policy and _is_part_of_policy(command):
+                raise _blocked(command.path, "BlockPublicPolicy")
+        return handler(command)
+
+    def _set_policy(self, handler: CommandHandler, command: SetPolicy) -> Result:
+        policy = command.policy
+        is_public = policy is not None and bool(policy.readable or policy.listable)
+        is_checked = is_public and self._meta.format >= Since.PUBLIC_VERSIONS and not self._may_be_replicator()
+        if is_checked and self._restrictions(command.path).block.block_public_policy:
+            raise _blocked(command.path, "BlockPublicPolicy")
+        return handler(command)
+
+    def _may_be_replicator(self) -> bool:
+        """A replicator copies a policy after the bucket's configuration, even if the policy is the older of the two."""
+        return self._standby.is_read_only and token_has_role(self._db, self._meta.token, "admin", paths.ROOT)
+
+    def _check_file(self, file: CommitFile) -> None:
+        if file.public:
+            self._check_public_version(file.path)
+        if file.private:
+            self._check_not_shared(file.path)
+
+    def _check_public_version(self, path: str) -> None:
+        if self._tree.is_replicating or self._tree.is_restoring_backup:  # the version may predate the restrictions
+            return
+        restrictions = self._restrictions(path)
+        if restrictions.block.block_public_acls:
+            raise _blocked(path, "BlockPublicAcls")
+        if restrictions.is_owner_enforced:
+            raise _blocked(path, "the object ownership BucketOwnerEnforced")
+
+    def _check_not_shared(self, path: str) -> None:
+        check_path(path, self._meta.rules)
+        for share in find_public_shares(self._db, path, self._meta.clock_ms):
+            ends_with_write = share.revision is not None
+            if _is_acl(share) and not ends_with_write and not is_share_suspended(self._db, share, path):
+                raise Rejected(
+                    Code.PRECONDITION_FAILED, f"{path} cannot be private: first revoke the public share of {share.path}"
+                )
+
+    def _restrictions(self, path: str) -> Restrictions:
+        check_path(path, self._meta.rules)
+        return _load_restrictions(self._db, path)
+
+
+def _blocked(path: str, setting: str) -> Rejected:
+    return Rejected(
+        Code.FORBIDDEN,
+        f"{path} cannot be made public, because its bucket has {setting}: change that with `raftfs bucket set`",
+    )
