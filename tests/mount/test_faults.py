@@ -27,6 +27,7 @@ from raftfs.mount.lock_table import LockTarget, RangeLock
 from raftfs.mount.store_client import MountClient
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.mount.conftest import MountProcess, skip_unless_mountable
+from tests.mount.locking.test_directory_locks import open_directory
 
 pytestmark = pytest.mark.cluster
 
@@ -506,6 +507,29 @@ def test_revoked_or_downgraded_token_makes_writes_fail(asking: LocalCluster, tmp
         with pytest.raises(PermissionError):
             (mounted.directory / "new").mkdir()
         mounted.stop()
+
+
+def test_directory_locks_are_local_for_a_reader_and_denied_after_a_revocation(
+    asking: LocalCluster, tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    def lock_directory() -> None:
+        with open_directory(mounted.directory) as directory:
+            fcntl.flock(directory, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+    with asking.client() as fs:
+        fs.mkdir("/part-jobs")
+        token = tmp_path / "token"
+        token.write_text(fs.token_create("worker", ["writer:/part-jobs"]))
+        mounted = MountProcess(tmp_path / "mount", f"{asking.url}:/part-jobs", "-o", f"token=@{token}")
+        try:
+            fs.token_revoke("worker")
+            assert _errno_of(lock_directory) == errno.EACCES
+            token.write_text(fs.token_create("worker", ["reader:/part-jobs"]))
+            wait_for(lambda: _errno_of(lock_directory) == 0, "a local lock")
+            lock_directory()
+        finally:
+            mounted.stop()
+    assert capfd.readouterr().err.count("exclude only programs on this machine") == 1
 
 
 def _errno_of(call: Callable[[], object]) -> int:

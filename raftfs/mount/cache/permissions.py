@@ -44,6 +44,7 @@ class WritePermissions:
     def __init__(self, store: MountClient, tree: InodeTable, on_change: Callable[[], None]) -> None:
         self._store, self._tree, self._on_change = store, tree, on_change
         self._writable_prefixes = [paths.ROOT]
+        self.is_rejected = False  # the store does not accept the token or certificate at all
         self._fetched_s = float("-inf")
         self._fetch_lock = asyncio.Lock()
 
@@ -77,6 +78,9 @@ class WritePermissions:
                 return
             except (Unauthorized, Forbidden):
                 grants = []
+                self.is_rejected = True
+            else:
+                self.is_rejected = False
             before, self._fetched_s = self.writable_roots(), now_s
             self._writable_prefixes = [grant.prefix for grant in grants if grant.role != "reader"]
             if (roots := self.writable_roots()) != before:

@@ -11,10 +11,12 @@ a write. See docs/design/mount.md.
 from __future__ import annotations
 
 import asyncio
+import errno
 import logging
 import os
 import sys
 from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -54,13 +56,16 @@ class DirectoryLocks:
         self._by_handle: dict[int, _DirectoryLock] = {}
         self._recent_opens: deque[int] = deque(maxlen=_RECENT_OPENS_MAX)
         self._tasks: set[asyncio.Task[None]] = set()
+        self._logged_warnings: set[str] = set()
 
     async def on_open(self, node: Inode, handle: int, flags: int) -> None:
-        """Wait until this machine holds the directory's lock in the store, or local ``flock`` calls are blocked."""
+        """Wait until this machine holds the directory's lock in the store, or local ``flock`` calls are blocked.
+        Raise FuseError (EACCES) if the store rejects the mount's credentials."""
         if flags & (os.O_DIRECTORY | os.O_NONBLOCK) or self._view.store.pinned_revision is not None:
             return
         if (directory := self._by_inode.get(node)) is None:
-            directory = self._by_inode[node] = _DirectoryLock(self._view, self._locks, self._mount_point, node)
+            directory = _DirectoryLock(self._view, self._locks, self._mount_point, node, self._warn_once)
+            self._by_inode[node] = directory
             task = asyncio.create_task(self._rotate_token_while_open(node, directory), name="mount-directory-lock")
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
@@ -73,6 +78,14 @@ class DirectoryLocks:
         except asyncio.CancelledError:
             self.on_close(handle)
             raise
+        if directory.is_unauthorized:  # the helper process may be unable to open the directory and block local locks
+            self.on_close(handle)
+            raise FuseError(errno.EACCES)
+
+    def _warn_once(self, message: str) -> None:
+        if message not in self._logged_warnings:
+            self._logged_warnings.add(message)
+            log.warning("%s", message)
 
     def on_close(self, handle: int) -> None:
         if (directory := self._by_handle.pop(handle, None)) is not None:
@@ -99,8 +112,12 @@ class _DirectoryLock:
     """The lock on one open directory. ``ready`` is set while local ``flock`` calls are safe: either this machine has
     the directory's lock in the store (its token), or the helper process holds the local lock and blocks them."""
 
-    def __init__(self, view: CachedView, locks: LockManager, mount_point: Path, node: Inode) -> None:
+    def __init__(
+        self, view: CachedView, locks: LockManager, mount_point: Path, node: Inode, warn: Callable[[str], None]
+    ) -> None:
         self._view, self._locks, self._mount_point, self._node = view, locks, mount_point, node
+        self._warn = warn
+        self.is_unauthorized = False  # the last request failed because the mount's credentials are invalid
         self.handle_count, self.may_delegate = 0, False
         self.ready, self.unused = asyncio.Event(), asyncio.Event()
         # The lease under which this machine may hold locks on the directory, and their target.
@@ -145,7 +162,8 @@ class _DirectoryLock:
 
     async def _try_acquire_lock_token(self) -> bool:
         """Request the directory's lock in the store, and return True if local programs may now lock the directory. Also
-        return True if the store grants this mount no locks at all, as with read-only access: locking is then local."""
+        return True if this mount cannot lock there by design, as with read-only access: locking is then local."""
+        self.is_unauthorized = False
         try:
             delegations = await self._locks.ensure_lease()
             if self._lease_and_target is None or self._lease_and_target[0] is not delegations:
@@ -163,10 +181,31 @@ class _DirectoryLock:
             self._has_token = True
             if is_waiting:
                 await delegations.lock(target, _WAITER_LOCK._replace(kind="none"))
-        except (Unauthorized, Forbidden, NoSuchRoute, FuseError) as error:
-            log.debug("locks on %s are local to this machine: %s", self._node.entry.path, error)
+        except NoSuchRoute:
+            self._warn("directory locks exclude only programs on this machine: upgrade the cluster to share them")
+        except (Unauthorized, Forbidden, FuseError):
+            return self._has_token or await self._may_lock_locally_after_denial()
         except RaftfsError:  # another machine holds the lock, or may hold it
             return self._has_token
+        return True
+
+    async def _may_lock_locally_after_denial(self) -> bool:
+        """Return True if the lock was denied because the mount has read-only access to the directory. With revoked or
+        expired credentials, programs expect a lock that excludes other machines, and must not get a local one."""
+        permissions = self._view.permissions
+        try:
+            await permissions.refresh(max_age_s=0)
+        except RaftfsError:
+            return False
+        if permissions.is_rejected:
+            self.is_unauthorized = True
+            self._warn(
+                "directories cannot be locked, because the cluster rejects this mount's token or certificate: renew it"
+            )
+            return False
+        if permissions.may_write(self._view.tree.path(self._node) or self._node.entry.path):
+            return False
+        self._warn("locks on directories that this mount may only read exclude only programs on this machine")
         return True
 
     async def _release_token_if_contended(self) -> None:
