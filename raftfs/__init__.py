@@ -81,6 +81,12 @@ if TYPE_CHECKING:
     from raftfs.models import WatchEvent as WatchEvent
     from raftfs.models import Whoami as Whoami
     from raftfs.models import WitnessReport as WitnessReport
+    from raftfs.models.buckets import Bucket as Bucket
+    from raftfs.models.buckets import CorsRule as CorsRule
+    from raftfs.models.buckets import HistoryPolicy as HistoryPolicy
+    from raftfs.models.buckets import HistoryPolicyStatus as HistoryPolicyStatus
+    from raftfs.models.buckets import NotificationRule as NotificationRule
+    from raftfs.models.buckets import PublicAccessBlock as PublicAccessBlock
     from raftfs.models.lifecycle import Lifecycle as Lifecycle
     from raftfs.models.lifecycle import LifecyclePass as LifecyclePass
     from raftfs.models.lifecycle import LifecyclePreview as LifecyclePreview
@@ -122,6 +128,7 @@ _PUBLIC_NAMES_BY_MODULE = {
     "raftfs.paths": "StorePath",
     "raftfs.server.node": "Node",
     "raftfs.testing": "LocalCluster",
+    "raftfs.models.buckets": "Bucket CorsRule HistoryPolicy HistoryPolicyStatus NotificationRule PublicAccessBlock",
     "raftfs.models.lifecycle": "Lifecycle LifecyclePass LifecyclePreview LifecycleRule",
     "raftfs.models.object_lock": "LockedVersion LockedVersionList ObjectLockConfig",
     "raftfs.models.sign_in": "Binding Credential DeviceAuthorization Provider ProviderDetails",

@@ -17,16 +17,14 @@ from raftfs.client.http.download import Download, open_download_with_entry
 from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.pending_read import PendingRead, ResponseCallback
 from raftfs.client.http.pending_write import PendingWrite
-from raftfs.client.http.request import Request, json_request
+from raftfs.client.http.request import Request
 from raftfs.client.http.responses import parse_entry, read_response, read_response_as_model
 from raftfs.client.http.upload_relay import relay_upload
 from raftfs.client.options import Options
-from raftfs.compatibility.formats import Since
-from raftfs.errors import BadAnswer, NoSuchRoute, NotFound, UpgradeUnfinished
+from raftfs.errors import BadAnswer, NotFound
 from raftfs.http import header_names
 from raftfs.http.conditions import ByteRange
 from raftfs.models import Entry, EntryList, S3Secret, UploadList, VersionList
-from raftfs.models.bucket_policy import PolicyEntry, PolicyRequest
 from raftfs.net import key_listing
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.net.key_listing import KeyListingPage
@@ -91,25 +89,6 @@ class GatewayClient(AsyncClient):
     @cached_property
     def _transport(self) -> MultiplexedTransport:
         return MultiplexedTransport(self.options)
-
-    async def bucket_policy(self, bucket: str) -> str | None:
-        """Return the JSON text of a bucket's policy, if it has one."""
-        try:
-            return (await self._fetch_json(Request("GET", _policy_route(bucket)), PolicyEntry)).document
-        except NoSuchRoute:
-            await self._require_format_below(Since.POLICIES, "bucket policies", None)
-            return None
-
-    async def set_bucket_policy(self, bucket: str, document: str | None) -> None:
-        """Replace a bucket's policy atomically; None deletes it. Raises NotFound, InvalidRequest."""
-        if document is not None:
-            request = json_request("PUT", _policy_route(bucket), PolicyRequest(document=document), None)
-            await self._transport.send(request, read_response)
-            return
-        try:
-            await self._send_delete(_policy_route(bucket), None)
-        except (NoSuchRoute, UpgradeUnfinished):
-            await self._require_format_below(Since.POLICIES, "bucket policies", None)
 
     async def stat_directory(self, path: str) -> tuple[Entry, int]:
         """Return a directory's entry, and the version of its lifecycle rules or 0. Raises NotFound, NotADirectory."""
@@ -301,7 +280,3 @@ class S3KeyClient(GatewayClient):
     @cached_property
     def _transport(self) -> MultiplexedTransport:
         return _S3KeyTransport(self.options, self._key_digest)
-
-
-def _policy_route(bucket: str) -> str:
-    return f"/v1/policies/{quote(bucket, safe='')}"

@@ -1215,13 +1215,21 @@ class QuotaRequest(_Request):
 
 
 class Quota(_Response):
-    """A directory's quota and current usage, in files and bytes. Old versions do not count toward the usage."""
+    """A directory's quota and current usage, in files and bytes.
+
+    - ``files``, ``bytes``: the current files.
+    - ``kept_files``, ``kept_bytes``: the old versions that history policies keep. Other old versions never count.
+    - ``counts_kept``: the limits apply to the sum of both. False for a quota that was set before data format 6.
+    """
 
     path: str
     files: int
     bytes: int
     files_max: int | None
     bytes_max: int | None
+    kept_files: int = 0
+    kept_bytes: int = 0
+    counts_kept: bool = False
 
 
 class QuotaList(_Response):

@@ -21,6 +21,7 @@ from raftfs.models import (
     _Response,
     _StoreRevision,
 )
+from raftfs.models.buckets import BucketPatch
 from raftfs.models.object_lock import ObjectLockConfigRequest
 from raftfs.models.replication import MarkerChange
 from raftfs.revisions import FileRevision, StoreRevision
@@ -202,6 +203,15 @@ class PublicOperation(PublicRequest):
     op: Literal["public"] = "public"
 
 
+class BucketOperation(BucketPatch):
+    """Change settings of the bucket at ``path``, like ``PATCH /v1/buckets/{name}``. Before data format 6, this must
+    directly follow the operation that creates the bucket.
+    """
+
+    op: Literal["bucket"] = "bucket"
+    path: str
+
+
 class RevertOperation(_Request):
     """Restore the file at ``path`` to its state at ``revision``. This replaces the current file, creates missing
     parent directories, and copies no data.
@@ -223,6 +233,7 @@ Operation = Annotated[
     | MetadataOperation
     | ObjectLockOperation
     | PublicOperation
+    | BucketOperation
     | RevertOperation,
     Field(discriminator="op"),
 ]

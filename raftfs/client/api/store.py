@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from raftfs.client.api.buckets import BucketMixin
 from raftfs.client.api.compose import ComposeMixin
 from raftfs.client.api.files import FileOperationsMixin
 from raftfs.client.api.history import HistoryMixin
@@ -23,6 +24,7 @@ class StoreCalls(
     LeaseMixin,
     HistoryMixin,
     UndoMixin,
+    BucketMixin,
     LifecycleMixin,
     ObjectLockMixin,
     ShareLinkMixin,

@@ -8,13 +8,14 @@ import os
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import IO, Any, Final, ParamSpec, cast
+from typing import IO, Any, Final, ParamSpec, Unpack, cast
 
 import msgspec
 
 from raftfs import limits, paths
 from raftfs.client.api import transfer
 from raftfs.client.api.base import BaseClientMixin
+from raftfs.client.api.buckets import BucketChanges
 from raftfs.client.api.compose import Held, Slice, to_file_part
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.staging import ContentStager
@@ -29,6 +30,7 @@ from raftfs.models import Author, EntryType, ObjectLockRequest, RetentionMode
 from raftfs.models.replication import MarkerChange
 from raftfs.models.transactions import (
     AppendOperation,
+    BucketOperation,
     ComposeOperation,
     CopyOperation,
     MetadataOperation,
@@ -237,6 +239,14 @@ class Transaction:
     def set_public(self, path: str, public: bool = True, *, if_match: FileRevision | None = None) -> None:
         """Make the current version public or private, like the client's ``set_public``."""
         self._add_operation(PublicOperation, path=path, public=public, if_match=if_match)
+
+    def configure_bucket(
+        self, name: str, *, if_match: FileRevision | None = None, **settings: Unpack[BucketChanges]
+    ) -> None:
+        """Change settings of a bucket, given by its name or path, with the arguments of the client's ``set_bucket``.
+        Before data format 6, this must directly follow the ``mkdir`` that creates the bucket."""
+        path = "/" + name.removeprefix("/")
+        self._add_operation(BucketOperation, path=path, if_match=if_match, **settings)  # type: ignore[arg-type]
 
     def set_object_lock_config(
         self, path: str, mode: RetentionMode | None = None, *, days: int | None = None, years: int | None = None

@@ -385,7 +385,7 @@ class AccessControl:
 
     def _required_permissions(self, command: Command) -> Iterator[_Permission]:
         match command:
-            case commands.MakeDirectory() | commands.SetMetadata():
+            case commands.MakeDirectory() | commands.SetMetadata() | commands.ConfigureBucket():
                 yield "writer", command.path
             case commands.Forget(as_replicator=False):
                 yield "writer", command.path
@@ -416,7 +416,7 @@ class AccessControl:
             case commands.Undelete():
                 yield "reader", command.path
                 yield from self._permissions_to_remove(command.target or command.path)
-            case commands.SetLockConfiguration():
+            case commands.SetLockConfiguration() | commands.SetHistoryPolicy():
                 yield "admin", command.path
             case commands.SetRetention() | commands.SetLegalHold():
                 # Whether the change also needs an administrator depends on the version's lock, so the state machine

@@ -29,8 +29,10 @@ class PolicyRoutes(RouteGroup):
         responses={200: ResponseSpec("The policy, if any.", PolicyEntry)},
     )
     async def get(self, request: Request) -> Response:
-        path, now_ms = _bucket_path(request), self.service.context.consensus.clocks.time_ms()
-        document, _ = await self.service.files.query(path, parse_read_options(request), partial(_render, path, now_ms))
+        path, now_ms = bucket_path(request), self.service.context.consensus.clocks.time_ms()
+        document, _ = await self.service.files.query(
+            path, parse_read_options(request), partial(render_policy, path, now_ms)
+        )
         return json_response({"document": document})
 
     @json_write_endpoint(
@@ -42,7 +44,7 @@ class PolicyRoutes(RouteGroup):
         responses={200: ResponseSpec("The policy was set.", PolicyEntry)},
     )
     async def set(self, request: Request, write: WriteOptions, body: PolicyRequest) -> Response:
-        path = _bucket_path(request)
+        path = bucket_path(request)
         require_role("writer", path)
         try:
             access = parse_policy(body.document, path[1:])
@@ -57,22 +59,26 @@ class PolicyRoutes(RouteGroup):
         responses={204: ResponseSpec("The bucket has no policy now.")},
     )
     async def delete(self, request: Request, write: WriteOptions) -> Response:
-        await self._replace(_bucket_path(request), None, write)
+        await self._replace(bucket_path(request), None, write)
         return Response(status=204)
 
     async def _replace(self, path: str, policy: Policy | None, write: WriteOptions) -> None:
-        creator = "" if (caller := current_caller()) is None else caller.name
-        await self.service.proposer.write(SetPolicy(f"policy-{public_share_name(path)}", path, policy, creator), write)
+        await self.service.proposer.write(policy_command(path, policy), write)
 
 
-def _bucket_path(request: Request) -> str:
+def policy_command(path: str, policy: Policy | None) -> SetPolicy:
+    creator = "" if (caller := current_caller()) is None else caller.name
+    return SetPolicy(f"policy-{public_share_name(path)}", path, policy, creator)
+
+
+def bucket_path(request: Request) -> str:
     path = paths.normalize(f"/{request.path}")
     if len(paths.components(path)) != 1:
         raise InvalidRequest(f"{request.path!r} is not the name of a top-level directory", outcome="not_applied")
     return path
 
 
-def _render(path: str, now_ms: int, reader: Reader) -> str | None:
+def render_policy(path: str, now_ms: int, reader: Reader) -> str | None:
     document, keys = None, []
     for share in reader.policy_shares(path, now_ms):
         if share.policy is not None:

@@ -39,7 +39,7 @@ class ObjectLockRoutes(RouteGroup):
 
         def read(reader: Reader) -> Response:
             found = _visible_configurations(reader) if path is None else [reader.lock_configuration(path)]
-            return json_response({"directories": [_configuration_json(one) for one in found if one is not None]})
+            return json_response({"directories": [lock_configuration_json(one) for one in found if one is not None]})
 
         return (await self.service.files.query(path, parse_read_options(request), read))[0]
 
@@ -54,7 +54,7 @@ class ObjectLockRoutes(RouteGroup):
     async def configure(self, request: Request, write: WriteOptions, body: shapes.ObjectLockConfigRequest) -> Response:
         command = lock_configuration_command(request.path, body)
         await self.service.proposer.write(command, write)
-        return json_response(_configuration_json(LockConfiguration(command.path, command.default)))
+        return json_response(lock_configuration_json(LockConfiguration(command.path, command.default)))
 
     @operation(
         "GET /v1/retention", "List the versions that have a retention or a legal hold.",
@@ -112,7 +112,7 @@ def _visible_configurations(reader: Reader) -> list[LockConfiguration]:
     ]
 
 
-def _configuration_json(one: LockConfiguration) -> dict[str, Any]:
+def lock_configuration_json(one: LockConfiguration) -> dict[str, Any]:
     return {"path": one.path} | {name: getattr(one.default, name, None) for name in ("mode", "days", "years")}
 
 

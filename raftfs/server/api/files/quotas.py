@@ -35,7 +35,7 @@ class QuotaRoutes(RouteGroup):
         (found, next_after), _ = await self.service.files.query(
             None, parse_read_options(request), lambda reader: reader.quotas(readable_roots(), last, limit)
         )
-        return json_response({"quotas": [_quota_json(one) for one in found], "next": next_after})
+        return json_response({"quotas": [quota_json(one) for one in found], "next": next_after})
 
     @operation(
         "GET /v1/quotas/{path}", "Get a directory's quota and current usage.", query=FRESHNESS_QUERY,
@@ -59,8 +59,8 @@ def _quota_response(path: str, reader: Reader) -> Response:
     quota = reader.quota(path)
     if quota is None:
         raise NotFound(f"{path} does not exist") if reader.stat(path) is None else NotADirectory(f"{path} is a file")
-    return json_response(_quota_json(quota))
+    return json_response(quota_json(quota))
 
 
-def _quota_json(quota: Quota) -> dict[str, Any]:
+def quota_json(quota: Quota) -> dict[str, Any]:
     return {name: getattr(quota, name) for name in models.Quota.model_fields}

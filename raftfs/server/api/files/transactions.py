@@ -15,6 +15,7 @@ from raftfs.net.headers import STORE_REVISIONS
 from raftfs.paths import normalize
 from raftfs.server import state
 from raftfs.server.api.cluster.standby import parse_marker_change
+from raftfs.server.api.files.buckets import configure_command
 from raftfs.server.api.files.object_lock import lock_configuration_command
 from raftfs.server.api.files.writing import (
     ENTRY_CREATED,
@@ -204,6 +205,8 @@ def _parse_operation(body: shapes.Operation) -> state.Operation:
             return lock_configuration_command(body.path, body)
         case shapes.PublicOperation():
             return _set_public_command(body)
+        case shapes.BucketOperation():
+            return configure_command(body.path, body, body.if_match)
         case shapes.RevertOperation():
             return state.Undelete(normalize(body.path), body.revision, replace=True, parents=True)
 

@@ -43,7 +43,7 @@ ALLOWED_WHEN_FULL = (
     commands.CreateScheduledSnapshot,
     commands.SetPolicy, commands.SetCorsOrigins, commands.ReportBackup,
     commands.SetLockConfiguration, commands.SetRetention, commands.SetLegalHold,
-    commands.SetLifecycle, commands.Expire,
+    commands.SetLifecycle, commands.Expire, commands.SetHistoryPolicy,
     commands.SetBinding, commands.DeleteBinding, commands.SignIn, commands.CreatePersonalKey, commands.RevokePerson,
 )  # fmt: skip
 """These commands free space, are needed by clients to free space safely, or reference data that is already stored."""

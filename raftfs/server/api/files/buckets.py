@@ -1,0 +1,276 @@
+"""``/v1/buckets``: the top-level directories with their S3 settings, history policy, public access and usage."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any, Final
+
+import msgspec
+
+from raftfs import buckets, errors, limits, paths
+from raftfs.buckets import MalformedSetting, Versioning
+from raftfs.compatibility.formats import Since
+from raftfs.http import Request, Response, json_response
+from raftfs.models import buckets as models
+from raftfs.server.api.access.policies import bucket_path, policy_command, render_policy
+from raftfs.server.api.files.history_policies import policy_model
+from raftfs.server.api.files.object_lock import lock_configuration_command, lock_configuration_json
+from raftfs.server.api.files.quotas import quota_json
+from raftfs.server.api.protocol.json_writes import json_write_endpoint
+from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
+from raftfs.server.api.protocol.options import parse_read_options
+from raftfs.server.api.protocol.parameters import CURSOR, FLAG_SCHEMA, FRESHNESS_QUERY, int_schema
+from raftfs.server.service import ReadOptions, WriteOptions, public_shares
+from raftfs.server.service.authorization import has_role, readable_subtrees, require_role
+from raftfs.server.service.files.bucket_compatibility import for_active_format
+from raftfs.server.service.proposals import request_fingerprint
+from raftfs.server.state import (
+    ConfigureBucket,
+    MakeDirectory,
+    Operation,
+    Reader,
+    Remove,
+    Share,
+    ShareRevoke,
+    Transaction,
+)
+from raftfs.server.state.access.public_access import is_share_suspended
+from raftfs.server.state.queries.key_history import KeyHistoryPage
+
+_BUCKET_RESPONSE: Final = ResponseSpec("The bucket.", models.Bucket)
+_LIMIT: Final = Parameter(
+    "limit",
+    "The maximum number of buckets per page.",
+    int_schema(1, limits.PAGE_BUCKETS_MAX, limits.PAGE_BUCKETS_MAX),
+)
+_FORCE: Final = Parameter("force", "Delete the bucket even if it has files or versions.", FLAG_SCHEMA)
+
+
+class BucketRoutes(RouteGroup):
+    @operation(
+        "GET /v1/buckets",
+        "List the buckets that you are permitted to read.",
+        text="A page can be short, or even empty, and still be followed by another page; check `next`.",
+        query=(*FRESHNESS_QUERY, _LIMIT, CURSOR),
+        responses={200: ResponseSpec("One page of buckets, sorted by name.", models.BucketList)},
+    )
+    async def list(self, request: Request) -> Response:
+        cursor = request.query.get("cursor")
+        read = partial(read_bucket_page, cursor, request.query.get("limit"), self._now_ms())
+        page, _ = await self.service.files.query(None, parse_read_options(request), read, cursor=cursor)
+        return json_response(page)
+
+    @operation(
+        "GET /v1/buckets/{name}",
+        "Get the settings and usage of a bucket.",
+        query=FRESHNESS_QUERY,
+        responses={200: _BUCKET_RESPONSE},
+        raises=(errors.NotFound,),
+    )
+    async def get(self, request: Request) -> Response:
+        path = bucket_path(request)
+        read = partial(_read_bucket, path, self._now_ms())
+        bucket, _ = await self.service.files.query(path, parse_read_options(request), read)
+        if bucket is None:
+            raise errors.NotFound(f"there is no bucket {path[1:]}")
+        return json_response(bucket)
+
+    @json_write_endpoint(
+        "PUT /v1/buckets/{name}",
+        "Create a bucket.",
+        text=f"Requires the `writer` role for the bucket. Its name has {models.NEW_NAME_RULE}. The bucket is private, "
+        "even if an earlier bucket with this name was public.",
+        body=models.BucketRequest,
+        responses={201: _BUCKET_RESPONSE},
+        raises=(errors.AlreadyExists, errors.UpgradeUnfinished),
+    )
+    async def create(self, request: Request, write: WriteOptions, body: models.BucketRequest) -> Response:
+        path = bucket_path(request)
+        if not models.is_new_bucket_name(path[1:]):
+            detail = f"{path[1:]!r} is not a valid name for a bucket: use {models.NEW_NAME_RULE}"
+            raise errors.InvalidRequest(detail, outcome="not_applied")
+        require_role("writer", path)
+        steps: list[Operation] = [MakeDirectory(path)]
+        if body.setting_names:
+            steps.append(configure_command(path, body, None))
+        if body.object_lock is not None:
+            steps.append(lock_configuration_command(path, body.object_lock))
+
+        await self.service.proposer.read_barrier_as_leader(write)
+        await self._end_public_access_if_missing(path, write)
+        try:
+            await self.service.transactions.run(Transaction([], steps), {}, write)
+        except errors.AlreadyExists:
+            raise errors.AlreadyExists(f"{path} already exists", outcome="not_applied") from None
+        return self._written_response(path, 201)
+
+    @json_write_endpoint(
+        "PATCH /v1/buckets/{name}",
+        "Change settings of a bucket atomically.",
+        text="Requires the `writer` role for the bucket. Its history policy, ACL, policy, quota and object lock have "
+        "their own routes: `/v1/history-policies`, `/v1/shares`, `/v1/policies`, `/v1/quotas` and `/v1/object-lock`.",
+        body=models.BucketPatch,
+        responses={200: _BUCKET_RESPONSE},
+        raises=(
+            errors.NotFound,
+            errors.NotADirectory,
+            errors.PreconditionFailed,
+            errors.ObjectLocked,
+            errors.UpgradeUnfinished,
+        ),
+    )
+    async def configure(self, request: Request, write: WriteOptions, body: models.BucketPatch) -> Response:
+        path = bucket_path(request)
+        require_role("writer", path)
+        command = configure_command(path, body, body.if_match)
+        await self.service.proposer.read_barrier_as_leader(write)
+        await self.service.proposer.propose(
+            for_active_format(command, self.service.reader),
+            timeout_s=write.timeout_s,
+            key=write.key,
+            request_hash=request_fingerprint(command),
+        )
+        return self._written_response(path, 200)
+
+    @json_write_endpoint(
+        "DELETE /v1/buckets/{name}",
+        "Delete a bucket, and end its public access.",
+        text="Requires the `writer` role for the bucket. The bucket and its versions can be restored until the "
+        "cluster's `history_age_s` has passed.",
+        query=(_FORCE,),
+        responses={204: ResponseSpec("The bucket was deleted.")},
+        raises=(errors.NotFound, errors.NotADirectory, errors.DirectoryNotEmpty, errors.ObjectLocked),
+    )
+    async def delete(self, request: Request, write: WriteOptions) -> Response:
+        path = bucket_path(request)
+        is_forced = bool(request.query.get("force"))
+        command = Remove(path, "directory", recursive=is_forced)
+        self.service.access.authorize(command)
+        await self.service.proposer.read_barrier_as_leader(write)
+        if not is_forced and await self._has_versions(path, request):
+            raise errors.DirectoryNotEmpty(f"the bucket {path[1:]} has files or versions", outcome="not_applied")
+        await self.service.proposer.write(command, write)
+        try:
+            await self._end_public_access_if_missing(path, write)
+        except errors.RaftfsError as error:
+            detail = f"the bucket was deleted, but its name may still be public: {error.detail}"
+            raise errors.Unavailable(detail, outcome="applied") from None
+        return Response(status=204)
+
+    async def _has_versions(self, path: str, request: Request) -> bool:
+        """Return True if the bucket has versions that a history policy keeps or that S3 clients see."""
+        reader = self.service.reader
+        with reader.transaction():
+            stat = reader.stat(path)
+            if stat is None or not stat.is_directory:
+                return False
+            has_policy = reader.history_policy(path) or any(not one.ended_ms for one in reader.history_policies(path))
+            kept_files, _ = reader.kept_usage(path)
+        if has_policy and kept_files:
+            return True
+        try:
+            versioning = buckets.decode_versioning(stat.metadata)
+        except MalformedSetting:
+            versioning = Versioning("Enabled", (0,))  # hides no version
+        if versioning.status is None:
+            return False
+
+        page = KeyHistoryPage([], [], after="")
+        while page.after is not None:
+            read = partial(_read_next_versions, path, page)
+            page, _ = await self.service.files.query(path, ReadOptions(timeout_s=request.remaining_s()), read)
+            if any(one.until is None or not versioning.predates(one.until) for one in page.entries):
+                return True
+        return False
+
+    async def _end_public_access_if_missing(self, path: str, write: WriteOptions) -> None:
+        """Revoke the ACL and the policy of a name that has no bucket, so that a new one does not inherit them."""
+        reader = self.service.reader
+        with reader.transaction():
+            if reader.stat(path) is not None:
+                return
+            has_policy = bool(reader.policy_shares(path, self._now_ms()))
+        if has_policy:
+            await self.service.proposer.propose(policy_command(path, None), timeout_s=write.timeout_s)
+        for share in reader.public_shares(path, self._now_ms()):
+            if share.path == path:
+                await self.service.proposer.propose(ShareRevoke(share.name), timeout_s=write.timeout_s)
+
+    def _written_response(self, path: str, status: int) -> Response:
+        with self.service.reader.transaction():
+            bucket = _read_bucket(path, self._now_ms(), self.service.reader)
+        if bucket is None:
+            raise errors.NotFound(f"{path} was deleted while the request was in progress", outcome="applied")
+        return json_response(bucket, status=status)
+
+    def _now_ms(self) -> int:
+        return self.service.context.consensus.clocks.time_ms()
+
+
+def configure_command(path: str, settings: models.BucketSettings, if_match: int | None) -> ConfigureBucket:
+    return ConfigureBucket(paths.normalize(path), settings.setting_names, settings.to_configuration(), if_match)
+
+
+def _read_next_versions(path: str, previous: KeyHistoryPage, reader: Reader) -> KeyHistoryPage:
+    after = previous.after or ""
+    return reader.key_history(path, limit=limits.PAGE_ENTRIES_DEFAULT, after=after, before=previous.before)
+
+
+def read_bucket_page(cursor: str | None, limit: int, now_ms: int, reader: Reader) -> models.BucketList:
+    page = reader.list(paths.ROOT, limit=limit, cursor=cursor, tops=readable_subtrees(paths.ROOT))
+    found = []
+    for stat in page.entries:
+        if not (stat.is_directory and models.is_bucket_name(stat.path[1:]) and has_role("reader", stat.path)):
+            continue
+        if (bucket := _read_bucket(stat.path, now_ms, reader)) is not None:  # later pages list an earlier revision
+            found.append(bucket)
+    return models.BucketList(buckets=found, next=page.next)
+
+
+def _read_bucket(path: str, now_ms: int, reader: Reader) -> models.Bucket | None:
+    stat = reader.stat(path)
+    quota = reader.quota(path)
+    if stat is None or quota is None:
+        return None
+    settings, malformed = _decode_settings(stat.metadata)
+    lock = reader.lock_configuration(path)
+    covering = reader.public_shares(path, now_ms)
+    shares = [*covering, *reader.policy_shares(path, now_ms)]
+    return models.Bucket.model_validate(
+        {
+            "name": path[1:],
+            "created_ms": stat.created_ms,
+            "revision": stat.revision,
+            **settings,
+            "errors": malformed,
+            "history_policy": policy_model(reader.history_policy(path)),
+            "public": any(map(public_shares.is_unrestricted, covering)),
+            "policy": render_policy(path, now_ms, reader),
+            "is_public": any(_exposes_objects(share, path, reader) for share in shares),
+            "quota": quota_json(quota),
+            "object_lock": None if lock is None else lock_configuration_json(lock),
+        }
+    )
+
+
+def _exposes_objects(share: Share, bucket: str, reader: Reader) -> bool:
+    if share.policy is not None and not share.policy.readable:
+        return False
+    if reader.applied_position().format < Since.PUBLIC_VERSIONS:
+        return True
+    return not reader.run_query(is_share_suspended, share, paths.join(bucket, "any"), False)
+
+
+def _decode_settings(metadata: dict[str, str]) -> tuple[dict[str, Any], dict[str, str]]:
+    """Return the valid settings, and a message for each malformed one."""
+    settings = {}
+    malformed = {}
+    for name in buckets.SETTING_KEYS:
+        try:
+            if name == "versioning":
+                settings[name] = buckets.decode_versioning(metadata).status
+            else:
+                settings[name] = msgspec.to_builtins(buckets.decode_setting(metadata, name))
+        except MalformedSetting as error:
+            malformed[name] = str(error)
+    return settings, malformed

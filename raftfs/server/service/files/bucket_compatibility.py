@@ -1,0 +1,72 @@
+"""Bucket settings during a rolling upgrade. Before data format 6, they were changed by metadata writes.
+
+A cluster with an older format needs such a write in place of ``ConfigureBucket``. A cluster with format 6 rejects it,
+so the writes of older S3 gateways are translated in the other direction.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from raftfs import buckets
+from raftfs.buckets import MalformedSetting, PublicAccessBlock, Versioning
+from raftfs.compatibility.formats import Since
+from raftfs.errors import InvalidRequest, NotADirectory, NotFound
+from raftfs.server.state import ConfigureBucket, MakeDirectory, Reader, SetMetadata, Transaction
+
+# Older formats
+
+
+def for_active_format(command: ConfigureBucket, reader: Reader) -> ConfigureBucket | SetMetadata:
+    """Return the equivalent metadata write if the active format needs one and there is one. ``reader`` must be up to
+    date. Raises NotFound, NotADirectory, InvalidRequest."""
+    if not _needs_metadata_write(command, reader):
+        return command
+    with reader.transaction():
+        stat = reader.stat(command.path)
+        revision = reader.newest_revision()
+    if stat is None:
+        raise NotFound(f"{command.path} does not exist", outcome="not_applied")
+    if not stat.is_directory:
+        raise NotADirectory(f"{command.path} is a file", outcome="not_applied")
+    if_match = command.if_match
+    if if_match is None and "versioning" in command.names:  # the new value depends on the present one
+        if_match = stat.revision
+    return SetMetadata(command.path, _encode(command, stat.metadata, revision), if_match=if_match)
+
+
+def transaction_for_active_format(command: Transaction, reader: Reader) -> Transaction:
+    """Like ``for_active_format``, but only for buckets that the transaction has just created. If the format changed
+    before the transaction was applied, a metadata write on any other bucket would be ignored."""
+    if not any(isinstance(one, ConfigureBucket) for one in command.operations):
+        return command
+    operations = list(command.operations)
+    for number, operation in enumerate(operations[1:], 1):
+        previous = operations[number - 1]
+        if not (isinstance(operation, ConfigureBucket) and isinstance(previous, MakeDirectory)):
+            continue
+        if previous.path == operation.path and not previous.exist_ok and _needs_metadata_write(operation, reader):
+            changes = _encode(operation, {}, reader.newest_revision())
+            operations[number] = SetMetadata(operation.path, changes, if_match=operation.if_match)
+    return msgspec.structs.replace(command, operations=operations)
+
+
+def _needs_metadata_write(command: ConfigureBucket, reader: Reader) -> bool:
+    if reader.applied_position().format >= Since.BUCKETS or not buckets.is_bucket_path(command.path):
+        return False
+    return command.values.public_access_block in (None, PublicAccessBlock())  # older releases enforce no block
+
+
+def _encode(command: ConfigureBucket, metadata: dict[str, str], revision: int) -> dict[str, str | None]:
+    changes = buckets.encode_settings(command.values, [name for name in command.names if name != "versioning"])
+    if "versioning" not in command.names:
+        return changes
+    try:
+        present = buckets.decode_versioning(metadata)
+    except MalformedSetting:
+        present = Versioning("Enabled", (0,))  # hides no version
+    if command.values.versioning is not None:
+        return changes | present.switched(command.values.versioning, revision).encode()
+    if present.status is not None:
+        raise InvalidRequest("versioning cannot be turned off once it is configured: suspend it", outcome="not_applied")
+    return changes

@@ -1,0 +1,141 @@
+"""Buckets and history policies over HTTP and through the client library."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator
+
+import pytest
+
+from raftfs import AsyncClient, CorsRule, HistoryPolicy, NotificationRule, PublicAccessBlock, buckets, errors
+from tests.server.api.calls import ApiDriver
+
+RULE = CorsRule(origins=["https://*.example.com"], methods=["GET"])
+
+
+def read_policy(bucket: str) -> str:
+    resource = f"arn:aws:s3:::{bucket}/open/*"
+    statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": resource}
+    return json.dumps({"Version": "2012-10-17", "Statement": [statement]})
+
+
+@pytest.fixture
+async def fs(url: str) -> AsyncIterator[AsyncClient]:
+    async with AsyncClient(url) as client:
+        yield client
+
+
+async def test_settings_are_set_changed_and_removed_independently(fs: AsyncClient) -> None:
+    created = await fs.create_bucket("docs", versioning="Enabled", tags={"team": "a"})
+    assert (created.versioning, created.tags, created.history_policy) == ("Enabled", {"team": "a"}, HistoryPolicy())
+    with pytest.raises(errors.AlreadyExists, match=r"^/docs already exists"):
+        await fs.create_bucket("docs")
+
+    hook = NotificationRule(id="1", arn="arn:raftfs:sqs::hook:webhook", events=["s3:ObjectCreated:*"])
+    block = buckets.PublicAccessBlock(block_public_acls=True)
+    await fs.set_bucket("docs", cors=[RULE], notifications=[hook], public_access_block=block, tags=None)
+    found = await fs.bucket("/docs")
+    assert (found.versioning, found.cors, found.notifications, found.tags) == ("Enabled", [RULE], [hook], None)
+    assert found.public_access_block == PublicAccessBlock(block_public_acls=True)
+    with pytest.raises(errors.PreconditionFailed):
+        await fs.set_bucket("docs", cors=None, if_match=created.revision)
+    with pytest.raises(errors.InvalidRequest, match="suspend it"):
+        await fs.set_bucket("docs", versioning=None)
+
+    async with fs.transaction() as tx:
+        tx.configure_bucket("docs", cors=None, ownership="ObjectWriter")
+    found = await fs.bucket("docs")
+    assert (found.cors, found.ownership, found.notifications) == (None, "ObjectWriter", [hook])
+    locked = await fs.create_bucket("vault", object_lock=True)
+    assert (locked.versioning, locked.object_lock is not None) == ("Enabled", True)
+
+
+async def test_invalid_names_and_settings_are_rejected(api: ApiDriver) -> None:
+    for name in ("Docs", "ab", "a..b", "10.0.0.1", "a%2Fb"):
+        assert (await api("PUT", f"buckets/{name}", {"tags": {}}))[0] == 400, name
+    assert (await api("PUT", "buckets/docs", {"tags": {}}))[0] == 201
+    for settings in (
+        {"versioning": "on"},
+        {"cors": [{"origins": ["*"], "methods": ["PATCH"]}]},
+        {"cors": [{"origins": ["*.*"], "methods": ["GET"]}]},
+        {"cors": [{"origins": [], "methods": ["GET"]}]},
+        {"cors": [{"origins": ["*"], "methods": ["GET"], "header": ["*"]}]},
+        {"tags": {"a<": "b"}},
+        {"notifications": [{"id": "1", "arn": "hook", "events": ["s3:ObjectCreated:*"]}]},
+        {"quota": 1},
+    ):
+        assert (await api("PATCH", "buckets/docs", settings))[0] == 400, settings
+    assert (await api("PATCH", "buckets/missing", {"tags": {}}))[0] == 404
+
+
+async def test_buckets_are_listed_page_by_page(api: ApiDriver, fs: AsyncClient) -> None:
+    for name in ("ccc", "not a bucket", "aaa"):
+        await fs.mkdir(f"/{name}")
+    await fs.write("/file", b"")
+    await fs.write("/ccc/a", b"123")
+    _, first = await api("GET", "buckets?limit=1")
+    _, rest = await api("GET", f"buckets?cursor={first['next']}")
+    assert [one["name"] for one in first["buckets"] + rest["buckets"]] == ["aaa", "ccc"]
+    assert [(one.name, one.quota.bytes) for one in await fs.buckets()] == [("aaa", 0), ("ccc", 3)]
+    with pytest.raises(errors.NotFound):
+        await fs.bucket("file")
+
+
+async def test_deleting_a_bucket_protects_files_and_versions_and_ends_public_access(fs: AsyncClient) -> None:
+    await fs.create_bucket("docs", versioning="Enabled")
+    await fs.share("/docs", public=True)
+    await fs.set_bucket_policy("docs", read_policy("docs"))
+    await fs.write("/docs/a", b"1")
+    with pytest.raises(errors.DirectoryNotEmpty):
+        await fs.delete_bucket("docs")
+    await fs.remove("/docs/a")
+    with pytest.raises(errors.DirectoryNotEmpty):
+        await fs.delete_bucket("docs")
+    await fs.set_history_policy("/docs", None)  # S3 clients still see the version in the cluster's history
+    with pytest.raises(errors.DirectoryNotEmpty):
+        await fs.delete_bucket("docs")
+    found = await fs.bucket("docs")
+    assert (found.public, found.policy, found.is_public) == (True, read_policy("docs"), True)
+    block = PublicAccessBlock(ignore_public_acls=True, restrict_public_buckets=True)
+    assert not (await fs.set_bucket("docs", public_access_block=block)).is_public
+
+    await fs.delete_bucket("docs", force=True)
+    assert (await fs.buckets(), await fs.shares()) == ([], [])
+    await fs.create_bucket("docs", versioning="Enabled")
+    await fs.set_history_policy("/docs", None)
+    await fs.delete_bucket("docs")  # the versions of the earlier bucket do not count
+
+
+async def test_a_new_bucket_does_not_inherit_public_access(fs: AsyncClient) -> None:
+    await fs.mkdir("/docs")
+    await fs.share("/docs", public=True)
+    await fs.set_bucket_policy("docs", read_policy("docs"))
+    with pytest.raises(errors.AlreadyExists):
+        await fs.create_bucket("docs")
+    assert len(await fs.shares()) == 2
+    await fs.rmdir("/docs")
+    assert not (await fs.create_bucket("docs")).is_public
+
+
+async def test_history_policies_are_inherited_listed_and_counted(api: ApiDriver, fs: AsyncClient) -> None:
+    await fs.mkdir("/team/logs", parents=True)
+    assert (await fs.history_policy("/team")).policy is None
+    await fs.set_history_policy("/team", HistoryPolicy())
+    await fs.set_history_policy("/team/logs", HistoryPolicy(versions=1))
+    for data in (b"1", b"22", b"333"):
+        await fs.write("/team/a", data)
+        await fs.write("/team/logs/a", data)
+    found = await fs.history_policy("/team/a")
+    assert (found.policy, found.set_on) == (HistoryPolicy(), "/team")
+    quota = await fs.set_quota("/team", bytes_max=100)
+    assert (quota.bytes, quota.kept_files, quota.kept_bytes, quota.counts_kept) == (6, 3, 5, True)
+
+    await fs.remove("/team/logs", recursive=True)
+    listed = [(one.path, one.exists, one.kept_files) for one in await fs.history_policies()]
+    assert listed == [("/team", True, 3), ("/team/logs", False, 1)]
+    assert (await api("GET", "history-policies?limit=1"))[1]["next"] == "/team"
+    assert (await fs.set_history_policy("/team/logs", None)).set_on == "/team"
+    with pytest.raises(errors.NotFound):
+        await fs.history_policy("/typo")
+    with pytest.raises(errors.NotADirectory):
+        await fs.set_history_policy("/team/a", HistoryPolicy())
