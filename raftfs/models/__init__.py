@@ -14,6 +14,7 @@ from typing import Annotated, Any, Final, Literal, Self
 from pydantic import BaseModel, ConfigDict, Field, SerializerFunctionWrapHandler, model_serializer, model_validator
 
 from raftfs import limits
+from raftfs.disk.file_attributes import modification_ms
 from raftfs.models.validation import wrong_fields as wrong_fields
 from raftfs.net.tokens import HOLD_PREFIX as HOLD_PREFIX
 from raftfs.revisions import FileRevision, StoreRevision
@@ -114,6 +115,11 @@ class Entry(_Response):
     - ``inode``: a unique number that stays the same when the entry is renamed.
     - ``contents_revision``, ``modified_ms``: the revision and the time at which the file's content was last written.
       Metadata changes do not affect them.
+    - ``file_id``: together with ``inode``, identifies a file. Renames, metadata changes, appends and writes with
+      ``in_place`` keep it; any other write changes it, as does every write before data format 6. A response omits it if
+      it equals ``contents_revision``. Directories have none.
+    - ``names_changed_ms``: when an entry was last added to, removed from or renamed in a directory. It is 0 if the
+      directory's metadata has changed since, at a past revision, in an export, and before data format 6.
     - ``object_lock``: the version's retention and legal hold, if it has any. It is reported for a single file and in
       its history, but not in directory listings or in the response to a write.
     - ``public``: true if this version is marked as readable without a token (S3's ``public-read``). A public access
@@ -133,6 +139,8 @@ class Entry(_Response):
     metadata: dict[str, str] = Field(default_factory=dict)
     inode: int | None = None  # missing in responses of older servers
     contents_revision: FileRevision = FileRevision(0)
+    file_id: int | None = None
+    names_changed_ms: int = 0
     object_lock: ObjectLock | None = None
     author: Author | None = None
     public: bool = False
@@ -140,6 +148,8 @@ class Entry(_Response):
     def model_post_init(self, context: object, /) -> None:
         if not self.contents_revision:  # missing from older servers, where every change counts as a content change
             self.contents_revision = self.revision
+        if self.file_id is None and self.type == "file":
+            self.file_id = self.contents_revision
 
     @model_serializer(mode="wrap")
     def _omit_missing_lock(self, serialize: SerializerFunctionWrapHandler):  # type: ignore[no-untyped-def]
@@ -155,6 +165,14 @@ class Entry(_Response):
     def created(self) -> datetime:
         """The creation time (``created_ms``) as a datetime in UTC."""
         return _EPOCH + timedelta(milliseconds=self.created_ms)
+
+    @property
+    def last_modified_ms(self) -> int:
+        """When a file's content was stored (``modified_ms``), or a directory's mtime: the last change of its names, or
+        the time that was set for it afterwards."""
+        if self.type == "file":
+            return self.modified_ms
+        return self.names_changed_ms or modification_ms(self.metadata, self.modified_ms)
 
     @property
     def modified(self) -> datetime:

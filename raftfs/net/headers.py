@@ -10,6 +10,12 @@ ENTRY_HEADERS: Final = {
 }  # fmt: skip
 """Headers for the entry fields that standard HTTP lacks. All values are integers; older servers omit the last two."""
 
+FILE_ID: Final = "Raftfs-File-Id"  # absent if equal to the revision of the contents
+NAMES_CHANGED_MS: Final = "Raftfs-Names-Changed-Ms"  # absent if 0
+
+IN_PLACE: Final = "Raftfs-In-Place"
+"""Declares that a write modifies a file instead of replacing it. It is a header so that older nodes ignore it."""
+
 OBJECT_LOCK_HEADERS: Final = {
     "mode": "Raftfs-Retention-Mode", "retain_until_ms": "Raftfs-Retain-Until-Ms", "legal_hold": "Raftfs-Legal-Hold",
 }  # fmt: skip

@@ -30,7 +30,7 @@ def matches_etag(text: str, entry: Entry | None) -> bool:
 
 
 def _first_failed_condition(headers: Headers, entry: Entry | None) -> ConditionName | None:
-    modified_ms = None if entry is None else entry.modified_ms
+    modified_ms = None if entry is None else entry.last_modified_ms
     failed = first_failed_condition(headers, lambda _, text: matches_etag(text, entry), modified_ms)
     if failed == "If-Modified-Since" and not modified_ms:  # the root directory has no times
         return None

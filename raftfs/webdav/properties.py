@@ -60,7 +60,7 @@ def _creation_date(resource: Resource) -> str | None:
 
 
 def _last_modified_date(resource: Resource) -> str | None:
-    modified_ms = resource.entry.modified_ms
+    modified_ms = resource.entry.last_modified_ms
     return formatdate(modified_ms // 1000, usegmt=True) if modified_ms else None
 
 

@@ -87,8 +87,8 @@ async def head(call: DavRequest) -> Response:
 
 def _entry_headers(entry: Entry) -> dict[str, str]:
     headers = dict(_SECURITY_HEADERS)
-    if entry.modified_ms:  # the root directory has no times
-        headers["Last-Modified"] = formatdate(entry.modified_ms // 1000, usegmt=True)
+    if entry.last_modified_ms:  # the root directory may have no times
+        headers["Last-Modified"] = formatdate(entry.last_modified_ms // 1000, usegmt=True)
     if entry.type == "directory":
         return headers | {"Content-Type": _HTML_TYPE}
     content_type = entry.content_type or DEFAULT_CONTENT_TYPE

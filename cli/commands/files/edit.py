@@ -122,7 +122,7 @@ async def _upload_if_unchanged(client: AsyncClient, path: str, data: bytes, befo
     if before is not None:
         metadata = for_new_contents(before.metadata)
         condition = {"if_match": before.revision, "content_type": before.content_type, "metadata": metadata}
-    return await client.write(path, data, **condition)
+    return await client.write(path, data, in_place=True, **condition)
 
 
 def _manual_upload_hint(copy: Path, path: str) -> str:

@@ -151,7 +151,7 @@ async def _print_pages_as_json(pages: AsyncIterator[EntryList]) -> None:
 
 
 def _modified_ms(entry: Entry) -> int:
-    return modification_ms(entry.metadata, entry.modified_ms)
+    return entry.names_changed_ms or modification_ms(entry.metadata, entry.modified_ms)
 
 
 def _print_entries(entries: list[Entry], top: str, style: _ListFormat) -> None:
@@ -226,7 +226,7 @@ def stat(path: Annotated[str, store_paths.path_argument(help="A file or director
         ("size", entry.size),
         ("revision", entry.revision),
         ("created", output.format_local_time_or_dash(entry.created_ms)),
-        ("modified", output.format_local_time_or_dash(entry.modified_ms)),
+        ("modified", output.format_local_time_or_dash(entry.last_modified_ms)),
     ]
     if entry.author:
         rows.append(("author", entry.author))

@@ -20,6 +20,7 @@ from raftfs.client.http.responses import adding_hints_to_errors, translate_if_ab
 from raftfs.models import Entry, ObjectLockRequest
 from raftfs.models.transactions import ComposeRequest, FilePart
 from raftfs.models.validation import build_model
+from raftfs.net.headers import IN_PLACE
 from raftfs.paths import StorePath
 from raftfs.revisions import FileRevision, StoreRevision
 
@@ -74,6 +75,7 @@ class ComposeMixin(BaseClientMixin):
         metadata: Mapping[str, str] | None = None,
         parents: bool = False,
         ack: Ack = "quorum",
+        in_place: bool = False,
         object_lock: ObjectLockRequest | None = None,
         public: bool = False,
         lease: HeldLease | None = None,
@@ -83,9 +85,9 @@ class ComposeMixin(BaseClientMixin):
         ``Slice`` of such a file, or new bytes.
 
         ``fs.compose("/log", ["/log", "/log.1"])`` joins two files, and ``fs.compose("/disk", [Slice("/disk", 0, at),
-        new, Slice("/disk", at + len(new))])`` overwrites a byte range. Data that is already in the store is not
-        transferred, and little of it is rewritten. The source files are read atomically with the creation of the new
-        version.
+        new, Slice("/disk", at + len(new))], in_place=True)`` overwrites a byte range. Data that is already in the store
+        is not transferred, and little of it is rewritten. The source files are read atomically with the creation of the
+        new version.
 
         The other arguments and errors are the same as for ``write``. Also raises InvalidRequest if a ``Slice`` extends
         beyond the end of its file, and Conflict if it selects a version other than its ``version``.
@@ -121,6 +123,8 @@ class ComposeMixin(BaseClientMixin):
             )  # fmt: skip
             query = encoding.ack_query_params(ack)
             headers = {**encoding.condition_headers(None, lease=lease), **self._slice_headers}
+            if in_place:
+                headers[IN_PLACE] = "true"
 
             async def send() -> Entry:
                 sent = json_request("POST", "/v1/compose", request, timeout, query=query, headers=headers)

@@ -31,6 +31,7 @@ from raftfs.client.time_parsing import Moment
 from raftfs.errors import AlreadyExists, IsADirectory, NotADirectory, NotFound, RaftfsError
 from raftfs.models import Consistency, CopyRequest, Entry, ObjectLockRequest
 from raftfs.models.validation import build_model
+from raftfs.net.headers import IN_PLACE
 from raftfs.paths import StorePath
 from raftfs.revisions import FileRevision, StoreRevision
 
@@ -102,6 +103,7 @@ class FileOperationsMixin(ListingMixin):
         parents: bool = False,
         ack: Ack = "quorum",
         checksum: bool = False,
+        in_place: bool = False,
         object_lock: ObjectLockRequest | None = None,
         public: bool = False,
         lease: HeldLease | None = None,
@@ -117,6 +119,8 @@ class FileOperationsMixin(ListingMixin):
         - ``parents``: create missing parent directories.
         - ``ack``: "all" waits until the file is durable on every member rather than on a majority.
         - ``checksum``: send a SHA-256 checksum for the server to verify. This reads the data twice.
+        - ``in_place``: modify the file instead of replacing it. It keeps its ``file_id``, so programs that have it open
+          on a mount see the new content. This has no effect before data format 6.
         - ``object_lock``: the retention and legal hold of the new version, which are set atomically with the write.
           Raises ObjectLockNotEnabled unless object lock is enabled for the path.
         - ``public``: let anyone read the new version without a token; see ``set_public``.
@@ -127,6 +131,8 @@ class FileOperationsMixin(ListingMixin):
         """
         headers = encoding.content_headers(content_type, metadata)
         headers |= encoding.condition_headers(if_match, if_absent, lease)
+        if in_place:
+            headers[IN_PLACE] = "true"
         with translate_if_absent_failure(if_absent):
             return await self._send_write_request(
                 "PUT", path, data, headers, parents, ack, checksum, timeout, object_lock, public=public

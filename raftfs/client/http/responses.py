@@ -17,7 +17,7 @@ from raftfs.errors import AlreadyExists, BadAnswer, LeaseLost, PreconditionFaile
 from raftfs.limits import CLIENT_ANSWER_BYTES_MAX
 from raftfs.models import Author, Entry, ObjectLock, Problem, wrong_fields
 from raftfs.models.validation import error_reason
-from raftfs.net.headers import AUTHOR, ENTRY_HEADERS, OBJECT_LOCK_HEADERS, PUBLIC
+from raftfs.net.headers import AUTHOR, ENTRY_HEADERS, FILE_ID, NAMES_CHANGED_MS, OBJECT_LOCK_HEADERS, PUBLIC
 from raftfs.outgoing.sessions import NodeResponse, read_body, response_url
 from raftfs.revisions import StoreRevision
 
@@ -28,6 +28,8 @@ _METADATA_PREFIX: Final = "raftfs-meta-"
 _ENTRY_FIELDS: Final = tuple((field, istr(name)) for field, name in ENTRY_HEADERS.items())  # istr is faster
 _LEGAL_HOLD: Final = istr(OBJECT_LOCK_HEADERS["legal_hold"])
 _AUTHOR: Final = istr(AUTHOR)
+_FILE_ID: Final = istr(FILE_ID)
+_NAMES_CHANGED_MS: Final = istr(NAMES_CHANGED_MS)
 _PUBLIC: Final = istr(PUBLIC)
 _UNSATISFIED_RANGE: Final = re.compile(r"bytes \*/([0-9]{1,18})")
 
@@ -175,6 +177,8 @@ def parse_entry(path: str, headers: Mapping[str, str], url: str, size: int | Non
             content_type=None if kind == "directory" else headers.get("Content-Type"),
             metadata=_parse_metadata(headers),
             object_lock=_parse_object_lock(headers) if _LEGAL_HOLD in headers else None,
+            file_id=headers.get(_FILE_ID),
+            names_changed_ms=headers.get(_NAMES_CHANGED_MS, 0) if kind == "directory" else 0,
             public=_PUBLIC in headers,
             author=Author.model_validate_json(unquote(headers[_AUTHOR])) if _AUTHOR in headers else None,
             **{field: value for field, name in _ENTRY_FIELDS if (value := headers.get(name)) is not None},

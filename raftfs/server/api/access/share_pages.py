@@ -201,5 +201,6 @@ def _format_size(count: int) -> str:
 
 
 def _render_modified_date(stat: Stat) -> str:
-    moment = datetime.fromtimestamp(modification_ms(stat.metadata, stat.modified_ms) / 1000, UTC)
+    modified_ms = stat.names_changed_ms or modification_ms(stat.metadata, stat.modified_ms)
+    moment = datetime.fromtimestamp(modified_ms / 1000, UTC)
     return f'<small><time datetime="{moment:%Y-%m-%dT%H:%M:%SZ}">{moment:%Y-%m-%d}</time></small>'

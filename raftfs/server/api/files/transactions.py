@@ -25,11 +25,11 @@ from raftfs.server.api.files.writing import (
     revision_headers,
     set_metadata_command,
 )
-from raftfs.server.api.protocol.entry_fields import check_content_type, check_metadata
+from raftfs.server.api.protocol.entry_fields import check_content_type, check_metadata, is_in_place_request
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.object_lock import to_object_lock
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup
-from raftfs.server.api.protocol.parameters import ACK, IDEMPOTENCY_KEY, REPLAYED, REVISION
+from raftfs.server.api.protocol.parameters import ACK, IDEMPOTENCY_KEY, IN_PLACE_WRITE, REPLAYED, REVISION
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.files.compose import ComposePart, StagedUpload
 from raftfs.server.service.files.slices import Slice
@@ -128,7 +128,7 @@ class TransactionRoutes(RouteGroup):
         "Source files are read as of the moment when the new file is created, unless a part specifies a "
         "revision.",
         query=(ACK,),
-        headers=(IDEMPOTENCY_KEY, _STORE_REVISIONS),
+        headers=(IDEMPOTENCY_KEY, IN_PLACE_WRITE, _STORE_REVISIONS),
         body=shapes.ComposeRequest,
         bytes_max=TRANSACTION_BODY_BYTES_MAX,
         raises=_TRANSACTION_ERRORS,
@@ -136,9 +136,8 @@ class TransactionRoutes(RouteGroup):
     )
     async def compose(self, request: Request, write: WriteOptions, body: shapes.ComposeRequest) -> Response:
         write = _with_revision_check(request, write)
-        return entry_response(
-            await self.service.composer.compose(_commit_file_command(body), _parse_compose_parts(body), write)
-        )
+        command = msgspec.structs.replace(_commit_file_command(body), in_place=is_in_place_request(request.headers))
+        return entry_response(await self.service.composer.compose(command, _parse_compose_parts(body), write))
 
 
 def _with_revision_check(request: Request, write: WriteOptions) -> WriteOptions:

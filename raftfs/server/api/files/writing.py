@@ -24,6 +24,7 @@ from raftfs.server.api.protocol.entry_fields import (
     check_metadata,
     entry_json,
     is_append_request,
+    is_in_place_request,
     parse_metadata,
     parse_repr_digest,
 )
@@ -37,6 +38,7 @@ from raftfs.server.api.protocol.parameters import (
     IDEMPOTENCY_KEY,
     IF_ABSENT,
     IF_MATCH,
+    IN_PLACE_WRITE,
     PARENTS,
     RECURSIVE,
     REPLAYED,
@@ -93,7 +95,7 @@ class WriteRoutes(RouteGroup):
         text="`Content-Type` is stored with the file, and `Raftfs-Meta-NAME` headers become its metadata. The new "
         "version becomes visible atomically, once all of it is durable.",
         query=(*WRITE_QUERY, PARENTS, _ACL, *_UPLOAD_PARAMETERS, *OBJECT_LOCK_QUERY),
-        headers=(*_CONDITION_HEADERS, IF_ABSENT, DIGEST),
+        headers=(*_CONDITION_HEADERS, IF_ABSENT, IN_PLACE_WRITE, DIGEST),
         body="*/*",
         responses={201: ENTRY_CREATED, 200: ENTRY_REPLACED, 204: _PART_STORED},
         raises=(
@@ -241,6 +243,7 @@ def put_file_command(headers: Headers, parents: bool) -> CommitFile:
     return CommitFile(
         "", 0, content_type=check_content_type(headers.get("Content-Type")), metadata=parse_metadata(headers),
         if_match=if_match, if_absent=parse_if_none_match_star(headers), parents=parents,
+        in_place=is_in_place_request(headers),
     )  # fmt: skip
 
 

@@ -15,7 +15,7 @@ from raftfs.errors import InvalidRequest, TooLarge
 from raftfs.http import header_names
 from raftfs.http.request import percent_decode
 from raftfs.http.response import http_date
-from raftfs.net.headers import ENTRY_HEADERS, PUBLIC
+from raftfs.net.headers import ENTRY_HEADERS, FILE_ID, IN_PLACE, NAMES_CHANGED_MS, PUBLIC
 from raftfs.server.state.commands import Stat
 
 _DIGEST_ITEM: Final = re.compile(r"\s*([a-z][a-z0-9_.*-]*)=:([A-Za-z0-9+/]*={0,2}):\s*")
@@ -41,6 +41,10 @@ def entry_json(stat: Stat) -> dict[str, Any]:
         "inode": stat.inode,
         "contents_revision": stat.contents_revision,
     }
+    if stat.identity_rev:
+        fields["file_id"] = stat.file_id
+    if stat.names_changed_ms:
+        fields["names_changed_ms"] = stat.names_changed_ms
     if stat.is_public:
         fields["public"] = True
     return fields
@@ -54,6 +58,10 @@ def stat_headers(stat: Stat) -> dict[str, str]:
     }
     for field, name in ENTRY_HEADERS.items():
         headers[name] = str(getattr(stat, field))
+    if stat.identity_rev:
+        headers[FILE_ID] = str(stat.file_id)
+    if stat.names_changed_ms:
+        headers[NAMES_CHANGED_MS] = str(stat.names_changed_ms)
     if stat.is_public:
         headers[PUBLIC] = "true"
     for key, value in stat.metadata.items():
@@ -150,9 +158,17 @@ def decode_base64_header(header: str, text: str) -> bytes:
 
 
 def is_append_request(headers: Mapping[str, str]) -> bool:
-    text = headers.get(header_names.APPEND, "false").strip().lower()
+    return _parse_boolean_header(headers, header_names.APPEND)
+
+
+def is_in_place_request(headers: Mapping[str, str]) -> bool:
+    return _parse_boolean_header(headers, IN_PLACE)
+
+
+def _parse_boolean_header(headers: Mapping[str, str], name: str) -> bool:
+    text = headers.get(name, "false").strip().lower()
     if text not in ("true", "false"):
-        raise InvalidRequest(f"{header_names.APPEND}: {text!r} is neither true nor false")
+        raise InvalidRequest(f"{name}: {text!r} is neither true nor false")
     return text == "true"
 
 

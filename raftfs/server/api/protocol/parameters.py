@@ -9,7 +9,7 @@ from raftfs.http import header_names
 from raftfs.http.request import FLAG_SCHEMA as FLAG_SCHEMA
 from raftfs.http.request import Schema
 from raftfs.limits import REVISIONS_MAX
-from raftfs.net.headers import ENTRY_HEADERS
+from raftfs.net.headers import ENTRY_HEADERS, FILE_ID, IN_PLACE, NAMES_CHANGED_MS
 from raftfs.net.headers import PUBLIC as PUBLIC_HEADER
 from raftfs.server.api.protocol.operations import Parameter
 
@@ -148,5 +148,15 @@ _ENTRY_FIELD_HEADERS: Final = tuple(
     for field, name in ENTRY_HEADERS.items()
 )
 _IS_PUBLIC: Final = Parameter(PUBLIC_HEADER, "Present if the `public` field of the `Entry` is true.", {"const": "true"})
-STAT_HEADERS: Final = (ETAG, ENTRY_TYPE, _IS_PUBLIC, *_ENTRY_FIELD_HEADERS, *READ_HEADERS)
+_FILE_ID: Final = Parameter(FILE_ID, "The `file_id` field of the `Entry`, unless it is the default.", int_schema())
+_NAMES_CHANGED_MS: Final = Parameter(
+    NAMES_CHANGED_MS, "The `names_changed_ms` field of the `Entry`, unless it is 0.", int_schema()
+)
+IN_PLACE_WRITE: Final = Parameter(
+    IN_PLACE,
+    "If `true`, the file is modified instead of replaced: it keeps its `file_id`, and programs that have it open on a "
+    "mount see the new content. Ignored before data format 6.",
+    {"enum": ["true", "false"]},
+)
+STAT_HEADERS: Final = (ETAG, ENTRY_TYPE, _IS_PUBLIC, *_ENTRY_FIELD_HEADERS, _FILE_ID, _NAMES_CHANGED_MS, *READ_HEADERS)
 WRITE_HEADERS: Final = (ETAG, REVISION, REPLAYED)

@@ -22,6 +22,7 @@ from raftfs.server.service.files.patch_compaction import PatchCompactor, patch_s
 from raftfs.server.service.files.slices import Slice, open_slice, require_unambiguous
 from raftfs.server.service.files.uploads import UploadService
 from raftfs.server.service.options import WriteOptions
+from raftfs.server.service.proposals import without_in_place
 from raftfs.server.state import (
     Command,
     CommitFile,
@@ -32,6 +33,7 @@ from raftfs.server.state import (
     SourceFile,
     UploadAbort,
 )
+from raftfs.server.state.commands import omit_unused_fields
 
 
 class StagedUpload(msgspec.Struct, frozen=True):
@@ -49,6 +51,15 @@ CompleteCommand: TypeAlias = CommitFile | PatchFile
 """A command for the new file, with its content filled in."""
 
 
+def _compose_fingerprint(command: CommitFile, parts: Sequence[ComposePart]) -> bytes:
+    """Return the same fingerprint as the releases of format 5, which omit no field up to ``lock``."""
+    fields = omit_unused_fields(without_in_place(command))
+    if command.lock is None and not (command.public or command.private):
+        assert isinstance(fields, tuple)
+        fields = (*fields, None)
+    return hash_chunk(msgspec.msgpack.encode((fields, parts), order="deterministic"))
+
+
 class FileComposer:
     """Builds files from parts, on the leader."""
 
@@ -60,7 +71,7 @@ class FileComposer:
         """Commit the file that ``command`` describes, with these parts as its content. Raises the errors of
         ``UploadService.put``; NotFound or UploadNotFound for a missing part; InvalidRequest for a range outside its
         file; and Conflict if the source files keep changing, or if a slice may select the wrong version."""
-        request_hash = hash_chunk(msgspec.msgpack.encode((command, parts), order="deterministic")) if write.key else b""
+        request_hash = _compose_fingerprint(command, parts) if write.key else b""
         result = await self.propose([(command, parts)], lambda ready: ready[0], request_hash, write)
         await self._proposer.await_ack_all_if_requested(write, result)
         return result
