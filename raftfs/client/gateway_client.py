@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
-from typing import ClassVar, Final, NamedTuple, TypeVar
+from typing import ClassVar, Final, Literal, NamedTuple, TypeVar
 from urllib.parse import quote
 
 from raftfs import limits, paths
@@ -21,7 +21,7 @@ from raftfs.client.http.request import Request
 from raftfs.client.http.responses import parse_entry, read_response, read_response_as_model
 from raftfs.client.http.upload_relay import relay_upload
 from raftfs.client.options import Options
-from raftfs.errors import BadAnswer, NotFound
+from raftfs.errors import BadAnswer, Forbidden, InvalidRequest, NotADirectory, NotFound, Unauthorized
 from raftfs.http import header_names
 from raftfs.http.conditions import ByteRange
 from raftfs.models import Entry, EntryList, S3Secret, UploadList, VersionList
@@ -33,6 +33,7 @@ from raftfs.paths import StorePath
 from raftfs.revisions import FileRevision, StoreRevision
 
 T = TypeVar("T")
+AclScope = Literal["all", "shares"]
 
 _CREATED: Final = frozenset({201})
 _NO_CONTENT: Final = frozenset({204})
@@ -64,11 +65,6 @@ class _AnonymousTransport(MultiplexedTransport):
         return super().start_read(method, f"{target}?public=true", byte_range, on_response)
 
 
-class _AclProbeTransport(_AnonymousTransport):
-    def _build_headers(self, request: Request) -> dict[str, str]:
-        return {**super()._build_headers(request), header_names.ACL_ONLY: "true"}
-
-
 class _S3KeyTransport(MultiplexedTransport):
     def __init__(self, options: Options, key_digest: bytes) -> None:
         super().__init__(options)
@@ -85,10 +81,17 @@ class GatewayClient(AsyncClient):
 
     # The parts of a multipart upload may have been recorded by an older gateway, so the server must check them.
     _slice_headers: ClassVar[Mapping[str, str]] = {}
+    has_seen_public_versions = False  # whether ``supports_public_versions`` has returned True
 
     @cached_property
     def _transport(self) -> MultiplexedTransport:
         return MultiplexedTransport(self.options)
+
+    async def supports_public_versions(self) -> bool:
+        """Return True if the cluster's data format has public versions and the public access block."""
+        if not self.has_seen_public_versions:  # the format never decreases
+            self.has_seen_public_versions = (await self.cluster_settings()).ignore_public_acls is not None
+        return self.has_seen_public_versions
 
     async def stat_directory(self, path: str) -> tuple[Entry, int]:
         """Return a directory's entry, and the version of its lifecycle rules or 0. Raises NotFound, NotADirectory."""
@@ -162,11 +165,18 @@ class GatewayClient(AsyncClient):
         return await self._transport.send(Request("HEAD", encoding.file_url_path(path), pending_read=pending), consume)
 
     def start_write(
-        self, path: str, data: bytes, content_type: str, metadata: Mapping[str, str], on_response: ResponseCallback
+        self,
+        path: str,
+        data: bytes,
+        content_type: str,
+        metadata: Mapping[str, str],
+        on_response: ResponseCallback,
+        acl: str = "",
     ) -> PendingWrite | None:
-        """Like ``start_read``, for an unconditional write. ``await_pending_write`` takes it over."""
+        """Like ``start_read``, for an unconditional write. ``await_pending_write`` takes it over. ``acl``: the query
+        parameter of that name, if any."""
         headers = encoding.content_headers(content_type, metadata)
-        return self._transport.start_write(encoding.file_url_path(path), headers, data, on_response)
+        return self._transport.start_write(encoding.file_url_path(path), headers, data, on_response, acl)
 
     async def await_pending_write(self, pending: PendingWrite) -> Entry:
         return await self._fetch_json(pending.as_request(), Entry)
@@ -262,13 +272,17 @@ class AnonymousClient(GatewayClient):
     def _transport(self) -> MultiplexedTransport:
         return _AnonymousTransport(self.options)
 
-
-class AclProbeClient(GatewayClient):
-    """An ``AnonymousClient`` for which bucket policies and shares without listing do not exist."""
-
-    @cached_property
-    def _transport(self) -> MultiplexedTransport:
-        return _AclProbeTransport(self.options)
+    async def has_public_acl(self, path: str, scope: AclScope) -> bool:
+        """Return True if an ACL lets anyone read the path; bucket policies and shares without listing do not count.
+        With the scope "shares", public versions do not count either, and the path need not exist."""
+        request = Request("HEAD", encoding.file_url_path(path), headers={header_names.ACL_ONLY: scope})
+        try:
+            await self._transport.send(request, read_response)
+        except (NotFound, NotADirectory):
+            return True
+        except (Unauthorized, Forbidden, InvalidRequest):  # InvalidRequest: from an older release
+            return False
+        return True
 
 
 class S3KeyClient(GatewayClient):

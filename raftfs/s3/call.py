@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from urllib.parse import quote
 
 from raftfs import errors, limits, paths
-from raftfs.client.gateway_client import GatewayClient
+from raftfs.client.gateway_client import AnonymousClient, GatewayClient
 from raftfs.errors import InvalidPath, RaftfsError
 from raftfs.http import Response
 from raftfs.limits import COMPONENT_BYTES_MAX
@@ -51,19 +51,20 @@ class S3Call:
 
     ``store`` uses the token of the request's access key, or is ``anonymous_store`` for an unsigned request. ``payload``
     is the signed ``x-amz-content-sha256``. ``defer`` runs a coroutine in the background. ``receivers`` maps the name of
-    each notification receiver to the file that stores its delivery position. ``acl_probe`` can read only what an ACL
-    makes public.
+    each notification receiver to the file that stores its delivery position. ``gateway_store`` uses the gateway's own
+    token.
     """
 
     def __init__(
-        self, request: S3Request, store: GatewayClient, anonymous_store: GatewayClient, signer: Signer, payload: str,
+        self, request: S3Request, store: GatewayClient, anonymous_store: AnonymousClient, signer: Signer, payload: str,
         buckets: BucketSettingsCache, settings: S3GatewaySettings, defer: Callable[[Coroutine[None, None, None]], None],
-        receivers: Mapping[str, DeliveryPositionFile], acl_probe: GatewayClient,
+        receivers: Mapping[str, DeliveryPositionFile], gateway_store: GatewayClient,
     ) -> None:  # fmt: skip
         self.request, self.store, self.bucket_cache, self.settings = request, store, buckets, settings
-        self.anonymous_store, self.receivers, self.acl_probe = anonymous_store, receivers, acl_probe
+        self.anonymous_store, self.receivers, self.gateway_store = anonymous_store, receivers, gateway_store
         self._signer, self._payload, self.defer = signer, payload, defer
         self.bucket, self.key = request.bucket, request.key
+        self.writes_public = False  # whether the version that this request creates gets the public flag
 
     def __repr__(self) -> str:
         return f"<S3Call {self.request.method} {self.bucket}/{self.key}>"

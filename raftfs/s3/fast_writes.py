@@ -8,13 +8,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 from typing import Final, TypeAlias, TypeVar
 
 from raftfs import http, limits
-from raftfs.client.http.encoding import file_url_path
 from raftfs.client.http.pending_write import PendingWrite
 from raftfs.errors import RaftfsError
 from raftfs.http import Response, header_names
@@ -93,7 +91,7 @@ class S3FastWrites:
             return None
         call = self._new_call(request, signer, claim.payload)
         call.reject_unsupported_headers()
-        return None if requested_acl(call) == PUBLIC_READ else call
+        return None if requested_acl(call) and not call.store.has_seen_public_versions else call
 
     def _start_put(self, call: FastPathCall, s3_call: S3Call) -> Continuation | None:
         request = s3_call.request
@@ -103,28 +101,7 @@ class S3FastWrites:
         )
         if new is None:
             return None
-        return (self._send_private_put if requested_acl(s3_call) else self._send_put)(call, s3_call, new)
-
-    def _send_private_put(self, call: FastPathCall, s3_call: S3Call, new: BufferedObject) -> Continuation | None:
-        """Send a put once the leader has found no public ACL for its path. rclone declares every object private."""
-        finish_put: Continuation | None = None
-        is_on_slow_path = False
-
-        def on_probe_response(result: FramedResponse | Exception) -> None:
-            nonlocal finish_put
-            if not is_on_slow_path and not isinstance(result, Exception) and result.status in (401, 403):
-                with suppress(RaftfsError):  # nothing was sent, and the slow path reports the error
-                    finish_put = self._send_put(call, s3_call, new)
-            if finish_put is None:
-                self._finish(call, None, None)
-
-        async def finish() -> Response:
-            nonlocal is_on_slow_path
-            is_on_slow_path = True
-            return await (objects.put_private_object(s3_call, new) if finish_put is None else finish_put())
-
-        probe = s3_call.acl_probe.start_read("HEAD", file_url_path(s3_call.path), None, on_probe_response)
-        return None if probe is None else finish
+        return self._send_put(call, s3_call, new)
 
     def _send_put(self, call: FastPathCall, s3_call: S3Call, new: BufferedObject) -> Continuation | None:
         def on_response(result: FramedResponse | Exception) -> None:
@@ -136,7 +113,9 @@ class S3FastWrites:
                 response = Response(headers=objects.checksum_headers(new.sums) | expiration)
             self._finish(call, pending, response)
 
-        pending = s3_call.store.start_write(s3_call.path, new.data, new.content_type, new.metadata, on_response)
+        acl = requested_acl(s3_call)
+        s3_call.writes_public = acl == PUBLIC_READ
+        pending = s3_call.store.start_write(s3_call.path, new.data, new.content_type, new.metadata, on_response, acl)
         return None if pending is None else partial(objects.finish_pending_put, s3_call, new, pending)
 
     def _start_delete(self, call: FastPathCall, s3_call: S3Call) -> Continuation | None:

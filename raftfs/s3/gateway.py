@@ -160,7 +160,7 @@ class S3Gateway:
         defer = self._run_cleanup_in_background
         return S3Call(
             request, store, anonymous, signer, payload, self._bucket_cache, self._settings, defer, self._receivers,
-            self._keys.acl_probe,
+            self._keys.gateway_store,
         )  # fmt: skip
 
     async def _handle_health_check(self, path: str) -> Response:

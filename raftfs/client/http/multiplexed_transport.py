@@ -77,14 +77,14 @@ class MultiplexedTransport(Transport):
         return PendingRead(connection, method, target, headers, on_response)
 
     def start_write(
-        self, target: str, headers: Mapping[str, str], data: bytes | None, on_response: ResponseCallback
+        self, target: str, headers: Mapping[str, str], data: bytes | None, on_response: ResponseCallback, acl: str = ""
     ) -> PendingWrite | None:
         """Like ``start_read``, for a PUT of ``data`` or, if that is None, a DELETE."""
         if (connection := self._leader_connection()) is None:
             return None
         if self._cached_write_headers is None or self._has_changing_token:
             self._cached_write_headers = self._default_headers(connection.node, mutation=True)
-        write = PendingWrite(connection, target, headers, data, self._cached_write_headers, on_response)
+        write = PendingWrite(connection, target, headers, data, self._cached_write_headers, on_response, acl)
         return write if write.is_sent else None
 
     def _leader_connection(self) -> MultiplexedConnection | None:

@@ -9,7 +9,7 @@ import weakref
 from functools import partial
 from typing import Final
 
-from raftfs.client.gateway_client import AclProbeClient, AnonymousClient, GatewayClient, S3KeyClient
+from raftfs.client.gateway_client import AnonymousClient, GatewayClient, S3KeyClient
 from raftfs.client.options import Options, create_client_ignoring_env
 from raftfs.errors import NotFound
 from raftfs.net.tokens import digest_of, s3_token
@@ -48,7 +48,6 @@ class AccessKeyCache:
         self.gateway_store = GatewayClient.from_options(options)
         # For unsigned requests. Ignores the environment, which may contain the gateway's token.
         self.anonymous_store = create_client_ignoring_env(AnonymousClient, dataclasses.replace(options, token=None))
-        self.acl_probe = create_client_ignoring_env(AclProbeClient, self.anonymous_store.options)
         self._secrets: dict[str, tuple[float, str]] = {}  # access key → (time of the read, secret)
         self._reads_in_flight: dict[str, asyncio.Task[str | None]] = {}  # by access key
         self._queued_reads: dict[str, asyncio.Task[str | None]] = {}  # each waits for the key's read in flight
@@ -148,5 +147,5 @@ class AccessKeyCache:
             task.cancel()
         await asyncio.gather(*reads, return_exceptions=True)
         stores = [store for key in self._keys.values() for store in key.stores.values()]
-        for store in (self.gateway_store, self.anonymous_store, self.acl_probe, *stores):
+        for store in (self.gateway_store, self.anonymous_store, *stores):
             await store.close()

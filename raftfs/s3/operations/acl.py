@@ -1,17 +1,22 @@
 """The operations on bucket and object ACLs. Only two ACLs exist; see ``public_access``.
 
-``GetBucketAcl`` probes the nodes as an anonymous client, so it always reports the ACL that actually applies.
+Reading an ACL probes the nodes as an anonymous client. As on AWS, it thus reports the ACL that is in effect.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
+from raftfs import errors
+from raftfs.buckets import NULL_ID, VERSIONING_KEY
+from raftfs.client.api.transactions import Transaction
+from raftfs.client.gateway_client import AclScope
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.models import Entry, Version
+from raftfs.models.transactions import PublicOperation, TransactionRequest
 from raftfs.s3.call import OWNER_ELEMENT, PUBLIC_READ, S3Call, xml_response
-from raftfs.s3.operations import public_access
+from raftfs.s3.operations import format5_acls, public_access
 from raftfs.s3.operations.objects import stat_object
 from raftfs.s3.operations.public_access import PRIVATE
 from raftfs.s3.protocol import xml
@@ -25,11 +30,11 @@ _XSI_TYPE: Final = 'xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:ty
 async def get_acl(call: S3Call) -> Response:
     """Respond with an ACL that grants the owner full control and, on a public path, all users read access."""
     entry = await _stat_object_or_bucket(call)
-    is_old = isinstance(entry, Version) and entry.until is not None
+    scope: AclScope = "all" if call.key else "shares"  # the flag of a bucket's directory exposes no object
     grants = [
         (f'{_XSI_TYPE}="CanonicalUser"', f"<ID>{OWNER_ID}</ID><DisplayName>{OWNER_ID}</DisplayName>", "FULL_CONTROL")
     ]
-    if not is_old and await public_access.is_public_path(call, entry.path):
+    if not _is_noncurrent(entry) and await call.anonymous_store.has_public_acl(entry.path, scope):
         grants.append((f'{_XSI_TYPE}="Group"', f"<URI>{_ALL_USERS_URI}</URI>", "READ"))
     listed: list[xml.Value] = [{"Grantee": "", "Permission": permission} for *_, permission in grants]
     response = xml_response("AccessControlPolicy", {"Owner": OWNER_ELEMENT, "AccessControlList": {"Grant": listed}})
@@ -48,16 +53,49 @@ async def put_acl(call: S3Call) -> Response:
         acl = await _canned_acl_from_body(call)
     if not acl:
         raise S3Error("MissingRequestBodyError")
-    if acl == PRIVATE:
-        await public_access.make_private(call, entry.path)
-        return Response()
-    await public_access.require_acls_enabled(call)
-    if isinstance(entry, Version) and entry.until is not None:
-        raise not_implemented_error(f"{PUBLIC_READ} for an old version")
-    if call.is_directory_key:
-        raise not_implemented_error(f"{PUBLIC_READ} on a key that ends with / (set it on the bucket instead)")
-    await public_access.make_public(call, entry.path, entry.contents_revision if call.key else None)
+    if acl == PUBLIC_READ:
+        await public_access.require_acls_enabled(call)
+    if call.key:
+        await _set_object_acl(call, entry, public=acl == PUBLIC_READ)
+    elif acl == PUBLIC_READ:
+        await public_access.make_bucket_public(call)
+    else:
+        await public_access.withdraw_shares(call, call.bucket_path)
     return Response()
+
+
+async def _set_object_acl(call: S3Call, entry: Entry, *, public: bool) -> None:
+    if _is_noncurrent(entry):
+        if public:
+            raise not_implemented_error(f"{PUBLIC_READ} for an old version")
+    elif not public:
+        await public_access.withdraw_shares(call, entry.path)
+    if await call.store.supports_public_versions():
+        await _set_flag(call, public=public)
+    elif public:
+        if call.is_directory_key:
+            raise public_access.directory_acl_error()
+        await format5_acls.share_version(call, entry.contents_revision)
+
+
+async def _set_flag(call: S3Call, *, public: bool) -> None:
+    """Set the flag of the requested version. Its ID travels with the change, in case the object is overwritten."""
+    version_id = None if call.is_directory_key else call.request.query.get("versionId")
+    if version_id == NULL_ID and not await _has_versioning(call):
+        version_id = None
+    operation = PublicOperation(path=call.path, public=public, version_id=version_id)
+    try:  # a transaction, because an older frontend does not know the route of ``set_public``
+        await call.store.commit(Transaction(TransactionRequest(operations=[operation])))
+    except errors.NotFound:
+        raise await call.not_found_error("NoSuchKey" if version_id is None else "NoSuchVersion") from None
+
+
+async def _has_versioning(call: S3Call) -> bool:
+    return VERSIONING_KEY in (await call.gateway_store.stat(call.bucket_path)).metadata
+
+
+def _is_noncurrent(entry: Entry) -> bool:
+    return isinstance(entry, Version) and entry.until is not None
 
 
 async def _canned_acl_from_body(call: S3Call) -> str:

@@ -22,7 +22,6 @@ from raftfs.s3.operations.listing import decode_token, encode_continuation_token
 from raftfs.s3.operations.objects import parse_tag_set, parse_tagging, tag_set_xml
 from raftfs.s3.operations.version_listing import bucket_has_versions
 from raftfs.s3.protocol import lock_headers
-from raftfs.s3.protocol.documents import SCHEMAS
 from raftfs.s3.protocol.errors import S3Error, not_implemented_error, to_s3_error
 from raftfs.s3.protocol.request import is_bucket_name
 from raftfs.s3.protocol.xml import time_from_ms
@@ -30,7 +29,6 @@ from raftfs.s3.protocol.xml import time_from_ms
 _NEW_NAME_PATTERN: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]|\.(?!\.)){1,61}[a-z0-9]")
 _IPV4_PATTERN: Final = re.compile(r"[0-9]+\.[0-9]+\.[0-9]+\.[0-9]+")
 _BUCKETS_MAX: Final = 10_000
-_ACCESS_BLOCK: Final = "PublicAccessBlockConfiguration"
 _OWNERSHIP_MODES: Final = ("BucketOwnerPreferred", "ObjectWriter", public_access.OWNER_ENFORCED)
 """The object ownership settings, starting with the default. The last one disables ACLs."""
 
@@ -102,7 +100,7 @@ async def create_bucket(call: S3Call) -> Response:
     else:
         call.bucket_cache.invalidate(call.bucket_path)
     if call.request.header("x-amz-acl") == PUBLIC_READ:
-        await public_access.make_public(call, call.bucket_path)
+        await public_access.make_bucket_public(call)
     return Response(headers={"Location": f"/{call.bucket}"})
 
 
@@ -242,24 +240,6 @@ async def put_tagging(call: S3Call) -> Response:
 
 async def delete_tagging(call: S3Call) -> Response:
     return await _set_metadata_and_respond(call, {bucket_settings.TAGS_KEY: None}, 204)
-
-
-async def get_public_access_block(call: S3Call) -> Response:
-    if bucket_settings.ACCESS_BLOCK_KEY not in (await stat_bucket(call)).metadata:
-        raise S3Error("NoSuchPublicAccessBlockConfiguration", BucketName=call.bucket)
-    return xml_response(_ACCESS_BLOCK, dict.fromkeys(SCHEMAS[_ACCESS_BLOCK], "false"))
-
-
-async def put_public_access_block(call: S3Call) -> Response:
-    """Accept only a configuration that blocks nothing, which scripts written for AWS set before a public policy."""
-    for setting in (await call.read_xml_body(_ACCESS_BLOCK)).children:
-        if setting.content.strip().lower() != "false":
-            raise not_implemented_error(f"a public access block with {setting.name} enabled")
-    return await _set_metadata_and_respond(call, {bucket_settings.ACCESS_BLOCK_KEY: "off"}, 200)
-
-
-async def delete_public_access_block(call: S3Call) -> Response:
-    return await _set_metadata_and_respond(call, {bucket_settings.ACCESS_BLOCK_KEY: None}, 204)
 
 
 async def get_ownership_controls(call: S3Call) -> Response:

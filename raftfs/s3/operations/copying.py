@@ -19,7 +19,7 @@ from raftfs.models.transactions import ComposeOperation, FilePart
 from raftfs.revisions import FileRevision, StoreRevision
 from raftfs.s3.call import S3Call, object_path, xml_response
 from raftfs.s3.conditions import evaluate_read_conditions, write_condition
-from raftfs.s3.operations import public_access, writing
+from raftfs.s3.operations import format5_acls, public_access, writing
 from raftfs.s3.operations.objects import stat_object
 from raftfs.s3.protocol import attributes, checksums
 from raftfs.s3.protocol.attributes import Checksums
@@ -105,7 +105,7 @@ async def copy_object(call: S3Call) -> Response:
         if attributes.stored_checksums(entry).algorithm != algorithm:
             sums = await download_and_checksum(call, source.byte_range_reference(found), algorithm)
             metadata = without_checksums(metadata) | attributes.checksums_to_metadata(sums, entry.size)
-    is_public = await public_access.prepare_acl_before_write(call)
+    needs_share = await public_access.prepare_acl_before_write(call)
     if call.is_directory_key:
         if entry.size:
             raise writing.directory_with_content_error(call)
@@ -118,8 +118,8 @@ async def copy_object(call: S3Call) -> Response:
             metadata=metadata, parents=True, object_lock=lock,
         )  # fmt: skip
         revision = await writing.compose(call, operation, condition)
-        if is_public:
-            await public_access.make_public(call, call.path, revision)
+        if needs_share:
+            await format5_acls.share_version(call, revision)
     created = await _stat_copy(call, revision)
     content: Value = {
         "LastModified": time_from_ms(created.modified_ms), "ETag": f'"{attributes.stored_checksums(created).etag}"',

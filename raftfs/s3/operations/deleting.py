@@ -251,8 +251,12 @@ async def _delete_directory_key(call: S3Call, path: str, if_match: FileRevision 
         await call.store.commit(Transaction(TransactionRequest(operations=[remove])))
     except errors.DirectoryNotEmpty:
         entry = await call.store.stat(path)
-        if entry.metadata:
-            await call.store.set_metadata(path, dict.fromkeys(entry.metadata), if_match=if_match)
+        changes = Transaction()
+        changes.set_metadata(path, dict.fromkeys(entry.metadata), if_match=if_match)
+        if entry.public:
+            changes.set_public(path, False)
+        if entry.metadata or entry.public:
+            await call.store.commit(changes)
 
 
 async def delete_objects(call: S3Call) -> Response:

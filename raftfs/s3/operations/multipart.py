@@ -32,13 +32,14 @@ from raftfs.revisions import FileRevision
 from raftfs.s3.call import (
     OWNER_ELEMENT,
     PARTS_MAX,
+    PUBLIC_READ,
     S3Call,
     directory_for_key_prefix,
     translate_write_errors,
     xml_response,
 )
 from raftfs.s3.conditions import parse_date, write_condition
-from raftfs.s3.operations import public_access
+from raftfs.s3.operations import format5_acls, public_access
 from raftfs.s3.operations.copying import CopySourceObject, download_and_checksum
 from raftfs.s3.operations.listing import KeyEncoder
 from raftfs.s3.operations.writing import compose, directory_with_content_error
@@ -167,8 +168,10 @@ async def create_upload(call: S3Call) -> Response:
             for key, header in _CONDITION_KEYS.items()
             if header in call.request.headers
         },
-        **({_PUBLIC_KEY: "true"} if await public_access.prepare_acl_before_write(call) else {}),
     }
+    await public_access.prepare_acl_before_write(call)
+    if public_access.requested_acl(call) == PUBLIC_READ:
+        metadata[_PUBLIC_KEY] = "true"
     headers = {}
     if call.request.header("x-amz-checksum-type") and not call.request.header("x-amz-checksum-algorithm"):
         raise S3Error("InvalidRequest", "x-amz-checksum-type requires x-amz-checksum-algorithm")
@@ -389,13 +392,14 @@ async def complete_upload(call: S3Call) -> Response:
         for key, value in attributes.drop_part_checksums_if_too_big({}, metadata).items()
         if value is not None
     }
+    needs_share = upload.is_public and await public_access.prepare_public_write(call)
     operation = ComposeOperation(
         path=call.path, parts=[each.source for each in parts], content_type=upload.content_type, metadata=stored,
         parents=True, object_lock=_without_ended_retention(upload.lock),
     )  # fmt: skip
     revision = await compose(call, operation, condition)
-    if upload.is_public:
-        await public_access.make_public(call, call.path, revision)
+    if needs_share:
+        await format5_acls.share_version(call, revision)
     await call.store.discard_upload(f"s3u-{upload.id}")
     call.defer(_discard_upload_parts(call, upload.id))
     return _completion_response(call, sums, await call.headers_after_write(revision, size, stored))

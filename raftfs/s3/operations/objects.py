@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 from raftfs import errors, limits
@@ -17,7 +18,7 @@ from raftfs.s3.body import VerifiedBody
 from raftfs.s3.bucket_settings import NULL_ID, BucketSettings
 from raftfs.s3.call import S3Call, object_path, xml_response
 from raftfs.s3.conditions import WriteCondition, evaluate_read_conditions, write_condition
-from raftfs.s3.operations import public_access, writing
+from raftfs.s3.operations import format5_acls, public_access, writing
 from raftfs.s3.operations.object_versions import start_version_download, stat_version
 from raftfs.s3.protocol import attributes, checksums, lock_headers
 from raftfs.s3.protocol.attributes import Checksums, StoredObject
@@ -47,11 +48,11 @@ async def put_object_from_body(call: S3Call, content: VerifiedBody) -> Response:
     metadata, content_type = attributes.requested_metadata(call.request), attributes.requested_type(call.request)
     if call.requested_lock is not None and (content.size is None or content.size > limits.CHUNK_BYTES):
         await call.require_object_lock()  # the commit would fail, but only after the whole transfer
-    is_public = await public_access.prepare_acl_before_write(call)
+    needs_share = await public_access.prepare_acl_before_write(call)
     if not call.is_directory_key:
         written = await writing.put_body(call, content, content_type, metadata, await write_condition(call))
-        if is_public:
-            await public_access.make_public(call, call.path, written.revision)
+        if needs_share:
+            await format5_acls.share_version(call, written.revision)
         return await _put_response(call, written)
     if content.size or await content.read():
         raise writing.directory_with_content_error(call)
@@ -61,13 +62,16 @@ async def put_object_from_body(call: S3Call, content: VerifiedBody) -> Response:
 
 async def finish_pending_put(call: S3Call, new: writing.BufferedObject, pending: PendingWrite) -> Response:
     """Complete a PutObject that the fast path has sent to the leader."""
-    return await _put_response(call, await writing.put_buffered(call, new, WriteCondition(), pending))
-
-
-async def put_private_object(call: S3Call, new: writing.BufferedObject) -> Response:
-    """Complete a PutObject with a private ACL that the fast path has read, but not sent."""
-    await public_access.prepare_acl_before_write(call)
-    return await _put_response(call, await writing.put_buffered(call, new, WriteCondition()))
+    try:
+        written = await writing.put_buffered(call, new, WriteCondition(), pending)
+    except S3Error as error:
+        if error.code == "AccessDenied" and call.writes_public:
+            await public_access.require_acls_enabled(call)  # raises a more specific error, if there is one
+        if error.code != "PreconditionFailed":
+            raise
+        await public_access.prepare_acl_before_write(call)  # the ACL is private, but a share covers the path
+        written = await writing.put_buffered(call, new, WriteCondition())
+    return await _put_response(call, written)
 
 
 async def _put_response(call: S3Call, written: writing.WriteResult) -> Response:
@@ -209,7 +213,7 @@ async def stat_object(
     if version not in (None, NULL_ID):
         raise S3Error("NoSuchVersion", Key=key)
     try:
-        found = await call.store.first_entry_in_key_order(path)
+        found = await _find_directory_key(call, path)
     except (errors.NotFound, errors.NotADirectory):
         found = None
     except RaftfsError as error:
@@ -217,6 +221,17 @@ async def stat_object(
     if found is None or found.path != path or found.type != "directory":
         raise await call.not_found_error(bucket=bucket)
     return found
+
+
+async def _find_directory_key(call: S3Call, path: str) -> Entry | None:
+    """Return the first entry of a directory in key order, which is the directory itself if it is a key."""
+    try:
+        return await call.store.first_entry_in_key_order(path)
+    except (errors.Unauthorized, errors.Forbidden):  # a public key can be read, but not listed
+        with suppress(errors.Unauthorized, errors.Forbidden, errors.NotFound, errors.NotADirectory):
+            if (found := await call.store.stat(path)).public:
+                return found
+        raise
 
 
 def parse_range(request: S3Request) -> RequestedRange:

@@ -21,15 +21,23 @@ async def get_policy(call: S3Call) -> Response:
 
 
 async def get_policy_status(call: S3Call) -> Response:
-    """Report whether the policy or the bucket's ACL allows anonymous clients to read any object."""
+    """Report whether the policy or the bucket's ACL allows anonymous clients to read any object. A public access
+    block that suspends them is taken into account."""
     await call.require_bucket()
     document = await call.store.bucket_policy(call.bucket)
     try:
         is_public = document is not None and bool(parse_policy(document, call.bucket).readable)
     except ValueError:  # the document describes a share that no policy could create, such as one that expires
         is_public = True
+    if await _is_policy_suspended(call):
+        is_public = False
     is_public = is_public or await public_access.is_public_path(call, call.bucket_path)
     return xml_response("PolicyStatus", {"IsPublic": "true" if is_public else "false"})
+
+
+async def _is_policy_suspended(call: S3Call) -> bool:
+    _, block = await public_access.load_restrictions(call)
+    return block.restrict_public_buckets
 
 
 async def put_policy(call: S3Call) -> Response:
@@ -70,6 +78,7 @@ async def reveals_location(gateway_store: GatewayClient, call: S3Call) -> bool:
     """Return True if the bucket's policy allows anonymous GetBucketLocation requests."""
     try:
         document = await gateway_store.bucket_policy(call.bucket)
-        return document is not None and parse_policy(document, call.bucket).reveals_location
+        is_allowed = document is not None and parse_policy(document, call.bucket).reveals_location
+        return is_allowed and not await _is_policy_suspended(call)
     except (errors.Forbidden, errors.UpgradeUnfinished, ValueError):
         return False

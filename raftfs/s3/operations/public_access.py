@@ -1,18 +1,18 @@
 """Anonymous access through the only two supported ACLs, ``private`` and ``public-read``.
 
-A public bucket is a directory that the store shares publicly, including all its objects. A public object is shared only
-until it is overwritten, as in S3. The nodes enforce access; this module probes them with an anonymous client. As
-on AWS, ACLs are independent of the bucket's policy: a ``private`` object is readable if the policy says so.
+A public bucket is a directory that the store shares publicly, including all its objects. A public object is a version
+with the store's public flag, so an overwrite is private again, as in S3. The nodes enforce both, and the public access
+block. As on AWS, ACLs are independent of the bucket's policy: a ``private`` object is readable if the policy says so.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from raftfs import errors, paths
+from raftfs import buckets, errors
+from raftfs.buckets import MalformedSetting, PublicAccessBlock
 from raftfs.errors import RaftfsError
 from raftfs.net.tokens import public_share_name
-from raftfs.revisions import FileRevision
 from raftfs.s3.call import PUBLIC_READ, S3Call
 from raftfs.s3.protocol.errors import S3Error, not_implemented_error, to_s3_error
 
@@ -22,16 +22,8 @@ PRIVATE: Final = "private"
 
 
 async def is_public_path(call: S3Call, path: str) -> bool:
-    """Return True if an ACL lets anonymous clients read the path, whether or not it exists."""
-    try:
-        await call.acl_probe.stat(path)
-    except (errors.NotFound, errors.NotADirectory):
-        return True
-    except (errors.Unauthorized, errors.Forbidden, errors.InvalidRequest):  # InvalidRequest: from an older release
-        return False
-    except RaftfsError as error:
-        raise to_s3_error(error) from None
-    return True
+    """Return True if a share that counts as an ACL lets anonymous clients read the path, whether or not it exists."""
+    return await call.anonymous_store.has_public_acl(path, "shares")
 
 
 def requested_acl(call: S3Call) -> str:
@@ -41,16 +33,31 @@ def requested_acl(call: S3Call) -> str:
 
 
 async def prepare_acl_before_write(call: S3Call) -> bool:
-    """Validate a new object's ACL and apply it if private. Return True if it must be published after the write."""
+    """Validate a new object's ACL and apply it if private. Return the result of ``prepare_public_write``, or False."""
     acl = requested_acl(call)
-    if acl == PRIVATE and await is_public_path(call, call.path) and not await _has_file_directory_conflict(call):
-        await make_private(call, call.path)
-    if acl != PUBLIC_READ:
+    if acl == PUBLIC_READ:
+        return await prepare_public_write(call)
+    if acl == PRIVATE:
+        await call.store.supports_public_versions()  # if so, the fast path takes the next request like this one
+        if await is_public_path(call, call.path) and not await _has_file_directory_conflict(call):
+            await withdraw_shares(call, call.path)
+    return False
+
+
+async def prepare_public_write(call: S3Call) -> bool:
+    """Make the request's write public. Return True if the cluster cannot do that yet, so that the caller must call
+    ``format5_acls.share_version`` after the write."""
+    await require_acls_enabled(call)  # the nodes would reject the write, but only after the whole transfer
+    if await call.store.supports_public_versions():
+        call.writes_public = True
         return False
-    await require_acls_enabled(call)
     if call.is_directory_key:
-        raise not_implemented_error(f"{PUBLIC_READ} on a key that ends with / (set it on the bucket instead)")
+        raise directory_acl_error()
     return True
+
+
+def directory_acl_error() -> S3Error:
+    return not_implemented_error(f"Before data format 6, {PUBLIC_READ} on a key that ends with /")
 
 
 async def _has_file_directory_conflict(call: S3Call) -> bool:
@@ -62,26 +69,26 @@ async def _has_file_directory_conflict(call: S3Call) -> bool:
         return False
 
 
-async def make_public(call: S3Call, path: str, revision: FileRevision | None = None) -> None:
-    """Allow anonymous reads of a path. With ``revision``, only until the contents at that revision are replaced."""
-    if revision is None and await is_public_path(call, path):
-        return
-    if revision is not None and await is_public_path(call, paths.split(path)[0]):
+async def make_bucket_public(call: S3Call) -> None:
+    """Allow anonymous clients to list the bucket and to read all its objects."""
+    if await is_public_path(call, call.bucket_path):
         return
     try:
-        await call.store.share(path, public=True, revision=revision)
-    except (errors.NotFound, errors.PreconditionFailed):
-        pass  # another client has replaced or removed it
+        await call.store.share(call.bucket_path, public=True)
+    except errors.NotFound:
+        pass  # another client has removed it
     except errors.AlreadyExists as error:
-        raise S3Error("InvalidRequest", f"{error.detail}, for example by deleting the bucket policy") from None
+        raise share_conflict_error(error) from None
     except RaftfsError as error:
         raise to_s3_error(error) from None
 
 
-async def make_private(call: S3Call, path: str) -> None:
-    """Disallow anonymous reads of a path. Raise S3Error if a parent directory is public."""
-    if not await is_public_path(call, path):
-        return
+def share_conflict_error(error: errors.AlreadyExists) -> S3Error:
+    return S3Error("InvalidRequest", f"{error.detail}, for example by deleting the bucket policy")
+
+
+async def withdraw_shares(call: S3Call, path: str) -> None:
+    """Remove the path's public share, even a suspended one. Raise S3Error if a parent directory is public."""
     await remove_public_share(call, path)
     if await is_public_path(call, path):
         raise S3Error(
@@ -103,6 +110,25 @@ async def remove_public_share(call: S3Call, path: str) -> None:
 
 
 async def require_acls_enabled(call: S3Call) -> None:
-    """Raise S3Error if the bucket's object ownership setting disables ACLs."""
-    if (await call.current_bucket_settings_for(call.bucket_path)).ownership == OWNER_ENFORCED:
+    """Raise S3Error if the bucket's object ownership or its public access block forbids new public ACLs."""
+    ownership, block = await load_restrictions(call)
+    if ownership == OWNER_ENFORCED:
         raise S3Error("AccessControlListNotSupported")
+    if block.block_public_acls:
+        raise S3Error("AccessDenied", "The bucket's public access block has BlockPublicAcls enabled")
+
+
+async def load_restrictions(call: S3Call) -> tuple[str | None, PublicAccessBlock]:
+    """Return the bucket's current object ownership and public access block, which the client may be unable to read."""
+    try:
+        metadata = (await call.gateway_store.stat(call.bucket_path)).metadata
+        ownership = buckets.decode_setting(metadata, "ownership")
+        block = buckets.decode_setting(metadata, "public_access_block")
+    except errors.NotFound:
+        return None, PublicAccessBlock()
+    except (errors.Unauthorized, errors.Forbidden) as error:  # the client's own key is not at fault
+        message = f"The gateway cannot read the bucket's settings; check its token: {error.detail}"
+        raise S3Error("ServiceUnavailable", message) from None
+    except MalformedSetting as error:
+        raise S3Error("InternalError", str(error)) from None
+    return ownership, block or PublicAccessBlock()

@@ -19,6 +19,7 @@ from raftfs.models.transactions import (
     MkdirOperation,
     Operation,
     Precondition,
+    PublicOperation,
     RemoveOperation,
     TransactionRequest,
     TransactionResult,
@@ -90,7 +91,7 @@ async def put_buffered(
                 # The parent directory usually exists. Creating it here could also create a missing bucket.
                 entry = await call.store.write(
                     call.path, data, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
-                    if_match=condition.if_match, object_lock=call.requested_lock,
+                    if_match=condition.if_match, object_lock=call.requested_lock, public=call.writes_public,
                 )  # fmt: skip
                 return entry.revision
             except errors.ObjectLockNotEnabled:
@@ -102,7 +103,7 @@ async def put_buffered(
         changes = Transaction()
         changes.write(
             call.path, data, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
-            if_match=condition.if_match, parents=True, object_lock=call.requested_lock,
+            if_match=condition.if_match, parents=True, object_lock=call.requested_lock, public=call.writes_public,
         )  # fmt: skip
         return (await _commit_if_bucket_exists(call, changes)).results[-1].revision
 
@@ -126,7 +127,8 @@ async def write_object_from_stream(
         async def write(condition: WriteCondition) -> FileRevision:
             operation = WriteOperation(
                 path=call.path, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
-                if_match=condition.if_match, parents=True, object_lock=call.requested_lock, **content,
+                if_match=condition.if_match, parents=True, object_lock=call.requested_lock,
+                public=call.writes_public or None, **content,
             )  # fmt: skip
             return (await commit_operations(call, [operation])).results[-1].revision
 
@@ -142,7 +144,7 @@ async def compose(call: S3Call, operation: ComposeOperation, condition: WriteCon
     """Create an object from parts of other files and uploads, and return its revision."""
 
     async def write(condition: WriteCondition) -> FileRevision:
-        guarded = operation.model_copy(update=condition._asdict())
+        guarded = operation.model_copy(update={**condition._asdict(), "public": call.writes_public or None})
         return (await commit_operations(call, [guarded])).results[-1].revision
 
     return await write_conditionally(condition, lambda: write_condition(call), write)
@@ -161,13 +163,16 @@ async def create_directory_key(
     that ``remove_empty_directories`` leaves it alone."""
     new = {**metadata, attributes.DIRECTORY_FLAG: "true", attributes.CONTENT_TYPE_KEY: content_type}
     try:
-        old: dict[str, str | None] = dict.fromkeys((await call.store.stat(call.path)).metadata)
+        present = await call.store.stat(call.path)
     except (errors.NotFound, errors.NotADirectory):
-        old = {}
+        present = None
+    old: dict[str, str | None] = {} if present is None else dict.fromkeys(present.metadata)
     operations: list[Operation] = [
         MkdirOperation(path=call.path, parents=True, exist_ok=not condition.if_absent),
         MetadataOperation(path=call.path, metadata={**old, **new}, if_match=condition.if_match),
     ]
+    if call.writes_public or (present is not None and present.public):
+        operations.append(PublicOperation(path=call.path, public=call.writes_public))
     return (await commit_operations(call, operations)).results[-1].revision
 
 

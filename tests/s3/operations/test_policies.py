@@ -233,20 +233,6 @@ def test_a_policy_outlasts_the_rotation_of_its_key(endpoint: Endpoint, filled: s
     assert readable(endpoint, filled) == {"top"}
 
 
-def test_only_a_public_access_block_that_blocks_nothing_is_accepted(s3: Any, bucket: str) -> None:
-    off = dict.fromkeys(("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets"), False)
-    s3.put_public_access_block(Bucket=bucket, PublicAccessBlockConfiguration=off)
-    for name in off:
-        blocking = {**off, name: True}
-        assert (
-            error_code(s3.put_public_access_block, Bucket=bucket, PublicAccessBlockConfiguration=blocking)
-            == "NotImplemented"
-        )
-    assert s3.get_public_access_block(Bucket=bucket)["PublicAccessBlockConfiguration"] == off
-    s3.delete_public_access_block(Bucket=bucket)
-    assert error_code(s3.get_public_access_block, Bucket=bucket) == "NoSuchPublicAccessBlockConfiguration"
-
-
 def test_default_cors_origins_apply_to_buckets_without_rules(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     def allowed(origin: str, target: str = f"{bucket}/key") -> bool:
         headers = {"Origin": origin, "Access-Control-Request-Method": "PUT", "Access-Control-Request-Headers": "x-a"}
