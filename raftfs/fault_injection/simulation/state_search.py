@@ -17,6 +17,7 @@ from raftfs.errors import DataTooNew
 from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.simulation.checks.authorship import AuthorshipChecker
 from raftfs.fault_injection.simulation.checks.retention import DAY_MS, RetentionChecker
+from raftfs.fault_injection.simulation.checks.versions import VersionChecker
 from raftfs.fault_injection.simulation.environment.node import EPOCH_MS
 from raftfs.fault_injection.simulation.workloads.command_generators import CommandSource, replicate
 from raftfs.server.state import Reader, StateMachine
@@ -28,7 +29,14 @@ _HOUR_MS: Final = 3_600_000
 _CHECK_PERIOD_SCRIPTS: Final = 20
 _LISTING_PERIOD_SCRIPTS: Final = 100
 _AUTHORS: Final = (None, c.Author("root", "root"), c.Author("member", "n1"))
-_RULES: Final = {**RULES, 5: replace(RULES[5], authorship_pass_runs_min=4, events_max=8)}  # so that authors are pruned
+_NEWEST_RULES: Final = replace(
+    RULES[FORMAT_VERSION],
+    authorship_pass_runs_min=4,  # so that authors are pruned
+    events_max=8,
+    keeping_rows_per_command=6,  # so that other commands come between the steps of a keeping job
+    keeping_rows_per_prune=12,
+)
+_RULES: Final = {**RULES, FORMAT_VERSION: _NEWEST_RULES}
 
 
 class StateSearch:
@@ -41,6 +49,7 @@ class StateSearch:
         self.reader = Reader(path)
         self._checker = RetentionChecker(self.reader, lambda digest: self._source.chunks[digest])
         self._authors = AuthorshipChecker()
+        self._versions = VersionChecker(self._checker)
         self._source: CommandSource = CommandSource(self._checker, self._rng, _HOUR_MS, lambda: self._now_ms)
 
     @property
@@ -56,6 +65,7 @@ class StateSearch:
                     self._apply(command, self._source.token())
                 if number % _CHECK_PERIOD_SCRIPTS == 0:
                     self._checker.check(self.reader)
+                    self._versions.check(self.reader)
                 if number % _LISTING_PERIOD_SCRIPTS == 0:
                     self._checker.check_version_listing()
                     self._authors.check(self.reader)
@@ -81,6 +91,7 @@ class StateSearch:
         (result,) = self._machine.apply(self._machine.applied_index + 1, 1, [c.encode(envelope)])
         self._checker.observe(envelope, result, self._true_ms)
         self._authors.observe(self.reader, envelope, result)
+        self._versions.observe(envelope, result)
         return result
 
     def _apply_and_roll_back(self, envelope: c.Envelope) -> None:
@@ -133,9 +144,15 @@ class StateSearch:
             self._apply(c.SnapshotDelete(snapshot.name))
         for entry in self.reader.list("/", limit=limits.PAGE_ENTRIES_MAX).entries:
             self._apply(c.Remove(entry.path, recursive=True))
+        for stored in self.reader.history_policies("/"):
+            if stored.ended_ms is None:  # the others end with their buckets
+                self._apply(c.SetHistoryPolicy(stored.path, None))
         self._apply(c.UploadExpire())
         self._wait(10 * _HOUR_MS)
+        while self.reader.is_prune_due(self._now_ms) and self._apply(c.Prune()).pruned:
+            pass
         self._require_empty("snapshot", "content", "content_appended", "content_share", "chunk")
+        self._require_empty("kept_version", "kept_below", "keeping_job", "history_policy", "marker_id")
 
     def _require_empty(self, *tables: str) -> None:
         for table in tables:

@@ -22,6 +22,7 @@ from tests.support.stages import quick_first
 SCRIPTS = 600
 SEEDS_MAX = 20
 QUICK_SEED = 4
+READS = ("retained version read", "locked snapshot read", "kept version read")
 
 
 def test_every_command_has_a_generator() -> None:
@@ -34,9 +35,10 @@ def test_every_command_and_optional_field_is_accepted_while_versions_are_retaine
     for seed in range(SEEDS_MAX):
         counts += StateSearch(seed, tmp_path / f"{seed}.db").run(SCRIPTS)
         missing = [name for kind in get_args(Command) for name in never_accepted(kind, counts)]
-        if not missing and counts["retained version read"] and counts["locked snapshot read"]:
+        missing += [read for read in READS if not counts[read]]
+        if not missing:
             return
-    pytest.fail(f"extend the generators: {missing} were never accepted, or nothing was retained")
+    pytest.fail(f"extend the generators: {missing} never occurred")
 
 
 @pytest.mark.deep

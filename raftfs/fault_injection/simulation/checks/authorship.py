@@ -10,9 +10,11 @@ from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
 from raftfs.server.state.access.tokens import load_token
+from raftfs.server.state.lifecycle_records import LifecycleRule
 from raftfs.server.state.storage.authorship import load_authors
 
 _RULE = "authorship"
+_LIFECYCLE = c.Author("system", "lifecycle")
 
 
 class AuthorshipChecker:
@@ -21,22 +23,44 @@ class AuthorshipChecker:
     def __init__(self) -> None:
         self._authors: dict[int, c.Author | None] = {}  # by revision
         self._revision = 0
+        self._rules: dict[str, list[tuple[LifecycleRule, c.Author]]] = {}  # by path, with their possible authors
 
     def observe(self, reader: Reader, envelope: c.Envelope, result: c.Result) -> None:
+        if isinstance(envelope.command, c.SetLifecycle) and result.code is c.Code.OK and not result.replayed:
+            self._observe_rules(reader, envelope.command, _expected_author(reader, envelope))
         if result.replayed or result.revision <= self._revision:
             return
         revisions, self._revision = range(self._revision + 1, result.revision + 1), result.revision
         command = envelope.command
         if isinstance(command, c.Transaction) and command.authors:
             self._observe_given_authors(reader, command, result, revisions)
+        elif isinstance(command, c.Expire):
+            self._observe_expiry(reader, command, revisions)
         else:
             self._authors |= dict.fromkeys(revisions, _expected_author(reader, envelope))
+
+    def _observe_rules(self, reader: Reader, command: c.SetLifecycle, author: c.Author | None) -> None:
+        """An unchanged rule keeps its author, unless its directory was replaced in between."""
+        if author is None or reader.applied_position().format < Since.RULE_AUTHORS:
+            author = _LIFECYCLE
+        unchanged = [(rule, earlier) for rule, earlier in self._rules.get(command.path, []) if rule in command.rules]
+        self._rules[command.path] = unchanged + [(rule, author) for rule in command.rules]
+
+    def _observe_expiry(self, reader: Reader, command: c.Expire, new: range) -> None:
+        """Each deletion must have the author of a rule. The first revision may have no deletion."""
+        stored = reader.run_query(load_authors, new)
+        allowed = [author for _, author in self._rules[command.path]]
+        for revision in new:
+            author = self._authors[revision] = stored.get(revision)
+            if author not in allowed and (revision, author) != (new.start, _LIFECYCLE):
+                raise Violation(_RULE, f"{command} recorded the author {author}, but its rules are by {allowed}")
 
     def _observe_given_authors(self, reader: Reader, command: c.Transaction, result: c.Result, new: range) -> None:
         """Only the result of a write says which revision it used. The other revisions must have some given author."""
         stored = reader.run_query(load_authors, new)
         self._authors |= {revision: stored.get(revision) for revision in new}
-        if command.marker is None and not {*stored.values()} <= {*command.authors}:  # a replicator skips revisions
+        skips_revisions = command.marker is not None or command.revision_floor >= new.start
+        if not skips_revisions and not {*stored.values()} <= {*command.authors}:
             raise Violation(_RULE, f"{command} recorded the authors {stored}")
         for operation, author, done in zip(command.operations, command.authors, result.operations, strict=True):
             if isinstance(operation, c.CommitFile | c.PatchFile):
@@ -53,8 +77,6 @@ class AuthorshipChecker:
 def _expected_author(reader: Reader, envelope: c.Envelope) -> c.Author | None:
     if reader.applied_position().format < Since.AUTHORS:
         return None
-    if isinstance(envelope.command, c.Expire):
-        return c.Author("system", "lifecycle")
     if (token := reader.run_query(load_token, envelope.token)) is None:
         return envelope.author
     if token.person is None:

@@ -18,6 +18,7 @@ from msgspec.structs import fields, replace
 from raftfs import limits, paths
 from raftfs.errors import RaftfsError
 from raftfs.fault_injection.checkers.invariants import Violation
+from raftfs.lifecycle_rules import TAGS_KEY
 from raftfs.revisions import StoreRevision
 from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
@@ -59,6 +60,7 @@ class RetentionChecker:
         self.counts = Counter[str]()
         """How often each command and each ``Command.field`` was accepted, and how many reads were checked."""
         self._versions: dict[int, Version] = {}  # by revision
+        self._retagged: set[int] = set()  # the data, by its revision, of noncurrent versions whose tags were replaced
         self._trees: dict[int, dict[str, c.Stat]] = {0: {}}  # the files at each revision
         self._snapshots: dict[str, tuple[int, float]] = {}  # name → (revision, end of its lock)
         self._snapshot_names: set[str] = set()
@@ -128,8 +130,12 @@ class RetentionChecker:
                     self._extend(promise, command.retention)
                 if not self._is_due(promise):
                     promise.revision = None
+            case c.TagVersion():
+                assert result.stat is not None
+                self._retagged.add(result.stat.contents_revision)
             case c.Forget():
-                for version in filter(None, map(self._versions.get, command.revisions)):
+                revisions = [*command.revisions, *(one.revision for one in result.operations)]
+                for version in filter(None, map(self._versions.get, revisions)):
                     found = self.promises.get((command.path, version.stat.contents_revision))
                     if found is not None and not found.legal_hold:
                         self._bypass(found, command, token)
@@ -279,10 +285,21 @@ class RetentionChecker:
             stat, data = reader.stat(listed.path, StoreRevision(at)), self.read(reader, listed.path, at)
         except RaftfsError as error:
             raise Violation(_RULE, f"{what} cannot be read at revision {at}: {error}") from None
-        found = Version(replace(stat or listed, path=written.stat.path, inode=written.stat.inode), data)
-        if found != written:
+        found = Version(stat or listed, data)
+        if self._protected_part(found) != self._protected_part(written):
             raise Violation(_RULE, f"{what} reads as {found} at revision {at}, but was written as {written}")
         return listed.path, at, data
+
+    def _protected_part(self, version: Version) -> Version:
+        """Clear what depends on the path, or can change after a version has ended. It may get its ID only then."""
+        stat = replace(version.stat, path="", inode=0, version_id="", is_public=False)
+        if stat.contents_revision in self._retagged:
+            stat = replace(stat, metadata={key: value for key, value in stat.metadata.items() if key != TAGS_KEY})
+        return Version(stat, version.data)
+
+    def data_of(self, stat: c.Stat) -> bytes:
+        """Return the bytes of a version that has been among the ``files``."""
+        return self._versions[stat.revision].data
 
     def read(self, reader: Reader, path: str, revision: int) -> bytes:
         if (file := reader.open(path, StoreRevision(revision))) is None:
@@ -317,7 +334,7 @@ def _requested_lock(operations: Sequence[c.Command], path: str) -> ObjectLock | 
     """Return the lock that a command requests for the version that it leaves at ``path``. Return None if it need not
     lock that version, or if that depends on the intermediate states of a transaction."""
     writes = [one.file if isinstance(one, c.PatchFile | c.CommitChunk) else one for one in operations]
-    match last := next((one for one in reversed(writes) if not isinstance(one, c.SetMetadata)), None):
+    match last := next((one for one in reversed(writes) if not isinstance(one, c.SetMetadata | c.SetPublic)), None):
         case c.Forget():
             return None
         case c.CommitFile() | c.Append() if last.path == path:

@@ -15,6 +15,7 @@ from raftfs.errors import RaftfsError
 from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.simulation.checks.authorship import AuthorshipChecker
 from raftfs.fault_injection.simulation.checks.retention import RetentionChecker
+from raftfs.fault_injection.simulation.checks.versions import VersionChecker
 from raftfs.fault_injection.simulation.environment.node import SimNode
 from raftfs.revisions import StoreRevision
 from raftfs.server.chunks.store import chunk_path
@@ -32,6 +33,7 @@ class RetentionReplica:
         self._nodes, self._index = nodes, 0
         self.checker = RetentionChecker(Reader(path), self._load_chunk)
         self._authors = AuthorshipChecker()
+        self._versions = VersionChecker(self.checker)
 
     def apply_command(self, index: int, envelope: Envelope, result: Result, now_s: float) -> None:
         with fsync.simulated(fsync.Kernel()):
@@ -41,12 +43,14 @@ class RetentionReplica:
         self._index = index
         self.checker.observe(envelope, result, now_s * 1000)
         self._authors.observe(self.checker.reader, envelope, result)
+        self._versions.observe(envelope, result)
 
     def check_current_nodes(self) -> None:
         for node in self._nodes.values():
             if node.up and node.service.reader.applied_position().index >= self._index > 0:
                 self.checker.check(node.service.reader)
                 self._authors.check(node.service.reader)
+                self._versions.check(node.service.reader)
 
     async def check_reads(self, nodes: Sequence[SimNode]) -> None:
         """Read everything that is retained through each node's service, and so from its chunk store."""

@@ -1,4 +1,4 @@
-"""Planted bugs in the state machine, each of which omits one guard of object lock or of locked snapshots."""
+"""Planted bugs in the state machine, each of which omits one guard of object lock, locked snapshots or versioning."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from raftfs.fault_injection.overrides import OverridingProxy, override
 from raftfs.server.state import StateMachine
-from raftfs.server.state.commands import Expire, Prune, Result, TruncateContent
+from raftfs.server.state.commands import Expire, Prune, Result, SetMetadata, TruncateContent
 from raftfs.server.state.lifecycle.selection import Selection
 
 
@@ -69,6 +69,26 @@ def never_release_locks(machine: StateMachine) -> None:
     override(machine._pruning, prune=prune)
 
 
+def prune_ahead_of_keeping_jobs(machine: StateMachine) -> None:
+    override(machine._tracker.jobs, last_prunable_revision=lambda: 2**62, run_oldest=lambda _budget: 0)
+
+
+def omit_reference_of_kept_version(machine: StateMachine) -> None:
+    contents = OverridingProxy(machine._tree.contents, add_reference=lambda _content: None)
+    override(machine._tracker.keeper, _tree=OverridingProxy(machine._tree, contents=contents))
+
+
+def repeat_version_ids(machine: StateMachine) -> None:
+    right = machine._tree.version_ids.generate
+    override(machine._tree.version_ids, generate=lambda revision: right(revision // 4)[:16] * 2)
+
+
+def let_metadata_reconfigure_buckets(machine: StateMachine) -> None:
+    machine._handlers[SetMetadata] = machine._object_lock.wrap_handlers(
+        machine._handlers | {SetMetadata: machine._tree.set_metadata}
+    )[SetMetadata]
+
+
 RETENTION_BUGS: Final[dict[str, Callable[[StateMachine], None]]] = {
     "Forget ignores locks": forget_locked_versions,
     "any token is an administrator": let_any_token_bypass,
@@ -79,5 +99,9 @@ RETENTION_BUGS: Final[dict[str, Callable[[StateMachine], None]]] = {
     "Expire ignores snapshots": expire_versions_in_snapshots,
     "pruning ignores snapshots": prune_versions_in_snapshots,
     "locks never end": never_release_locks,
+    "pruning overtakes keeping jobs": prune_ahead_of_keeping_jobs,
+    "a kept version does not reference its content": omit_reference_of_kept_version,
+    "version IDs repeat": repeat_version_ids,
+    "metadata changes reconfigure buckets": let_metadata_reconfigure_buckets,
 }
 """``StateSearch`` must find each of these."""

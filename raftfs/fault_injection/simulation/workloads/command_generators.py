@@ -1,7 +1,8 @@
-"""A generator for every command, which aims it at locked versions, their contents and their directories.
+"""A generator for every command, which aims it at locked and kept versions, their contents and their directories.
 
 Commands that clients can send get hostile arguments. Those that only a leader proposes preserve the bytes of files, as
-a leader does, but are chosen without regard to object lock. ``RetentionChecker`` judges the results.
+a leader does, but are chosen without regard to object lock. ``RetentionChecker`` and ``VersionChecker`` judge the
+results.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from typing import Any, Final, TypeVar, get_args
 
 from msgspec.structs import replace
 
+from raftfs import buckets
 from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.fault_injection.simulation.checks.retention import RetentionChecker, never_accepted
@@ -32,6 +34,7 @@ Script = Iterator[c.Command]
 """Commands that depend on each other. Apply each one before requesting the next."""
 
 _LOCKED: Final = ("/b", "/p/q")
+_BUCKETS: Final = ("/b", "/p", "/out", "/out")
 _DIRECTORIES: Final = (*_LOCKED, "/p", "/b/d", "/b/e", "/p/q/d", "/out", "/out/d")
 _FILES: Final = ("/b/f", "/b/f", "/b/g", "/b/d/f", "/b/e/f", "/b/d", "/p/q/f", "/p/q/d/f", "/out/f", "/out/d/f")
 _MODES: Final[tuple[RetentionMode, ...]] = ("governance", "compliance")
@@ -55,7 +58,7 @@ class CommandSource:
 
     def next_script(self) -> Script:
         if self.reader.applied_position().format < FORMAT_VERSION:
-            kind: type = self.pick(c.SwitchFormat, c.CommitFile, c.Forget, c.Remove)
+            kind: type = self.pick(c.SwitchFormat, c.CommitFile, c.CommitFile, c.Forget, c.Remove, c.SetMetadata)
         elif not self.reader.lock_configurations() and self.often():
             kind = c.SetLockConfiguration
         elif not self.often():
@@ -119,6 +122,24 @@ class CommandSource:
     def version(self) -> tuple[str, int | None]:
         return (path := self.file()), self.pick(None, self.pick(*self.history(path)))
 
+    def version_id(self, path: str) -> str:
+        """Return the ID of one of a path's versions and delete markers, or its decimal alias."""
+        page = self.reader.history(path, limit=30)
+        found = [*(one.stat for one in page.entries), *page.removals]
+        ids = [one.version_id or str(one.revision) for one in found]
+        if ids and self.often():
+            return self.pick(*ids)
+        return self.pick(buckets.NULL_ID, str(self.pick(*self.history(path))))
+
+    def file_with_versions(self) -> str:
+        if self.reader.applied_position().format < Since.KEPT_VERSIONS:
+            return self.file()
+        return self.pick(self.file(), *(path for (path,) in self.rows("SELECT path FROM kept_version ORDER BY id")))
+
+    def is_new_option_set(self) -> bool:
+        """Draw a flag that the previous format would reject."""
+        return self.reader.applied_position().format == FORMAT_VERSION and not self.often()
+
     def retention(self) -> Retention:
         return Retention(self.pick(*_MODES), self.reader.clock_ms() + self.duration_ms())
 
@@ -138,6 +159,7 @@ class CommandSource:
         return c.CommitFile(
             path, size, data, upload, f"text/{self.name()}", metadata, self.if_match(path),
             if_absent=self.rng.random() < 0.1, parents=True, lock=self.lock(path),
+            public=self.is_new_option_set(), in_place=self.is_new_option_set(),
         )  # fmt: skip
 
     def upload(self, *chunks: bytes) -> Generator[c.Command, None, int]:
@@ -196,12 +218,46 @@ def _rename(s: CommandSource) -> c.Rename:
 
 def _copy(s: CommandSource) -> c.Copy:
     source, target = s.two_paths()
-    return c.Copy(source, target, s.often(), s.often(), s.if_match(source), s.lock(target))
+    return c.Copy(source, target, s.often(), s.often(), s.if_match(source), s.lock(target), s.is_new_option_set())
 
 
 def _set_metadata(s: CommandSource) -> c.SetMetadata:
+    if s.reader.applied_position().format < Since.BUCKETS or not s.often():  # as a gateway of release 0.2.0 does
+        versioning = buckets.Versioning().switched(s.pick("Enabled", "Suspended"), s.reader.revision())
+        return c.SetMetadata(s.pick(*_BUCKETS), versioning.encode())
     path, key = s.two_paths()[0], s.pick("key", "mtime", "s3:tags", "s3:versioning", "added")
     return c.SetMetadata(path, {key: s.pick(None, s.name(), s.name())}, s.rarely("a/c"), s.if_match(path))
+
+
+def _configure_bucket(s: CommandSource) -> c.ConfigureBucket:
+    path = s.pick(*_BUCKETS) if s.often() else s.directory()
+    values = buckets.BucketConfiguration(
+        versioning=s.pick("Enabled", "Enabled", "Suspended", None),
+        cors=s.rarely([buckets.CorsRule(origins=["*"], methods=["GET"])]),
+        tags=s.pick(None, {"team": s.name()}),
+        public_access_block=s.rarely(buckets.PublicAccessBlock(ignore_public_acls=s.often())),
+    )
+    names = s.pick(["versioning"], ["versioning"], ["tags"], [*buckets.SETTING_KEYS])
+    directory = s.reader.stat(path)
+    return c.ConfigureBucket(path, names, values, s.rarely(directory.revision if directory else None))
+
+
+def _set_public(s: CommandSource) -> c.SetPublic:
+    if s.often():
+        path = s.two_paths()[0]
+        return c.SetPublic(path, s.often(), s.if_match(path))
+    path = s.file_with_versions()
+    return c.SetPublic(path, not s.often(), version_id=s.version_id(path))
+
+
+def _tag_version(s: CommandSource) -> c.TagVersion:
+    path = s.file_with_versions()
+    return c.TagVersion(path, s.version_id(path), s.pick(None, s.name()))
+
+
+def _set_history_policy(s: CommandSource) -> c.SetHistoryPolicy:
+    limited = c.HistoryPolicy(s.pick(None, 0, s.duration_ms() // 1000), s.pick(None, 0, 1, 3))
+    return c.SetHistoryPolicy(s.pick("/", s.directory(), s.directory()), s.pick(None, limited, c.HistoryPolicy()))
 
 
 def _undelete(s: CommandSource) -> c.Undelete:
@@ -228,6 +284,7 @@ OPERATION_GENERATORS: Final[dict[type, Callable[[CommandSource], c.Operation]]] 
     c.CommitFile: _inline_write, c.Append: _inline_append, c.PatchFile: _patch_file, c.Remove: _remove,
     c.Rename: _rename, c.Copy: _copy, c.SetMetadata: _set_metadata, c.Undelete: _undelete,
     c.MakeDirectory: _make_directory, c.SetLockConfiguration: _configure_lock,
+    c.ConfigureBucket: _configure_bucket, c.SetPublic: _set_public,
 }  # fmt: skip
 
 
@@ -241,7 +298,16 @@ def _transaction(s: CommandSource) -> c.Transaction:
         operations.append(c.Remove("/missing"))
     authors = [c.Author("token", "given"), None, c.Author("person", "given", "sso", "1")][: len(operations)]
     is_given = len(operations) in (2, 3) and s.reader.applied_position().format >= Since.AUTHORS
-    return c.Transaction([], operations, authors=authors if is_given else [])
+    transaction = c.Transaction([], operations, authors=authors if is_given else [])
+    if s.is_new_option_set():
+        transaction = replace(transaction, version_ids=_supplied_ids(s, len(operations)))
+    if s.is_new_option_set():
+        transaction = replace(transaction, revision_floor=s.reader.revision() + s.pick(0, 5))
+    return transaction
+
+
+def _supplied_ids(s: CommandSource, count: int) -> list[str]:
+    return [s.pick("", buckets.NULL_ID, f"imported-{s.rng.randbytes(8).hex()}") for _ in range(count)]
 
 
 def replicate(s: CommandSource, *, is_last: bool) -> c.Transaction:
@@ -250,9 +316,9 @@ def replicate(s: CommandSource, *, is_last: bool) -> c.Transaction:
     marker = StandbyMarker("source", [s.directory()], s.reader.revision() + s.pick(0, 3), is_promoted=is_last)
     dates = [EntryTimestamps(number, 1, s.pick(2, s.now_ms())) for number in range(len(operations))]
     is_hidden = not is_last and s.pick(False, True)
-    return c.Transaction(
-        [], operations, StandbyMarkerChange(stored.version if stored else 0, marker, is_hidden, None, dates)
-    )
+    change = StandbyMarkerChange(stored.version if stored else 0, marker, is_hidden, None, dates)
+    version_ids = _supplied_ids(s, len(operations)) if s.is_new_option_set() else []
+    return c.Transaction([], operations, change, version_ids=version_ids)
 
 
 def _transactions(s: CommandSource) -> Script:
@@ -266,6 +332,10 @@ def _transactions(s: CommandSource) -> Script:
 
 
 def _forget(s: CommandSource) -> c.Forget:
+    if s.is_new_option_set():
+        path = s.file_with_versions()
+        ids = [s.version_id(path) for _ in range(s.pick(1, 1, 3))]
+        return c.Forget(path, [], bypass_governance=s.pick(False, True), version_ids=ids)
     revisions = s.history(path := s.file())
     chosen = s.pick(revisions, revisions[:1], revisions[:2], [s.pick(*revisions)])
     return c.Forget(path, chosen, s.if_match(path), not s.often(), s.pick(False, True))
@@ -307,7 +377,7 @@ def _replace_chunk(s: CommandSource) -> Script:
 
 
 def _truncate_content(s: CommandSource) -> Script:
-    """Cut the contents of forgotten versions to what the history needs, as if there were no object lock."""
+    """Cut the contents of forgotten versions to what the history needs, as if none were locked or kept."""
     query = (
         "SELECT content, (SELECT coalesce(max(size), 1) FROM (SELECT content, size FROM version UNION ALL"
         " SELECT content, size FROM version_past) WHERE content = q.content) FROM erasure_queue q"
@@ -433,6 +503,8 @@ GENERATORS: Final[dict[type, Callable[[CommandSource], c.Command | Script]]] = {
     c.SetLockConfiguration: _enable_lock,
     c.SetRetention: lambda s: c.SetRetention(*s.version(), s.retention() if s.often() else None, s.pick(False, True)),
     c.SetLegalHold: lambda s: c.SetLegalHold(*s.version(), s.rng.random() < 0.3),
+    c.TagVersion: _tag_version,
+    c.SetHistoryPolicy: _set_history_policy,
     c.SnapshotCreate: _snapshot_create,
     c.SnapshotDelete: lambda s: c.SnapshotDelete(_snapshot_name(s)),
     c.CreateScheduledSnapshot: lambda _: c.CreateScheduledSnapshot(),
@@ -470,5 +542,5 @@ _WEIGHTS: Final[dict[type, int]] = {
     **dict.fromkeys(get_args(c.Operation), 5),
     **dict.fromkeys((c.SetRetention, c.SetLegalHold, c.Expire, c.SetSettings, c.SnapshotCreate, c.TruncateContent), 4),
     **dict.fromkeys((c.CommitFile, c.Append, c.Forget, c.Prune, c.Transaction), 12),
-    **dict.fromkeys((c.MakeDirectory, c.SetLockConfiguration, c.TokenCreate), 2),
+    **dict.fromkeys((c.MakeDirectory, c.SetLockConfiguration, c.TokenCreate, c.TagVersion, c.SetHistoryPolicy), 2),
 }

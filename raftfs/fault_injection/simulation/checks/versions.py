@@ -1,0 +1,169 @@
+"""Checks version IDs, history policies and bucket settings, whatever commands are applied.
+
+- A version ID never names other bytes.
+- Under an unlimited history policy, a version stays readable until a ``Forget`` or an ``Expire`` reports its deletion.
+- A bucket's setting changes only by a ``ConfigureBucket`` that names it, or by a replicator.
+- The reference counts of contents, and the totals of kept versions, match the rows that they count.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final
+
+from raftfs import buckets, limits, paths
+from raftfs.buckets import NULL_ID, MalformedSetting
+from raftfs.compatibility.formats import Since
+from raftfs.errors import RaftfsError
+from raftfs.fault_injection.checkers.invariants import Violation
+from raftfs.fault_injection.simulation.checks.retention import RetentionChecker
+from raftfs.server.state import Reader
+from raftfs.server.state import commands as c
+from raftfs.server.state.queries.path_history import PastVersion
+from raftfs.server.state.queries.version_lookup import with_version_id
+
+_REFERENCES: Final = (
+    "SELECT content AS id FROM version UNION ALL SELECT content FROM version_past UNION ALL SELECT base FROM series"
+    " UNION ALL SELECT content FROM locked_version UNION ALL SELECT content FROM kept_version"
+)
+_INCONSISTENCIES: Final = {
+    "wrong reference count": (
+        f"SELECT id, count(*) FROM ({_REFERENCES}) WHERE id NOT NULL GROUP BY id"
+        " HAVING count(*) != 1 + coalesce((SELECT more FROM content_share WHERE content = id), 0)"
+    ),
+    "data that is kept twice": "SELECT path, origin FROM kept_version GROUP BY 1, 2 HAVING count(*) > 1",
+    "kept versions with the same ID": "SELECT path, version_id FROM kept_version GROUP BY 1, 2 HAVING count(*) > 1",
+}
+"""Queries that must find nothing."""
+
+
+class VersionChecker:
+    """Follows a state machine, given each command right after ``files`` has observed it."""
+
+    def __init__(self, files: RetentionChecker) -> None:
+        self._files = files
+        self._origins: dict[int, int] = {}  # revision of a version → revision at which its data was written
+        self._data_by_id: dict[tuple[str, str], bytes] = {}  # by path and version ID
+        self._kept: dict[tuple[str, int], c.Stat] = {}  # what must stay, by path and origin
+        self._settings: dict[str, dict[str, str]] = {}  # the reserved keys of each bucket
+        self._is_active = False  # format 6 was active before the command
+
+    @property
+    def _reader(self) -> Reader:
+        return self._files.reader
+
+    def observe(self, envelope: c.Envelope, result: c.Result) -> None:
+        if result.code >= c.Code.NOT_FOUND or result.replayed:
+            return
+        command = envelope.command
+        if isinstance(command, c.Forget | c.Expire):
+            deleted = {self._origins.get(one.revision) for one in result.operations}
+            self._kept = {key: stat for key, stat in self._kept.items() if stat.contents_revision not in deleted}
+        self._follow_settings(command)
+        self._is_active = self._reader.applied_position().format >= Since.KEPT_VERSIONS
+        self._follow_files()
+
+    def _follow_settings(self, command: c.Command) -> None:
+        before = self._settings
+        entries = self._reader.list(paths.ROOT, limit=limits.PAGE_ENTRIES_MAX).entries
+        self._settings = {one.path: buckets.reserved_part(one.metadata) for one in entries if one.is_directory}
+        is_replicated = isinstance(command, c.Transaction) and command.marker is not None
+        if is_replicated or not self._is_active:
+            return
+        operations = command.operations if isinstance(command, c.Transaction) else [command]
+        for bucket in sorted(before.keys() & self._settings.keys()):
+            for name, key in buckets.SETTING_KEYS.items():
+                old = before[bucket].get(key)
+                new = self._settings[bucket].get(key)
+                if old not in (None, new) and not _may_change(operations, bucket, name):
+                    raise Violation("bucket settings", f"{command} changed {name} of {bucket} from {old} to {new}")
+
+    def _follow_files(self) -> None:
+        for path, stat in self._files.files.items():
+            self._origins[stat.revision] = stat.contents_revision
+            self._kept[path, stat.contents_revision] = stat
+            version_id = self._shown_id(stat)
+            if self._is_active and stat.version_id == version_id and version_id not in ("", NULL_ID):
+                data = self._files.data_of(stat)
+                if self._data_by_id.setdefault((path, version_id), data) != data:
+                    raise Violation("version IDs", f"{path} has got the ID {version_id} again, for other bytes")
+        policies = {one.path: one.policy for one in self._reader.history_policies(paths.ROOT) if one.ended_ms is None}
+        self._kept = {key: stat for key, stat in self._kept.items() if self._must_stay(stat, policies)}
+
+    def _must_stay(self, stat: c.Stat, policies: dict[str, c.HistoryPolicy]) -> bool:
+        """The null version need not, because the next one replaces it."""
+        nearest = next((policies[each] for each in paths.ancestors(stat.path) if each in policies), None)
+        return nearest == c.HistoryPolicy() and self._shown_id(stat) != NULL_ID
+
+    def _shown_id(self, stat: c.Stat) -> str:
+        try:
+            versioning = buckets.decode_versioning(self._settings.get(buckets.bucket_of(stat.path) or "", {}))
+        except MalformedSetting:
+            return NULL_ID
+        return with_version_id(stat, versioning).version_id
+
+    def check(self, reader: Reader) -> None:
+        """Raise ``Violation`` unless a state that has applied the same commands has all these properties."""
+        if not self._is_active:
+            return
+        with reader.transaction():
+            reader.run_query(_check_tables)
+            for stat in self._kept.values():
+                self._check_kept(reader, stat)
+            for (path, version_id), data in self._data_by_id.items():
+                self._check_id(reader, path, version_id, data)
+
+    def _check_kept(self, reader: Reader, stat: c.Stat) -> None:
+        history = reader.history(stat.path, limit=limits.PAGE_ENTRIES_MAX).entries
+        listed = next((one for one in history if one.stat.contents_revision == stat.contents_revision), None)
+        if listed is None:
+            raise Violation("kept versions", f"{stat} is under an unlimited policy, but not in the history")
+        self._require_data(reader, listed, self._files.data_of(stat), "kept versions")
+        self._files.counts["kept version read"] += listed.is_kept
+        if self._shown_id(stat) == stat.version_id != "" and reader.find_version(stat.path, stat.version_id) is None:
+            raise Violation("version IDs", f"{stat} is kept, but is not found by its ID")
+
+    def _check_id(self, reader: Reader, path: str, version_id: str, data: bytes) -> None:
+        try:
+            found = reader.find_version(path, version_id)
+        except MalformedSetting:
+            return
+        if isinstance(found, PastVersion):
+            self._require_data(reader, found, data, "version IDs")
+
+    def _require_data(self, reader: Reader, version: PastVersion, data: bytes, rule: str) -> None:
+        try:
+            found = self._files.read(reader, version.stat.path, version.at)
+        except RaftfsError as error:
+            raise Violation(rule, f"{version} cannot be read: {error}") from None
+        if found != data:
+            raise Violation(rule, f"{version} reads as {found!r}, but was written as {data!r}")
+
+
+def _may_change(operations: Sequence[c.Command], bucket: str, name: str) -> bool:
+    """Return True if one of the operations configures this setting, or ends the bucket so that another can follow."""
+    for operation in operations:
+        match operation:
+            case c.ConfigureBucket(path=path, names=names) if path == bucket and name in names:
+                return True
+            case c.Remove(path=path) | c.Rename(source=path) if path == bucket:
+                return True
+    return False
+
+
+def _check_tables(db: sqlite3.Connection) -> None:
+    for problem, query in _INCONSISTENCIES.items():
+        if (row := db.execute(query).fetchone()) is not None:
+            raise Violation("kept versions", f"{problem}: {row}")
+    versions = Counter[str]()
+    sizes = Counter[str]()
+    for path, size in db.execute("SELECT path, size FROM kept_version WHERE content NOT NULL"):
+        for directory in paths.ancestors(path):
+            versions[directory] += 1
+            sizes[directory] += size
+    expected = sorted((directory, count, sizes[directory]) for directory, count in versions.items())
+    stored = sorted(db.execute("SELECT path, versions, bytes FROM kept_below"))
+    if stored != expected:
+        raise Violation("kept versions", f"the totals are {stored}, but the rows add up to {expected}")
