@@ -26,6 +26,8 @@ _INDEXED_REFERENCES: Final = (
     ("version_past", "rev_to"), ("dirent_past", "rev_to"), ("locked_version", "rev_from"),
     ("locked_version", "removed_at"),
 )  # fmt: skip
+_KEPT_REFERENCES: Final = (("kept_version", "rev_from"), ("(SELECT until FROM kept_version WHERE removed)", "until"))
+"""A version shows who deleted it even if its delete marker is not kept."""
 _HAS_REFERENCE: Final = "EXISTS (SELECT 1 FROM {0} WHERE {1} >= :first AND {1} < :until)"
 
 
@@ -92,7 +94,7 @@ def _sweep(db: sqlite3.Connection, horizon: int, start: int, limit: int) -> None
     ).fetchall()
     references = list(_INDEXED_REFERENCES)
     if supports_kept_versions(db):
-        references.append(("kept_version", "rev_from"))
+        references += _KEPT_REFERENCES
     is_referenced = "SELECT " + " OR ".join(_HAS_REFERENCE.format(*each) for each in references)
     for (first, until, marked), (following, _, _) in pairwise(rows):
         run = {"first": first, "until": until or following}

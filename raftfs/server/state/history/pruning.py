@@ -197,8 +197,6 @@ class _PruneStep:
         if self._version >= Since.OBJECT_LOCK:
             for row in find_ended_rows(self._db, now_ms, steady_ms, self._remaining_row_budget):
                 delete_locked_row(self._db, self._contents, row)
-                if row.removed_at is not None and self._version >= Since.VERSION_IDS:
-                    prune_marker_ids(self._db, row.removed_at - 1, min(row.removed_at, self._oldest_readable))
                 self.rows_done += 1
 
     def prune_authorship(self) -> None:

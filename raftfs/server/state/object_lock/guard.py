@@ -28,6 +28,7 @@ from raftfs.server.state.storage.locked_versions import (
     Protection,
     delete_locked_row,
     newest_row,
+    release_marker_id,
     rows_of_revision,
     select_locked_rows,
 )
@@ -241,6 +242,7 @@ class ObjectLockGuard:
         for revision in requested:
             query = "UPDATE locked_version SET removed_at = NULL, removed_ms = NULL WHERE removed_at = ? AND +path = ?"
             if self._db.execute(query, (revision, path)).rowcount:
+                release_marker_id(self._db, revision)
                 done.setdefault(revision, AppliedOperation(Code.OK, False, 0, 0, revision))
         for row in rows:
             inode, revision, size, *_ = row.version

@@ -20,6 +20,7 @@ from raftfs.server.state.storage.locked_versions import (
     delete_locked_row,
     newest_row,
     origin_of,
+    release_marker_id,
     rows_of_data,
     rows_of_revision,
 )
@@ -132,6 +133,7 @@ class LockedVersions:
         """Record that an old version is current again, at its original position in the history."""
         for row in rows_of_revision(self._db, path, version.rev_from)[-1:]:
             self._update(row, inode=version.inode, until=None, ended_ms=None, removed_at=None, removed_ms=None)
+            release_marker_id(self._db, row.removed_at)
 
     def _combine(self, old: Protection, new: Protection) -> Protection:
         """Return a protection that is at least as strong as both."""

@@ -26,6 +26,7 @@ from raftfs.server.state.storage.contents import ContentRefCounts
 from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.revision_spans import last_revision_before_command
 from raftfs.server.state.storage.steady_time import is_tick_due, load_steady_ms
+from raftfs.server.state.storage.version_ids import prune_marker_ids, supports_version_ids
 
 BELOW_SQL: Final = "path > rtrim(:top, '/') || '/' AND path < rtrim(:top, '/') || '0'"  # "0" follows "/"
 
@@ -174,6 +175,14 @@ def is_version_locked(db: sqlite3.Connection, path: str, origin: int, now_ms: in
 def delete_locked_row(db: sqlite3.Connection, contents: ContentRefCounts, row: LockedRow) -> None:
     db.execute("DELETE FROM locked_version WHERE id = ?", (row.id,))
     contents.release(row.version.content)
+    release_marker_id(db, row.removed_at)
+
+
+def release_marker_id(db: sqlite3.Connection, removed_at: int | None) -> None:
+    """Delete the ID of a marker that a row no longer retains, unless the history or another row still has it."""
+    if removed_at is not None and supports_version_ids(db):
+        (oldest,) = db.execute("SELECT oldest FROM pruning").fetchone()
+        prune_marker_ids(db, removed_at - 1, min(removed_at, oldest))
 
 
 def find_ended_rows(db: sqlite3.Connection, now_ms: int, steady_ms: int, limit: int) -> list[LockedRow]:
