@@ -197,6 +197,18 @@ def test_private_put_revokes_public_access(ways: GatewayPair, key: tuple[str, st
     assert fs.read(at) == b"secret"
 
 
+def test_public_put_takes_the_fast_path(ways: GatewayPair, key: tuple[str, str], bucket: str) -> None:
+    at, fs = f"/{bucket}/d/other", ways.endpoint.fs
+    put = write(key, at, b"hello", x_amz_acl="public-read")
+    ways.via_fast_path(partial(bytes, put))
+    assert fs.stat(at).public
+    in_new_directory = write(key, f"/{bucket}/new/k", x_amz_acl="public-read")
+    assert exchange(ways.fast.url, in_new_directory).startswith(b"HTTP/1.1 200 ")
+    assert fs.stat(f"/{bucket}/new/k").public
+    fs.set_bucket(bucket, ownership="BucketOwnerEnforced")
+    assert b"AccessControlListNotSupported" in exchange(ways.fast.url, put)
+
+
 class ScriptedLeader:
     """A leader that answers writes with the items of ``script``, and then accepts them. None: no response."""
 
@@ -206,7 +218,6 @@ class ScriptedLeader:
         self.metrics, self.url, self.checks_keys, self.secret_reads = HttpMetrics(), "", True, 0
         self.script: list[Exception | Response | None] = []
         self.keys: list[str | None] = []
-        self.probe_barrier = asyncio.Barrier(1)  # delays the responses to anonymous requests
 
     async def respond(self, request: Request) -> Response:
         if request.target.endswith("/s3"):
@@ -216,9 +227,6 @@ class ScriptedLeader:
         if request.target == "/v1/cluster/leader":
             node = {"id": "n1", "url": self.url}
             return json_response({"cluster_id": "c", "leader": node, "term": 1, "node": "n1", "members": [node]})
-        if request.has_parameter("public"):
-            await self.probe_barrier.wait()
-            raise Forbidden("not public")
         if request.is_head:
             times = {"Raftfs-Created-Ms": "1", "Raftfs-Modified-Ms": "2"}
             return Response(headers={"ETag": '"r5"', header_names.ENTRY_TYPE: "directory", **times})
@@ -266,17 +274,6 @@ async def test_slow_path_retries_with_the_same_key_and_reports_an_unknown_outcom
     first, second = leader.keys
     assert first == second
     assert first not in (None, *earlier)
-
-
-async def test_private_put_is_sent_once_if_its_probe_is_slow(scripted: tuple[ScriptedLeader, CountingServer]) -> None:
-    leader, gateway = scripted
-    put, completed = write(("key", SECRET), "/bucket/k", x_amz_acl="private"), gateway.counter.completed
-    async with asyncio.timeout(20):
-        while gateway.counter.completed == completed:
-            await asyncio.to_thread(exchange, gateway.url, put)
-    leader.keys, leader.probe_barrier = [], asyncio.Barrier(2)  # the slow path's probe releases the first one
-    assert (await asyncio.to_thread(exchange, gateway.url, put)).startswith(b"HTTP/1.1 200 ")
-    assert len(leader.keys) == 1
 
 
 async def test_secret_is_read_for_each_write_if_the_nodes_do_not_check_keys() -> None:

@@ -247,13 +247,14 @@ def settings(
     ] = None,
     yes: Yes = False,
 ) -> None:
-    """Show or change the settings for retention, scheduled snapshots and single sign-on.
+    """Show or change the settings for retention, scheduled snapshots, single sign-on and public ACLs.
 
     Overwritten and deleted versions are kept for history_age_s, up to history_versions versions per file. A snapshot is
     created every snapshot_every_s (0: never) and kept for snapshot_keep_s; with snapshot_locked=1, nobody can delete it
     before then. retention_days_max limits new locks. A session lasts session_s, and a personal key personal_key_s after
-    its owner's last sign-in. Settings that end in _s take seconds, or a duration such as 6h or 6mo. On a terminal,
-    reducing the history to less than half needs a confirmation.
+    its owner's last sign-in. ignore_public_acls=1 suspends every public-read ACL and public share with listing.
+    Settings that end in _s take seconds, or a duration such as 6h or 6mo. On a terminal, reducing the history to less
+    than half needs a confirmation.
     """
     confirmation = Confirmation(yes=yes)
     updates = dict(_parse_setting(text, confirmation) for text in changes or [])

@@ -180,7 +180,8 @@ def revoke(
     ] = None,
 ) -> None:
     """Revoke tokens and certificates, effective from the next request. Use --shares if a token was stolen; it also
-    works after the token has been revoked."""
+    works after the token has been revoked. Files with the ACL public-read stay public: find them with `raftfs find
+    --public`, and make them private with `raftfs share --revoke-acls`."""
     if person is not None:
         if names:
             raise typer.BadParameter("cannot be combined with NAME", param_hint="--person")

@@ -232,6 +232,8 @@ def stat(path: Annotated[str, store_paths.path_argument(help="A file or director
         rows.append(("author", entry.author))
     if entry.content_type:
         rows.append(("content type", entry.content_type))
+    if entry.public:
+        rows.append(("acl", "public-read"))
     if entry.object_lock:
         rows.append(("object lock", describe_lock(entry.object_lock)))
     rows += [(f"metadata {key}", value) for key, value in sorted(entry.metadata.items())]
@@ -335,9 +337,15 @@ def find(
             "is in days.",
         ),
     ] = None,
+    public: Annotated[
+        bool,
+        typer.Option(
+            "--public", help="Match only entries with the ACL public-read. For shares, use `raftfs share --list`."
+        ),
+    ] = False,
     null: NulTerminated = False,
 ) -> None:  # fmt: skip
-    """Find files and directories by name, type, size and age."""
+    """Find files and directories by name, type, size, age and ACL."""
     if name is not None and "/" in name:
         raise InvalidRequest(f"the --name pattern {name} cannot contain a slash: pass the directory to search as PATH")
     # The files that are older than some age are often deleted by the next command of a pipe.
@@ -349,6 +357,7 @@ def find(
     def matches(entry: Entry) -> bool:
         return (
             (kind is None or entry.type[0] == kind)
+            and (entry.public or not public)
             and (sizes is None or (entry.type == "file" and entry.size in sizes))
             and (ages is None or max(int(now_ms - _modified_ms(entry)) // 1000, 0) in ages)
         )

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import math
 import sys
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Annotated
 from urllib.parse import urlsplit
 
@@ -11,7 +13,7 @@ import typer
 
 from raftfs import limits
 from raftfs.amounts import DAY_S, accept_minutes, parse_duration
-from raftfs.errors import ConfigError
+from raftfs.errors import ConfigError, NotFound
 from raftfs.net.addresses import names_this_machine
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.amounts import parsing_option
@@ -48,13 +50,23 @@ def share(
     ] = False,
     list_: Annotated[bool, typer.Option("--list", help="List the shares that you have permission to revoke.")] = False,
     revoke: Annotated[
-        str | None, typer.Option(metavar="SHARE", help="Revoke a share, identified by its link, name or path.")
+        str | None,
+        typer.Option(
+            metavar="SHARE",
+            help="Revoke a share, identified by its link, name or path. A path also loses the ACL public-read.",
+        ),
+    ] = None,
+    revoke_acls: Annotated[
+        str | None,
+        typer.Option(
+            metavar="PATH", help="Remove the ACL public-read from every file and directory key at or below PATH."
+        ),
     ] = None,
 ) -> None:
     """Create a share link, which gives people without an access token read access to a file or directory. The link is
     shown only once."""
-    if [path is not None, list_, revoke is not None].count(True) != 1:
-        raise typer.BadParameter("specify exactly one of PATH, --list and --revoke")
+    if [path is not None, list_, revoke is not None, revoke_acls is not None].count(True) != 1:
+        raise typer.BadParameter("specify exactly one of PATH, --list, --revoke and --revoke-acls")
     if path is None and (lasts or password or public):
         raise typer.BadParameter("--for, --password and --public require a path")
     if no_listing and not public:
@@ -65,6 +77,10 @@ def share(
     if revoke is not None:
         connection.run_with_client(lambda client: client.unshare(revoke))
         output.result({"revoked": revoke}, f"{revoke}: revoked")
+        return
+    if revoke_acls is not None:
+        count = connection.run_with_client(partial(_revoke_acls, revoke_acls))
+        output.result({"path": revoke_acls, "revoked_acls": count}, f"{revoke_acls}: ACLs revoked: {count:,}")
         return
     assert path is not None
     if public and password:
@@ -84,6 +100,23 @@ def share(
         output.say(
             "raftfs: this link works only on this host; to share it, use an --endpoint that other hosts can reach"
         )
+
+
+async def _revoke_acls(top: str, client: AsyncClient) -> int:
+    """Make the public versions at or below a path private, and return their number."""
+    from raftfs.client.api.transfer import for_each  # imported late, like the client, to keep startup fast
+
+    entry = await client.stat(top)
+    public = [entry.path] if entry.public else []
+    if entry.type == "directory":
+        public += [one.path async for one in client.list(top, recursive=True) if one.public]
+
+    async def make_private(path: str) -> None:
+        with suppress(NotFound):  # it was deleted or moved since, so it is no longer public
+            await client.set_public(path, False)
+
+    await for_each(public, make_private, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+    return len(public)
 
 
 def _print_shares(shares: list[ShareEntry]) -> None:

@@ -114,6 +114,58 @@ def test_object_is_public_until_it_is_overwritten(endpoint: Endpoint, s3: Any, e
     parts = {"Parts": [{"PartNumber": 1, "ETag": part}]}
     s3.complete_multipart_upload(**target, UploadId=upload, MultipartUpload=parts)
     assert is_public()
+    s3.put_object(**target, Body=b"4", ACL="private")
+    assert not is_public()
+    s3.put_object(**target, Body=bytes(5 * 2**20), ACL="public-read")  # is staged before it is committed
+    assert is_public()
+    s3.delete_object(**target)
+    form = s3.generate_presigned_post(**target, Fields={"acl": "public-read"}, Conditions=[{"acl": "public-read"}])
+    assert urllib3.request("POST", form["url"], fields={**form["fields"], "file": ("k", b"5")}).status == 204
+    assert is_public()
+    assert [share for share in endpoint.fs.shares() if share.path.startswith(f"/{bucket}/")] == []
+
+
+def test_private_also_removes_the_share_of_an_earlier_release(
+    endpoint: Endpoint, s3: Any, everybody: Any, bucket: str
+) -> None:
+    entry = endpoint.fs.write(f"/{bucket}/k", b"x", public=True)
+    endpoint.fs.share(entry.path, public=True, revision=entry.contents_revision)
+    s3.put_object_acl(Bucket=bucket, Key="k", ACL="private")
+    assert error_code(everybody.get_object, Bucket=bucket, Key="k") in DENIED
+
+
+def test_public_directory_key_exposes_only_itself(endpoint: Endpoint, s3: Any, everybody: Any, bucket: str) -> None:
+    target = {"Bucket": bucket, "Key": "photos/"}
+    s3.put_object(**target, ACL="public-read", Metadata={"x": "y"})
+    s3.put_object(Bucket=bucket, Key="photos/secret", Body=b"x", ACL="private")
+    assert everybody.get_object(**target)["Metadata"] == {"x": "y"}
+    assert permissions(s3.get_object_acl(**target)) == [OWNER_GRANT, READ_GRANT]
+    assert permissions(s3.get_object_acl(Bucket=bucket, Key="photos/secret")) == [OWNER_GRANT]
+    for key in ("photos/secret", "photos/none", "photos/none/"):
+        assert error_code(everybody.get_object, Bucket=bucket, Key=key) in DENIED
+    assert error_code(everybody.list_objects_v2, Bucket=bucket, Prefix="photos/") in DENIED
+    s3.put_object(**target)
+    assert error_code(everybody.head_object, **target) in DENIED
+    s3.put_object_acl(**target, ACL="public-read")
+    everybody.head_object(**target)
+    s3.delete_object(**target)
+    assert not endpoint.fs.stat(f"/{bucket}/photos").public
+
+
+def test_version_made_private_stays_private_when_it_becomes_current_again(s3: Any, everybody: Any, bucket: str) -> None:
+    target = {"Bucket": bucket, "Key": "k"}
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    first, second, third = (
+        s3.put_object(**target, Body=body, ACL="public-read")["VersionId"] for body in (b"1", b"2", b"3")
+    )
+    s3.put_object_acl(**target, VersionId=second, ACL="private")
+    assert everybody.get_object(**target)["Body"].read() == b"3"
+    s3.delete_object(**target, VersionId=third)
+    assert error_code(everybody.get_object, **target) in DENIED
+    s3.delete_object(**target, VersionId=second)
+    assert everybody.get_object(**target)["Body"].read() == b"1"
+    s3.put_object_acl(**target, VersionId=first, ACL="private")
+    assert error_code(everybody.get_object, **target) in DENIED
 
 
 def test_new_bucket_does_not_inherit_the_acl_of_a_removed_one(endpoint: Endpoint, s3: Any, everybody: Any) -> None:
@@ -152,6 +204,7 @@ def test_without_access_control_unsigned_requests_read_only_public_paths() -> No
         for path in ("/open/k", "/closed/k"):
             fs.write(path, b"x", parents=True)
         fs.share("/open", public=True)
+        fs.write("/closed/flagged", b"y", public=True)
         thread = EventLoopThread()
         server = S3Server(S3Config("127.0.0.1:0"), AccessKeyCache(Options((cluster.url,))))
         thread.run(server.__aenter__())
@@ -159,6 +212,10 @@ def test_without_access_control_unsigned_requests_read_only_public_paths() -> No
             everybody = anonymous_client(server.url)
             assert everybody.get_object(Bucket="open", Key="k")["Body"].read() == b"x"
             assert error_code(everybody.get_object, Bucket="closed", Key="k") in DENIED
+            assert everybody.get_object(Bucket="closed", Key="flagged")["Body"].read() == b"y"
+            fs.cluster_configure({"ignore_public_acls": 1})
+            assert error_code(everybody.get_object, Bucket="closed", Key="flagged") in DENIED
+            assert error_code(everybody.get_object, Bucket="open", Key="k") in DENIED
         finally:
             thread.run(server.__aexit__(None, None, None))
             thread.stop()

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from raftfs.errors import Forbidden, Unavailable
+from raftfs.errors import Forbidden, Unauthorized, Unavailable
+from raftfs.server.service.options import ReadOptions
 from raftfs.server.service.public_shares import PublicRead, Scope
+from raftfs.server.state import CommitFile, MakeDirectory, Remove, SetPublic
 from tests.support.three_services import FakeCluster
 
 
@@ -16,3 +18,22 @@ async def test_isolated_node_does_not_report_a_path_as_private(three: FakeCluste
     async with three.member_down("n3"):
         with pytest.raises(Unavailable):
             await access.acting_as_anonymous(read, 1.0)
+
+
+async def test_private_version_written_after_the_authorization_is_not_read(three: FakeCluster) -> None:
+    service = three.leader
+    await service.proposer.propose(CommitFile("/f", 6, b"public", public=True))
+    visitor = await service.access.acting_as_anonymous(PublicRead("/f", None), 1.0)
+    await service.proposer.propose(CommitFile("/f", 6, b"secret"))
+    with visitor, pytest.raises(Unauthorized):
+        await service.files.open("/f", ReadOptions())
+
+
+async def test_public_directory_that_replaces_a_public_file_is_not_listed(three: FakeCluster) -> None:
+    service = three.leader
+    await service.proposer.propose(CommitFile("/f", 6, b"public", public=True))
+    visitor = await service.access.acting_as_anonymous(PublicRead("/f", ""), 1.0)
+    for command in (Remove("/f"), MakeDirectory("/f"), SetPublic("/f", True)):
+        await service.proposer.propose(command)
+    with visitor, pytest.raises(Unauthorized):
+        await service.files.query("/f", ReadOptions(), lambda reader: reader.list("/f"))

@@ -72,3 +72,16 @@ def test_share_reports_that_it_expires_with_the_token(raftfs: Raftfs, words: lis
     assert raftfs("token", "create", "brief", "writer:/", "--expires", "1h", "--file", "brief").code == 0
     assert ("expires with your token" in raftfs("--token", "@brief", "share", "/", *words).err) == is_shortened
     assert raftfs("token", "revoke", "--shares", "brief").out == "brief: revoked, with 1 share\n"
+
+
+def test_public_files_are_found_and_made_private(raftfs: Raftfs, cluster: LocalCluster) -> None:
+    with cluster.client() as fs:
+        for path in ("/site/a", "/site/d/b", "/site/d/c", "/elsewhere"):
+            fs.write(path, b"x", parents=True, public=True)
+        fs.write("/site/private", b"x")
+    assert raftfs("find", "/site", "--public").out.split() == ["/site/a", "/site/d/b", "/site/d/c"]
+    assert "public-read" in raftfs("stat", "/site/a").out
+    assert raftfs("share", "--revoke", "/site/a").out == "/site/a: revoked\n"
+    assert "public-read" not in raftfs("stat", "/site/a").out
+    assert raftfs("share", "--revoke-acls", "/site").out == "/site: ACLs revoked: 2\n"
+    assert raftfs("find", "--public").out == "/elsewhere\n"
