@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from email.utils import formatdate
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -81,12 +82,22 @@ def test_live_properties_reflect_the_stored_entry(drive: DavClient, folder: str,
     assert b"<D:resourcetype><D:collection/></D:resourcetype>" in drive("PROPFIND", folder, Depth="0").body
 
 
-def test_root_directory_has_no_timestamps(drive: DavClient) -> None:
+def test_directory_shows_its_last_change_of_names(drive: DavClient, folder: str, cluster: DavCluster) -> None:
+    def shown() -> set[str]:
+        listed = drive("PROPFIND", folder, Depth="1").properties()[f"{folder}/inbox/"][DAV + "getlastmodified"]
+        return {listed, drive("HEAD", f"{folder}/inbox/").headers["Last-Modified"]}
+
+    cluster.fs.mkdir(f"{folder}/inbox")
+    cluster.fs.set_metadata(f"{folder}/inbox", {"mtime": "1000000000"})
+    assert shown() == {"Sun, 09 Sep 2001 01:46:40 GMT"}
+    entry = cluster.fs.write(f"{folder}/inbox/new", b"")
+    assert shown() == {formatdate(entry.created_ms // 1000, usegmt=True)}
+
+
+def test_root_directory_has_no_creation_date(drive: DavClient) -> None:
     found = drive("PROPFIND", "/", Depth="0").properties()["/"]
     assert DAV + "resourcetype" in found
-    assert not found.keys() & {DAV + "getlastmodified", DAV + "creationdate"}
-    response = drive("HEAD", "/", If_Modified_Since="Thu, 01 Jan 2026 00:00:00 GMT")
-    assert (response.status, response.headers.get("Last-Modified")) == (200, None)
+    assert DAV + "creationdate" not in found
 
 
 def test_propfind_supports_prop_propname_and_allprop_and_rejects_invalid_queries(drive: DavClient, folder: str) -> None:

@@ -1,0 +1,46 @@
+"""A write with Raftfs-In-Place keeps the file's identity, and is an ordinary write before data format 6."""
+
+from __future__ import annotations
+
+import random
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from raftfs import AsyncClient, Slice, limits
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.server.chunks import hash_chunk
+from tests.server.api.calls import ApiDriver
+
+
+@pytest.mark.parametrize("version", [5, 6])
+async def test_writes_of_every_size_keep_the_identity_from_format_6_on(tmp_path: Path, version: int) -> None:
+    rng = random.Random(1)
+    async with InProcessCluster(tmp_path, nodes=1, version=version) as cluster, AsyncClient(cluster.urls) as fs:
+        first = await fs.write("/f", b"")
+        written = []
+        for size in (1, limits.INLINE_BYTES_MAX + 1, limits.CHUNK_BYTES + 1):
+            written.append(await fs.write("/f", rng.randbytes(size), in_place=True))
+        written.append(await fs.compose("/f", [b"patch", Slice("/f", 5)], in_place=True))
+        written.append(await fs.stat("/f"))
+        for entry in written:
+            assert entry.file_id == (first.file_id if version == 6 else entry.contents_revision)
+        replaced = await fs.compose("/f", [Slice("/f")])
+        assert replaced.file_id == replaced.revision
+        assert (await fs.stat("/")).file_id is None
+
+
+async def test_retry_is_recognized_although_an_older_leader_ignored_the_header(api: ApiDriver) -> None:
+    first = await api.send("PUT", "/v1/files/f", b"data", Idempotency_Key="k")
+    retry = await api.send("PUT", "/v1/files/f", b"data", Idempotency_Key="k", Raftfs_In_Place="true")
+    assert (retry.json, retry.headers["Idempotent-Replayed"]) == (first.json, "true")
+    assert (await api.send("PUT", "/v1/files/f", b"data", Raftfs_In_Place="yes")).status == 400
+
+
+async def test_compose_has_the_fingerprint_of_format_5(api: ApiDriver, cluster: InProcessCluster) -> None:
+    body = {"path": "/f", "parts": [{"text": "a"}]}
+    await api.send("POST", "/v1/compose", body, Idempotency_Key="k", Raftfs_In_Place="true")
+    command = ["CommitFile", "/f", 0, None, None, "application/octet-stream", {}, None, False, False, [], None]
+    fingerprint, _ = cluster.nodes["n1"].service.reader.find_idempotent_result("k")
+    assert fingerprint == hash_chunk(msgspec.msgpack.encode((command, [b"a"])))
