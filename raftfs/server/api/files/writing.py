@@ -51,6 +51,7 @@ from raftfs.server.api.protocol.parameters import (
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import Caller, current_caller
 from raftfs.server.service.files.body import UploadBody
+from raftfs.server.service.files.bucket_compatibility import from_older_gateway
 from raftfs.server.service.proposals import raise_if_rejected
 from raftfs.server.state import Append, Code, CommitFile, MakeDirectory, Reader, Result, SetMetadata
 
@@ -203,7 +204,8 @@ class WriteRoutes(RouteGroup):
         check_json_headers(request)
 
         async def run() -> Response:
-            command = set_metadata_command(request.path, await read_json(request, models.MetadataPatch), if_match)
+            requested = set_metadata_command(request.path, await read_json(request, models.MetadataPatch), if_match)
+            command = from_older_gateway(requested, self.service.reader)
             with not_found_as_412(must_exist):
                 return entry_response(await self.service.proposer.write(command, parse_write_options(request)))
 

@@ -9,9 +9,10 @@ from __future__ import annotations
 import msgspec
 
 from raftfs import buckets
-from raftfs.buckets import MalformedSetting, PublicAccessBlock, Versioning
+from raftfs.buckets import BucketConfiguration, MalformedSetting, PublicAccessBlock, Versioning
 from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidRequest, NotADirectory, NotFound
+from raftfs.server.service.authorization import current_caller
 from raftfs.server.state import ConfigureBucket, MakeDirectory, Reader, SetMetadata, Transaction
 
 # Older formats
@@ -70,3 +71,45 @@ def _encode(command: ConfigureBucket, metadata: dict[str, str], revision: int) -
     if present.status is not None:
         raise InvalidRequest("versioning cannot be turned off once it is configured: suspend it", outcome="not_applied")
     return changes
+
+
+# Older gateways
+
+
+def from_older_gateway(command: SetMetadata, reader: Reader) -> ConfigureBucket | SetMetadata:
+    """Return the equivalent ``ConfigureBucket`` if this is how an older gateway changes a setting, else the command."""
+    name = _setting_changed_by_gateway(command)
+    if name is None or reader.applied_position().format < Since.BUCKETS or not _may_be_gateway(reader):
+        return command
+    stat = reader.stat(command.path)
+    if stat is not None and not stat.is_directory:
+        return command
+    given = {key: value for key, value in command.metadata.items() if value is not None}
+    try:
+        values = BucketConfiguration(**{name: buckets.decode_setting(given, name)})
+    except MalformedSetting:
+        return command
+    return ConfigureBucket(command.path, [name], values, command.if_match)
+
+
+def _setting_changed_by_gateway(command: SetMetadata) -> str | None:
+    """Return the setting if the write has the shape that gateways give it: nothing but the keys of one setting, and
+    conditional exactly if that is versioning."""
+    if not buckets.is_bucket_path(command.path) or command.content_type is not None:
+        return None
+    keys = command.metadata.keys()
+    if command.if_match is not None:
+        is_versioning = keys == {buckets.VERSIONING_KEY, buckets.TOGGLES_KEY} and all(command.metadata.values())
+        return "versioning" if is_versioning else None
+    return next((name for name, key in buckets.SETTING_KEYS.items() if keys == {key} and name != "versioning"), None)
+
+
+def _may_be_gateway(reader: Reader) -> bool:
+    """A gateway acts with its client's S3 key. Without access control, releases before 0.2.0 do not name the key, so
+    they cannot be told from other clients."""
+    caller = current_caller()
+    if caller is None:
+        return True
+    if caller.record is None:  # only ``Raftfs-S3-Key`` yields a token id without a record
+        return caller.token != 0
+    return reader.s3_secret(caller.record.name) is not None
