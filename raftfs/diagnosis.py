@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import shlex
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -18,15 +19,17 @@ from statistics import median
 from typing import Any, Final, Literal, NamedTuple, Protocol
 from urllib.parse import urlsplit
 
-from raftfs import limits
+from raftfs import limits, paths
+from raftfs.compatibility.formats import Since
 from raftfs.errors import Forbidden, NoSuchRoute, ProviderUnavailable, RaftfsError, UpgradeUnfinished
 from raftfs.models import CertificateReport, ClusterStatus, Member, NodeReport, WitnessReport
+from raftfs.models.buckets import Bucket, HistoryPolicyStatus
 from raftfs.models.lifecycle import Lifecycle
 from raftfs.models.sign_in import Binding, ProviderDetails, ProviderList
 from raftfs.models.validation import Model
 from raftfs.net.addresses import split_address
 from raftfs.net.resolver import RESOLVER
-from raftfs.wording import plural
+from raftfs.wording import human_bytes, plural
 
 Severity = Literal["critical", "warning"]
 
@@ -288,6 +291,13 @@ class ClusterQueries(Protocol):
 
     async def lifecycles(self) -> Sequence[Lifecycle]: ...
 
+    async def buckets(self) -> Sequence[Bucket]: ...
+
+    async def history_policies(self) -> Sequence[HistoryPolicyStatus]: ...
+
+    async def standby_paths(self) -> Sequence[str]:
+        """Return the paths that are read-only because the cluster is a standby for them."""
+
 
 async def diagnose_cluster(
     queries: ClusterQueries, extra: Sequence[HealthProblem] = (), *, repeat_s: float = math.inf
@@ -323,6 +333,10 @@ async def _diagnose_once(
             findings += await _find_stopped_replication(queries)
         with _record_failure(failed_checks, "cluster", "the lifecycle rules"):
             findings += await _find_overdue_lifecycle_rules(queries)
+        if (first.format or 0) >= Since.KEPT_VERSIONS:
+            with _record_failure(failed_checks, "cluster", "the buckets and history policies"):
+                findings += await _find_bucket_problems(queries)
+                findings += await _find_orphaned_policies(queries)
     findings += find_problems(first, probes, goal)
     findings += await _find_sign_in_problems(queries, probes, failed_checks, has_quorum=first.quorum)
     if not any(finding.about in _OUTAGE_KINDS for finding in findings):
@@ -361,6 +375,44 @@ async def _find_overdue_lifecycle_rules(queries: ClusterQueries) -> list[HealthP
     what = f"the lifecycle rules of {worst.path} are overdue by {timedelta(seconds=worst.overdue_s)}"
     others = f"; `raftfs rule list` shows {len(late) - 1} more" if len(late) > 1 else ""
     return [_LIFECYCLE_OVERDUE.make_problem("cluster", what + others)]
+
+
+async def _find_bucket_problems(queries: ClusterQueries) -> list[HealthProblem]:
+    """A standby's buckets are configured on its source, and have no history policies."""
+    replicated = await queries.standby_paths()
+    findings = []
+    for bucket in await queries.buckets():
+        path = f"/{bucket.name}"
+        if any(paths.is_inside(path, top) or paths.is_inside(top, path) for top in replicated):
+            continue
+        for name in bucket.errors:
+            what = f"the setting {name} of the bucket {bucket.name} is malformed"
+            advice = f"set it again with `raftfs bucket set {bucket.name}`"
+            findings.append(HealthProblem("warning", "bucket", "cluster", what, advice))
+        if bucket.versioning is not None and bucket.history_policy is None:
+            what = (
+                f"the bucket {bucket.name} has versioning but no history policy, so its versions expire with the "
+                "cluster's history"
+            )
+            advice = (
+                f"to keep them, run `raftfs history-policy set {path} --unlimited`; to let them expire, pass "
+                "`--versions 0` instead"
+            )
+            findings.append(HealthProblem("warning", "versioning", "cluster", what, advice))
+    return findings
+
+
+async def _find_orphaned_policies(queries: ClusterQueries) -> list[HealthProblem]:
+    """The policies of a deleted bucket are not reported, because they expire by themselves."""
+    findings = []
+    for one in await queries.history_policies():
+        if one.exists or one.ended_ms is not None or not one.kept_files:
+            continue
+        kept = f"{plural(one.kept_files, 'version')} ({human_bytes(one.kept_bytes)})"
+        what = f"{one.path} no longer exists, but its history policy still keeps {kept}"
+        advice = f"if you no longer need them, run `raftfs history-policy remove {shlex.quote(one.path)}`"
+        findings.append(HealthProblem("warning", "history_policy", "cluster", what, advice))
+    return findings
 
 
 async def _find_sign_in_problems(

@@ -39,6 +39,15 @@ def complete_store_path(incomplete: str) -> list[str]:
         return []
 
 
+def complete_bucket_name(incomplete: str) -> list[str]:
+    """Return the top-level directories with this prefix, or none if no server responds."""
+    try:
+        found = connection.run_with_client(lambda client: _list_paths_with_prefix(client, incomplete), show_hint=False)
+    except (RaftfsError, OSError):
+        return []
+    return [name.removesuffix("/") for name in found if name.endswith("/") and "/" not in name.strip("/")]
+
+
 def complete_local_or_remote(incomplete: str) -> list[str]:
     """Complete a store path if the text starts with ``raftfs:``, otherwise a local path."""
     return (complete_store_path if _has_store_prefix or incomplete.startswith(URI_PREFIX) else complete_local_path)(

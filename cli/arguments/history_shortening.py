@@ -1,17 +1,23 @@
-"""Recognizes settings and lifecycle rules that shorten the history drastically: to less than half."""
+"""Recognizes changes that shorten the history: settings and lifecycle rules that cut it to less than half, and every
+reduction of a history policy."""
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from raftfs import limits
+from raftfs import limits, paths
 from raftfs.amounts import OnBareM, accept_minutes, format_duration
-from raftfs.errors import NotFound, UpgradeUnfinished
+from raftfs.errors import Forbidden, NotFound, UpgradeUnfinished
+from raftfs.wording import plural
+from raftfs_cli.arguments.history_limits import HistoryLimits, with_limits
+from raftfs_cli.terminal.history_policy import describe_policy
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
+    from raftfs.models.buckets import HistoryPolicy
     from raftfs.models.lifecycle import LifecycleRule
 
 _DEFAULTS: Final = {
@@ -44,28 +50,79 @@ async def find_drastic_settings(client: AsyncClient, changes: Mapping[str, int |
 
 
 async def find_drastic_rules(client: AsyncClient, path: str, rules: Sequence[LifecycleRule]) -> list[str]:
-    """Return a warning for each rule that keeps far less than the rule that it replaces, or else than the cluster."""
+    """Return a warning for each rule that keeps far less than the rule that it replaces, or else than the history."""
     rules = [rule for rule in rules if rule.enabled and (rule.noncurrent_s or rule.noncurrent_keep)]
     if not rules:
         return []
     settings = await client.cluster_settings()
     present: dict[str, LifecycleRule] = {}
+    policy = None
     with suppress(NotFound, UpgradeUnfinished):  # a new directory or cluster has no rules
         present = {rule.id: rule for rule in (await client.lifecycle(path)).rules if rule.enabled}
+        policy = (await client.history_policy(path)).policy
+    age_s: float = settings.history_age_s
+    versions: float = settings.history_versions
+    if policy is not None:
+        age_s = max(age_s, _as_number(policy.age_s))
+        versions = max(versions, _as_number(policy.versions))
     warnings: list[str] = []
     for rule in rules:
         old = present.get(rule.id)
         if rule.noncurrent_s:
-            old_s = (old.noncurrent_s if old else None) or settings.history_age_s
+            old_s = (old.noncurrent_s if old else None) or age_s
             warnings += _describe_drop(f"the history of {path}", old_s, rule.noncurrent_s, _DELETION, is_age=True)
         else:
-            old_count = (old.noncurrent_keep if old else None) or settings.history_versions
+            old_count = (old.noncurrent_keep if old else None) or versions
             subject = f"the number of old versions per file in {path}"
             warnings += _describe_drop(subject, old_count, rule.noncurrent_keep, _DELETION, is_age=False)
     return warnings
 
 
-def _describe_drop(subject: str, old: int | None, new: int, effect: str, *, is_age: bool) -> Iterator[str]:
+async def find_lowered_policy(client: AsyncClient, path: str, given: HistoryLimits | None) -> list[str]:
+    """Return a warning if the history policy of a directory keeps less with these limits, or after its removal."""
+    try:
+        present = await client.history_policy(path)
+    except (NotFound, UpgradeUnfinished):  # a new directory or cluster has no policy
+        return []
+    old = present.policy
+    if old is None:
+        return []
+    new = None
+    if given is not None:
+        new = with_limits(old, given)
+    elif path != paths.ROOT:
+        with suppress(Forbidden, NotFound):  # if in doubt, warn
+            new = (await client.history_policy(paths.split(path)[0])).policy
+    if new is not None and _keeps_at_least(new, old.age_s, old.versions):
+        return []
+    return [
+        f"this reduces the history policy of {path} from {describe_policy(old)} to {describe_policy(new)}; of its "
+        f"{plural(present.kept_files, 'kept version')}, those beyond that and the cluster's history are deleted "
+        "permanently"
+    ]
+
+
+async def find_policy_below_history(client: AsyncClient, path: str, policy: HistoryPolicy) -> list[str]:
+    """Return a note if the cluster's history retains versions that the policy does not."""
+    settings = await client.cluster_settings()
+    if _keeps_at_least(policy, settings.history_age_s, settings.history_versions):
+        return []
+    return [
+        f"a policy cannot shorten the cluster's history, which still retains {settings.history_versions} versions for "
+        f"{format_duration(settings.history_age_s)}; to delete versions in {path} sooner, use `raftfs rule set`"
+    ]
+
+
+def _keeps_at_least(policy: HistoryPolicy, age_s: int | None, versions: int | None) -> bool:
+    return _as_number(policy.age_s) >= _as_number(age_s) and _as_number(policy.versions) >= _as_number(versions)
+
+
+def _as_number(limit: int | None) -> float:
+    return math.inf if limit is None else limit
+
+
+def _describe_drop(subject: str, old: float | None, new: int, effect: str, *, is_age: bool) -> Iterator[str]:
     if old is not None and 2 * new < old:
         show = format_duration if is_age else str
-        yield f"this reduces {subject} from {show(old)} to {show(new)}; {effect}"
+        before = "unlimited" if old == math.inf else show(int(old))
+        yield f"this reduces {subject} from {before} to {show(new)}; {effect}"

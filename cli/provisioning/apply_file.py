@@ -15,15 +15,17 @@ from pydantic import AfterValidator, BeforeValidator, Field, PrivateAttr
 
 from raftfs import limits, paths
 from raftfs.amounts import accept_minutes, parse_count, parse_size, parse_whole_seconds
+from raftfs.buckets import ObjectOwnership
 from raftfs.client.api.cluster import parse_grants
 from raftfs.config import ConfigModel
 from raftfs.errors import ConfigError, InvalidRequest
 from raftfs.models import CorsRequest, SettingsPatch
+from raftfs.models.buckets import BucketSettings, CorsRule, PublicAccessBlock, is_bucket_name
 from raftfs.models.lifecycle import LifecycleRule
 from raftfs.models.object_lock import ObjectLockConfigRequest
+from raftfs.models.validation import build_model
 from raftfs.net.tokens import CHOSEN_S3_SECRET, CHOSEN_S3_SECRET_RULE, read_secret_file
-from raftfs.s3.cors import CorsRule
-from raftfs.s3.protocol.request import is_bucket_name
+from raftfs_cli.arguments.history_limits import HistoryLimits, parse_age_limit, parse_versions_limit
 from raftfs_cli.arguments.history_shortening import guard_for_setting
 from raftfs_cli.terminal.confirmation import Confirmation
 
@@ -144,6 +146,8 @@ class CorsSpec(ConfigModel):
 class DirectorySpec(ConfigModel):
     path: Annotated[str, AfterValidator(_normalize_path)]
     versioning: bool | None = None
+    history_age: Annotated[int | None, BeforeValidator(parse_age_limit)] = None  # None: as for ``quota_bytes``
+    history_versions: Annotated[int | None, BeforeValidator(parse_versions_limit)] = None
     quota_bytes: _BytesLimit = None  # None is "unlimited" only if the key is in ``model_fields_set``
     quota_files: _FilesLimit = None
     public: Literal["no", "read", "list"] | None = None
@@ -151,14 +155,41 @@ class DirectorySpec(ConfigModel):
     default_retention: ObjectLockConfigRequest | None = None
     rules: list[RuleSpec] = Field(default_factory=list, max_length=limits.LIFECYCLE_RULES_MAX)
     cors: list[CorsSpec] | None = Field(default=None, max_length=limits.S3_CORS_RULES_MAX)
+    tags: dict[str, str] | None = None
+    ownership: ObjectOwnership | None = None
+    block_public: PublicAccessBlock | None = None
 
     @property
     def is_bucket(self) -> bool:
         return is_bucket_name(self.path[1:])
 
+    @property
+    def history_limits(self) -> HistoryLimits:
+        given = {}
+        if "history_age" in self.model_fields_set:
+            given["age_s"] = self.history_age
+        if "history_versions" in self.model_fields_set:
+            given["versions"] = self.history_versions
+        return given
+
+    def bucket_settings(self) -> BucketSettings:
+        """Return the specified settings other than versioning. Raises InvalidRequest."""
+        given: dict[str, Any] = {}
+        if self.cors is not None:
+            given["cors"] = [rule.to_rule() for rule in self.cors] or None
+        if self.tags is not None:
+            given["tags"] = self.tags or None
+        if self.ownership is not None:
+            given["ownership"] = self.ownership
+        if self.block_public is not None:
+            given["public_access_block"] = self.block_public
+        return build_model(BucketSettings, **given)
+
     def _check(self) -> None:
         if (self.versioning, self.cors) != (None, None) and not self.is_bucket:
             raise ValueError(f"versioning and cors apply only to buckets (top-level directories), not to {self.path}")
+        if self.bucket_settings().setting_names and not self.is_bucket:
+            raise ValueError(f"tags, ownership and block_public apply only to buckets, not to {self.path}")
         if self.default_retention is not None and not self.object_lock:
             raise ValueError("default_retention requires object_lock = true")
         if self.object_lock and self.versioning is False:

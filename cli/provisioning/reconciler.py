@@ -11,17 +11,19 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from raftfs import errors
+from raftfs import buckets, errors
 from raftfs.client import AsyncClient
 from raftfs.models import Entry
-from raftfs.s3 import bucket_settings, cors
+from raftfs_cli.arguments.history_limits import with_limits
 from raftfs_cli.provisioning.apply_file import ApplyFile, BindingSpec, DirectorySpec, KeySpec
+from raftfs_cli.terminal.history_policy import describe_policy
 
 TEMPORARY_ERRORS: Final = (errors.Unavailable, errors.DeadlineExceeded, errors.UnknownOutcome, errors.UpgradeUnfinished)
 """A new cluster reports UpgradeUnfinished until it has switched to the current data format."""
 _RACE_ERRORS: Final = (errors.PreconditionFailed, errors.AlreadyExists)
 _ATTEMPTS_MAX: Final = 5
 _RETRY_S: Final = 0.5
+_SETTING_LABELS: Final = {"cors": "CORS rules", "public_access_block": "public access block"}
 
 
 @dataclass(frozen=True)
@@ -61,8 +63,8 @@ class Reconciler:
         yield "cluster", partial(self._apply_settings, file)
         yield "cluster", partial(self._apply_default_cors, file)
         steps = (
-            self._create_directory, self._apply_versioning, self._apply_object_lock, self._apply_cors,
-            self._apply_quota, self._apply_rules, self._apply_public,
+            self._create_directory, self._apply_versioning, self._apply_object_lock, self._apply_history_policy,
+            self._apply_bucket_settings, self._apply_quota, self._apply_rules, self._apply_public,
         )  # fmt: skip
         for directory in sorted(file.directories, key=lambda one: one.path):
             yield from ((directory.path, partial(step, directory)) for step in steps)
@@ -107,13 +109,13 @@ class Reconciler:
         if wanted is None:
             return
         entry = await self._find(spec)
-        present = bucket_settings.settings_from_metadata(entry.metadata if entry else {})
-        if wanted == present.is_versioning_enabled:
-            return
+        with suppress(buckets.MalformedSetting):
+            present = buckets.decode_versioning(entry.metadata if entry else {})
+            if wanted == (present.status == "Enabled"):
+                return
         if not wanted and await self._client.object_lock_config(spec.path) is not None:
             raise errors.Conflict("versioning cannot be suspended, because object lock is enabled")
-        changes = present.versioning_changes("Enabled" if wanted else "Suspended", await self._client.revision())
-        write = partial(self._client.set_metadata, spec.path, changes, if_match=entry.revision if entry else None)
+        write = partial(self._client.set_bucket, spec.path, versioning="Enabled" if wanted else "Suspended")
         await self._change("enable versioning" if wanted else "suspend versioning", write)
 
     async def _apply_object_lock(self, spec: DirectorySpec) -> None:
@@ -131,14 +133,29 @@ class Reconciler:
         elif wanted and present.model_dump(include=set(wanted)) != wanted:
             await self._change("set default retention", write)
 
-    async def _apply_cors(self, spec: DirectorySpec) -> None:
-        if spec.cors is None:
+    async def _apply_history_policy(self, spec: DirectorySpec) -> None:
+        if not spec.history_limits:
+            return
+        status = await self._client.history_policy(spec.path) if await self._find(spec) else None
+        present = status.policy if status else None
+        wanted = with_limits(present, spec.history_limits)
+        if status is None or status.set_on != spec.path or wanted != present:
+            write = partial(self._client.set_history_policy, spec.path, wanted)
+            await self._change(f"set history policy: {describe_policy(wanted)}", write)
+
+    async def _apply_bucket_settings(self, spec: DirectorySpec) -> None:
+        settings = spec.bucket_settings()
+        if not settings.setting_names:
             return
         entry = await self._find(spec)
-        wanted = cors.to_json([rule.to_rule() for rule in spec.cors]) if spec.cors else None
-        if wanted != (entry.metadata.get(bucket_settings.CORS_KEY) if entry else None):
-            write = partial(self._client.set_metadata, spec.path, {bucket_settings.CORS_KEY: wanted})
-            await self._change("set CORS rules" if wanted else "remove CORS rules", write)
+        configuration = settings.to_configuration()
+        for name in settings.setting_names:
+            wanted = getattr(configuration, name)
+            with suppress(buckets.MalformedSetting):
+                if buckets.decode_setting(entry.metadata if entry else {}, name) == wanted:
+                    continue
+            action = f"{'remove' if wanted is None else 'set'} {_SETTING_LABELS.get(name, name)}"
+            await self._change(action, partial(self._client.set_bucket, spec.path, **{name: wanted}))
 
     async def _apply_quota(self, spec: DirectorySpec) -> None:
         given = spec.model_dump(include={"quota_files", "quota_bytes"}, exclude_unset=True)

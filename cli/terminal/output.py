@@ -296,6 +296,8 @@ _HINTS = {
     "cp is_a_directory": "use -r to copy directories",
     "rm is_a_directory": "use -r to delete it and its contents",
     "cat is_a_directory": "list it with `raftfs ls`, or download it with `raftfs get -r`",
+    "bucket directory_not_empty": "use --force to delete it with its files and versions",
+    "bucket precondition_failed": "another client has changed the bucket: run the command again",
     "mkdir not_found": "use -p to create parent directories",
     "mkdir already_exists": "use -p to ignore existing directories",
     "undelete already_exists": "use --replace to overwrite it",

@@ -10,6 +10,7 @@ from raftfs import limits
 from raftfs.client.http.request import Request
 from raftfs.diagnosis import Diagnosis, HealthProblem, diagnose_cluster
 from raftfs.models import ClusterStatus
+from raftfs.models.buckets import Bucket, HistoryPolicyStatus
 from raftfs.models.lifecycle import Lifecycle
 from raftfs.models.replication import FollowStatus
 from raftfs.models.sign_in import Binding
@@ -47,9 +48,22 @@ class _ClientQueries:
     async def bindings(self) -> Sequence[Binding]:
         return await self._client.binding_list(timeout=limits.DOCTOR_ASK_S_MAX)
 
-    async def diverged_standbys(self) -> list[tuple[str, str]]:
+    async def _follow_status(self) -> FollowStatus:
         request = Request("GET", "/v1/follow", timeout_s=limits.DOCTOR_ASK_S_MAX)
-        status = await self._client._fetch_json(request, FollowStatus)
+        return await self._client._fetch_json(request, FollowStatus)
+
+    async def standby_paths(self) -> Sequence[str]:
+        status = await self._follow_status()
+        return status.marker.paths if status.marker is not None and status.is_read_only else ()
+
+    async def buckets(self) -> Sequence[Bucket]:
+        return await self._client.buckets(timeout=limits.DOCTOR_ASK_S_MAX)
+
+    async def history_policies(self) -> Sequence[HistoryPolicyStatus]:
+        return await self._client.history_policies(timeout=limits.DOCTOR_ASK_S_MAX)
+
+    async def diverged_standbys(self) -> list[tuple[str, str]]:
+        status = await self._follow_status()
         return [(one.source, one.target) for one in status.lags if one.lag.is_diverged]
 
     async def lifecycles(self) -> Sequence[Lifecycle]:

@@ -10,7 +10,7 @@ import typer
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection
 from raftfs_cli.arguments.amounts import timeout_parser
-from raftfs_cli.arguments.history_shortening import find_drastic_rules, find_drastic_settings
+from raftfs_cli.arguments.history_shortening import find_drastic_rules, find_drastic_settings, find_lowered_policy
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.confirmation import Confirmation, Yes
 
@@ -36,10 +36,10 @@ def apply(
 ) -> None:
     """Set up buckets, keys and settings from a file.
 
-    The file describes directories with their versioning, quotas, lifecycle rules, object lock, CORS and public access;
-    S3 keys; bindings; and cluster settings. The command changes only what differs, and removes nothing that the file
-    does not mention, so it is safe to repeat. On a terminal, reducing the history to less than half needs a
-    confirmation.
+    The file describes directories with their bucket settings, history policies, quotas, lifecycle rules, object lock
+    and public access; S3 keys; bindings; and cluster settings. The command changes only what differs, and removes
+    nothing that the file does not mention, so it is safe to repeat. On a terminal, lowering a history policy or
+    reducing the history to less than half needs a confirmation.
     """
     from raftfs_cli.provisioning.apply_file import load_apply_file
     from raftfs_cli.provisioning.reconciler import Change, Reconciler
@@ -75,4 +75,6 @@ async def _find_drastic_changes(client: AsyncClient, wanted: ApplyFile, wait_s: 
     warnings = await find_drastic_settings(client, wanted.settings.model_dump(exclude_unset=True))
     for directory in wanted.directories:
         warnings += await find_drastic_rules(client, directory.path, [rule.to_rule() for rule in directory.rules])
+        if directory.history_limits:
+            warnings += await find_lowered_policy(client, directory.path, directory.history_limits)
     return warnings

@@ -92,7 +92,10 @@ def quota(
     ] = None,
     all_: Annotated[bool, typer.Option("--all", help="List all directories that have a quota.")] = False,
 ) -> None:
-    """Show the usage and quota of a directory, or set its quota. Use `none` to remove a limit."""
+    """Show the usage and quota of a directory, or set its quota. Use `none` to remove a limit.
+
+    Versions that a history policy keeps count toward a quota, unless it was last set before data format 6.
+    """
     if all_:
         if (path, files, size) != ("/", None, None):
             raise InvalidRequest("--all lists all quotas and cannot be combined with a path, --files or --bytes")
@@ -113,6 +116,10 @@ def quota(
     found = connection.run_with_client(change)
     rows = [("files", found.files, found.files_max), ("bytes", found.bytes, found.bytes_max)]
     shown = [(what, there, "(no limit)" if most is None else f"of {most}") for what, there, most in rows]
+    if found.kept_files:
+        counted = "(count toward the limit)" if found.counts_kept else "(not counted)"
+        shown.append(("kept versions", found.kept_files, "" if found.files_max is None else counted))
+        shown.append(("kept bytes", found.kept_bytes, "" if found.bytes_max is None else counted))
     output.result(found, *output.align_columns(shown, right=[1]))
 
 
@@ -121,8 +128,18 @@ def _limit_text(limit: int | None) -> int | str:
 
 
 def _print_quotas(quotas: list[Quota]) -> None:
-    rows = [(one.files, _limit_text(one.files_max), one.bytes, _limit_text(one.bytes_max), one.path) for one in quotas]
-    table = output.format_table(("FILES", "LIMIT", "BYTES", "LIMIT", "PATH"), rows, right=range(4))
+    shows_kept = any(one.kept_files for one in quotas)
+    heads = ["FILES", "LIMIT", "BYTES", "LIMIT"]
+    if shows_kept:
+        heads += ["KEPT", "KEPT-BYTES", "COUNTED"]
+    heads.append("PATH")
+    rows = []
+    for one in quotas:
+        row = [one.files, _limit_text(one.files_max), one.bytes, _limit_text(one.bytes_max)]
+        if shows_kept:
+            row += [one.kept_files, one.kept_bytes, "yes" if one.counts_kept else "no"]
+        rows.append([*row, one.path])
+    table = output.format_table(heads, rows, right=range(len(heads) - 1))
     output.result({"quotas": quotas}, *table)
 
 

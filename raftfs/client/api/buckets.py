@@ -84,7 +84,7 @@ class BucketMixin(BaseClientMixin):
         lock and versioning, and requires the admin role. Raises AlreadyExists, and InvalidRequest for a name that S3
         does not allow."""
         lock = ObjectLockConfigRequest() if object_lock else None
-        body = build_model(BucketRequest, object_lock=lock, **settings)  # type: ignore[arg-type]
+        body = build_model(BucketRequest, object_lock=lock, **settings)
         with _explaining_older_release():
             return await self._fetch_json(json_request("PUT", _bucket_url(name), body, timeout), Bucket)
 
@@ -109,7 +109,7 @@ class BucketMixin(BaseClientMixin):
         ``set_bucket_policy``, ``set_quota`` and ``set_object_lock_config``. Raises NotFound, and ObjectLocked for
         suspending versioning under object lock.
         """
-        body = build_model(BucketPatch, if_match=if_match, **settings)  # type: ignore[arg-type]
+        body = build_model(BucketPatch, if_match=if_match, **settings)
         with _explaining_older_release():
             return await self._fetch_json(json_request("PATCH", _bucket_url(name), body, timeout), Bucket)
 

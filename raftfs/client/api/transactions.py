@@ -246,7 +246,7 @@ class Transaction:
         """Change settings of a bucket, given by its name or path, with the arguments of the client's ``set_bucket``.
         Before data format 6, this must directly follow the ``mkdir`` that creates the bucket."""
         path = "/" + name.removeprefix("/")
-        self._add_operation(BucketOperation, path=path, if_match=if_match, **settings)  # type: ignore[arg-type]
+        self._add_operation(BucketOperation, path=path, if_match=if_match, **settings)
 
     def set_object_lock_config(
         self, path: str, mode: RetentionMode | None = None, *, days: int | None = None, years: int | None = None

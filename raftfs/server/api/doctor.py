@@ -16,6 +16,7 @@ from raftfs.diagnosis import diagnose_cluster
 from raftfs.errors import BY_CODE, RaftfsError, Unavailable
 from raftfs.http import Request, Response, header_names, json_response
 from raftfs.models import ClusterStatus, Problem
+from raftfs.models.buckets import Bucket, HistoryPolicyStatus
 from raftfs.models.lifecycle import Lifecycle
 from raftfs.models.monitoring import HealthReport
 from raftfs.models.sign_in import Binding
@@ -24,6 +25,8 @@ from raftfs.net.tls import explain
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS
 from raftfs.paths import ROOT
 from raftfs.server.api.access.bindings import binding_json
+from raftfs.server.api.files.buckets import read_bucket_page
+from raftfs.server.api.files.history_policies import read_policy_page
 from raftfs.server.api.files.lifecycle import read_lifecycle_page
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
 from raftfs.server.frontend import Forwarder
@@ -99,6 +102,34 @@ class _NodeQueries:
     async def diverged_standbys(self) -> list[tuple[str, str]]:
         reports, _ = await self._service.files.query(None, _READ_OPTIONS, Reader.lag_reports)
         return [(one.source, one.target) for one in reports if one.lag.is_diverged]
+
+    async def standby_paths(self) -> Sequence[str]:
+        reader = self._service.reader
+        stored = reader.standby_marker()
+        return stored.marker.paths if stored is not None and reader.are_standby_paths_read_only() else ()
+
+    async def buckets(self) -> Sequence[Bucket]:
+        found = list[Bucket]()
+        cursor = None
+        now_ms = self._service.context.consensus.clocks.time_ms()
+        while True:
+            read = partial(read_bucket_page, cursor, limits.PAGE_BUCKETS_MAX, now_ms)
+            page, _ = await self._service.files.query(None, _READ_OPTIONS, read, cursor=cursor)
+            found += page.buckets
+            if page.next is None:
+                return found
+            cursor = page.next
+
+    async def history_policies(self) -> Sequence[HistoryPolicyStatus]:
+        found = list[HistoryPolicyStatus]()
+        after = ""
+        while True:
+            read = partial(read_policy_page, after, limits.PAGE_ENTRIES_DEFAULT)
+            page, _ = await self._service.files.query(None, _READ_OPTIONS, read)
+            found += page.policies
+            if page.next is None:
+                return found
+            after = page.next
 
     async def lifecycles(self) -> Sequence[Lifecycle]:
         found, after = list[Lifecycle](), ""

@@ -128,6 +128,7 @@ async def plant_canaries(world: CanaryCluster) -> None:
         await do("PUT", f"/v1/object-lock/{directory}", {})
         await do("PUT", f"/v1/files/{directory}/f?legal_hold", b"x")
     await do("PUT", "/v1/quotas/", {"bytes_max": 987654321})
+    await do("PATCH", "/v1/buckets/vault", {"tags": {"owner": "zqOutsideName"}})
     await do("PUT", "/v1/lifecycle/vault", {"rules": [{"id": "zqRuleName"}]})
     await world.create_token("zqTokenName", "reader", "/vault")
     maker, secret = await world.create_token("zqShareMaker", "writer", "/vault"), make_share_secret()

@@ -114,6 +114,7 @@ class BucketRoutes(RouteGroup):
         raises=(
             errors.NotFound,
             errors.NotADirectory,
+            errors.Conflict,
             errors.PreconditionFailed,
             errors.ObjectLocked,
             errors.UpgradeUnfinished,
@@ -124,6 +125,9 @@ class BucketRoutes(RouteGroup):
         require_role("writer", path)
         command = configure_command(path, body, body.if_match)
         await self.service.proposer.read_barrier_as_leader(write)
+        if body.ownership == "BucketOwnerEnforced" and self._has_own_acl(path):
+            detail = f"BucketOwnerEnforced disables ACLs, but {path} has the ACL public-read: make it private first"
+            raise errors.Conflict(detail, outcome="not_applied")
         await self.service.proposer.propose(
             for_active_format(command, self.service.reader),
             timeout_s=write.timeout_s,
@@ -156,6 +160,10 @@ class BucketRoutes(RouteGroup):
             detail = f"the bucket was deleted, but its name may still be public: {error.detail}"
             raise errors.Unavailable(detail, outcome="applied") from None
         return Response(status=204)
+
+    def _has_own_acl(self, path: str) -> bool:
+        shares = self.service.reader.public_shares(path, self._now_ms())
+        return any(share.path == path and public_shares.is_unrestricted(share) for share in shares)
 
     async def _has_versions(self, path: str, request: Request) -> bool:
         """Return True if the bucket has versions that a history policy keeps or that S3 clients see."""

@@ -29,7 +29,7 @@ class HistoryPolicyRoutes(RouteGroup):
         responses={200: ResponseSpec("One page of policies, sorted by path.", models.HistoryPolicyList)},
     )
     async def list(self, request: Request) -> Response:
-        read = partial(_read_page, request.query.get("after") or "", request.query.get("limit"))
+        read = partial(read_policy_page, request.query.get("after") or "", request.query.get("limit"))
         page, _ = await self.service.files.query(None, parse_read_options(request), read)
         return json_response(page)
 
@@ -83,7 +83,7 @@ def policy_model(stored: StoredPolicy | None) -> models.HistoryPolicy | None:
     return models.HistoryPolicy(age_s=stored.policy.age_s, versions=stored.policy.versions)
 
 
-def _read_page(after: str, limit: int, reader: Reader) -> models.HistoryPolicyList:
+def read_policy_page(after: str, limit: int, reader: Reader) -> models.HistoryPolicyList:
     found = [one for one in reader.history_policies(paths.ROOT) if one.path > after and has_role("reader", one.path)]
     policies = [_describe(one.path, one, reader) for one in found[:limit]]
     return models.HistoryPolicyList(policies=policies, next=policies[-1].path if len(found) > limit else None)

@@ -1,0 +1,90 @@
+"""Describes the settings and usage of a bucket, for ``raftfs bucket``."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raftfs.wording import plural
+from raftfs_cli.terminal import output
+from raftfs_cli.terminal.history_policy import describe_policy
+
+if TYPE_CHECKING:
+    from raftfs.models import Quota
+    from raftfs.models.buckets import Bucket, NotificationRule, PublicAccessBlock
+    from raftfs.models.object_lock import ObjectLockConfig
+
+
+def describe_bucket(bucket: Bucket) -> list[str]:
+    """Return one line for each setting, or for each of its rules."""
+    usage = bucket.quota
+    cors = [f"{' '.join(rule.origins)}: {', '.join(rule.methods)}" for rule in bucket.cors or ()]
+    sections = {
+        "name": [bucket.name],
+        "files": [f"{usage.files}, {output.human_bytes(usage.bytes)}"],
+        "kept_versions": [f"{usage.kept_files}, {output.human_bytes(usage.kept_bytes)}"],
+        "quota": _describe_quota(usage),
+        "versioning": [describe_versioning(bucket)],
+        "history_policy": [describe_policy(bucket.history_policy)],
+        "object_lock": [_describe_object_lock(bucket.object_lock)],
+        "public": [_describe_public_access(bucket)],
+        "public_access_block": _describe_block(bucket.public_access_block),
+        "ownership": [bucket.ownership] if bucket.ownership else [],
+        "cors": cors,
+        "tags": [f"{key}={value}" for key, value in sorted((bucket.tags or {}).items())],
+        "notifications": [_describe_notification(rule) for rule in bucket.notifications or ()],
+    }
+    for name, error in bucket.errors.items():
+        sections[name] = [f"ERROR: {error}"]
+    rows = []
+    for name, lines in sections.items():
+        first, *others = lines or ["none"]
+        rows.append((name.replace("_", " "), first))
+        rows += [("", line) for line in others]
+    return output.align_columns(rows)
+
+
+def describe_versioning(bucket: Bucket) -> str:
+    if "versioning" in bucket.errors:
+        return "ERROR"
+    return (bucket.versioning or "off").lower()
+
+
+def _describe_quota(quota: Quota) -> list[str]:
+    maximums = []
+    if quota.files_max is not None:
+        maximums.append(plural(quota.files_max, "file"))
+    if quota.bytes_max is not None:
+        maximums.append(output.human_bytes(quota.bytes_max))
+    if not maximums:
+        return []
+    return [f"{' and '.join(maximums)}, {'including' if quota.counts_kept else 'not counting'} kept versions"]
+
+
+def _describe_object_lock(config: ObjectLockConfig | None) -> str:
+    if config is None:
+        return "off"
+    if config.mode is None:
+        return "enabled, no default retention"
+    period = plural(config.days, "day") if config.days else plural(config.years or 0, "year")
+    return f"enabled, {config.mode} for {period}"
+
+
+def _describe_public_access(bucket: Bucket) -> str:
+    sources = []
+    if bucket.public:
+        sources.append("the ACL public-read")
+    if bucket.policy is not None:
+        sources.append("a policy")
+    if not sources:
+        return "yes" if bucket.is_public else "no"
+    return f"{'yes, through' if bucket.is_public else 'no, despite'} {' and '.join(sources)}"
+
+
+def _describe_block(block: PublicAccessBlock | None) -> list[str]:
+    if block is None:
+        return []
+    return [name for name, is_set in block.model_dump().items() if is_set]
+
+
+def _describe_notification(rule: NotificationRule) -> str:
+    return f"{rule.prefix}*{rule.suffix}: {', '.join(rule.events)} to {rule.arn}"
