@@ -172,6 +172,7 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
         Row("/v1/copy", WRITE, 200, _move("/team/moved/f", "/team/w/<n>")),
         Row("/v1/copy", WRITE_ALL, 200, _move("/team/moved/f", "/tea/w/<n>")),
     ],
+    ("public", "POST"): [Row("/v1/public", WRITE, 200, {"path": "/team/w/<n>", "public": False}, _FILE)],
     ("undelete", "POST"): [
         Row("/v1/undelete", WRITE, 201, {"from": "/team/w/<n>"}, _REMOVED),
         Row("/v1/undelete", WRITE_ALL, 201, _move("/team/w/<n>", "/tea/w/<n>"), _REMOVED),
