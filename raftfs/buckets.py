@@ -15,6 +15,8 @@ import msgspec
 
 NULL_ID: Final = "null"
 """The version ID of what was written while versioning was not enabled. A key has at most one such version."""
+NO_ALIAS: Final = 2**63
+"""Added to the revision in a version ID, so that the revision in decimal does not name that version too."""
 
 VERSIONING_KEY: Final = "s3:versioning"
 TOGGLES_KEY: Final = "s3:versioned"
@@ -90,10 +92,12 @@ class MalformedSetting(ValueError):
 
 
 class Versioning(NamedTuple):
-    """A bucket's versioning ``status``, and the revisions after which it was alternately enabled and suspended."""
+    """A bucket's versioning ``status``, and the revisions after which it was alternately enabled and suspended.
+    ``copied_until``: the data without stored IDs up to this revision was replicated from another cluster."""
 
     status: VersioningStatus | None = None
     toggles: tuple[int, ...] = ()
+    copied_until: int = 0
 
     def version_id(self, stored: str, revision: int) -> str:
         """Return the ID of the data written at ``revision``; "" if versioning was never configured. ``stored``: its
@@ -102,6 +106,9 @@ class Versioning(NamedTuple):
             return ""
         if stored:
             return stored
+        if revision <= self.copied_until and not self.predates(revision):
+            # The toggles are revisions of the source, which has also used this number as the ID of another version.
+            return f"{revision + NO_ALIAS:016x}".ljust(32, "0")
         was_enabled = bisect_left(self.toggles, revision) % 2 == 1
         return str(revision) if was_enabled else NULL_ID
 

@@ -32,12 +32,14 @@ class UndoRequest(_Request):
 class UndoneChange(_Response):
     """What an undo did at a path, or would do. ``detail`` explains ``result``, which is one of:
 
-    - "restored": the path has its earlier content and metadata again.
+    - "restored": the path has its earlier content, metadata and public flag again.
     - "removed": the author had created it.
     - "moved": a rename was reversed, and ``path`` is the original name.
     - "conflict": left unchanged, because someone else changed it, or the path it was moved from, afterwards.
-    - "lost": left unchanged, because its earlier version is no longer retained.
+    - "lost": left unchanged, because its earlier version is no longer retained. For a directory, it can mean that the
+      author's lifecycle rules have deleted old versions in it.
     - "skipped": left unchanged, because the change was copied from a backup or another cluster, and may be much older.
+      Also reports a bucket's setting or a lifecycle rule that needs your attention.
     - "failed": left unchanged, because the change was rejected, for example by object lock or a quota.
     """
 

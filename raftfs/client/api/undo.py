@@ -14,6 +14,11 @@ from raftfs.revisions import StoreRevision
 _OLD_RELEASE = "the server runs a release that cannot list or undo an author's changes: upgrade it"
 
 
+def _identify(change: UndoneChange) -> tuple[str, ...]:
+    """Several streaks of changes can report the same path, but each thing that was skipped needs its own line."""
+    return change.path, change.result, change.detail if change.result == "skipped" else ""
+
+
 class UndoMixin(ListingMixin):
     async def changes_by(
         self,
@@ -59,7 +64,7 @@ class UndoMixin(ListingMixin):
             UndoRequest, author=author, since=await self._revision_of(since, timeout), dry_run=dry_run,
             until=None if until is None else await self._revision_of(until, timeout),
         )  # fmt: skip
-        changes: dict[tuple[str, str], UndoneChange] = {}  # several streaks of changes can report the same path
+        changes: dict[tuple[str, ...], UndoneChange] = {}
         while True:
             try:
                 page = await self._fetch_json(json_request("POST", "/v1/undo", body, timeout), UndoResult)
@@ -70,7 +75,7 @@ class UndoMixin(ListingMixin):
                     error.outcome = "unknown"
                     error.detail += f". The undo may be partly done: repeat it, since revision {body.since}"
                 raise
-            changes |= {(one.path, one.result): one for one in page.changes}
+            changes |= {_identify(one): one for one in page.changes}
             if page.next is None:
                 return page.model_copy(update={"changes": [*changes.values()]})
             body.cursor = page.next

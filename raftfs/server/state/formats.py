@@ -316,6 +316,13 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         "ALTER TABLE below ADD COLUMN names_ms INTEGER",
         # The author of each rule by its id, as MessagePack.
         "ALTER TABLE lifecycle ADD COLUMN authors BLOB",
+        # See ``lifecycle.purges``.
+        """CREATE TABLE rule_purge (
+            path TEXT NOT NULL, author BLOB NOT NULL, first INTEGER NOT NULL, last INTEGER NOT NULL,
+            PRIMARY KEY (path, author)) WITHOUT ROWID""",
+        "CREATE INDEX rule_purge_by_last ON rule_purge (last)",
+        # See ``storage.copied_rows``.
+        "CREATE TABLE copied_without_ids (path TEXT PRIMARY KEY, revision INTEGER NOT NULL) WITHOUT ROWID",
     ),
 }
 """Maps each format to the SQL that migrates the previous format to it, run in one transaction at the switch."""

@@ -23,7 +23,7 @@ from raftfs.server.state.undo.planning import UndoCursor, UndoPage, parse_undo_c
 _CONFLICTS: Final = (errors.PreconditionFailed, errors.AlreadyExists, errors.DirectoryNotEmpty)
 _PATH_ERRORS: Final = (
     *_CONFLICTS, errors.NotFound, errors.IsADirectory, errors.NotADirectory, errors.ObjectLocked, errors.Pruned,
-    errors.QuotaExceeded, errors.InvalidRequest, errors.TooLarge,
+    errors.QuotaExceeded, errors.InvalidRequest, errors.TooLarge, errors.Forbidden,
 )  # fmt: skip
 """Rejections that concern one path, and must not prevent the undo of the others."""
 
@@ -87,6 +87,7 @@ class UndoRoutes(RouteGroup):
             steps = await self._apply(request, steps)
             if page.fallback is not None and not steps[0].operations:
                 steps, following = [], page.fallback
+        steps = [*steps, *page.notices]
         return json_response({
             "changes": [{"path": step.path, "result": step.result, "detail": step.detail} for step in steps],
             "next": following and serialize_cursor(following), "started": started, "revision": reader.revision(),

@@ -27,6 +27,7 @@ from raftfs.server.state.standby_markers import (
     StandbyMarkerChange,
     StoredMarker,
 )
+from raftfs.server.state.storage.copied_rows import record_copied_rows
 from raftfs.server.state.storage.locked_versions import has_locked_versions
 from raftfs.server.state.storage.schema import StateMeta
 
@@ -105,6 +106,11 @@ class StandbyState:
         self._stored = load_standby_marker(self._db) if self._meta.format >= Since.STANDBY else None
         self.is_read_only = self._stored is not None and are_standby_paths_read_only(self._db, self._stored.marker)
         self._is_hidden = self.is_read_only and load_pinned_read_revision(self._db) is not None
+
+    def record_rows_without_ids(self) -> None:
+        """Call this at the switch to the format that stores version IDs."""
+        if self._stored is not None and self.is_read_only:
+            record_copied_rows(self._db, self._stored.marker.paths, self._meta.revision)
 
     def check(self, command: Command) -> None:
         """Reject a client command that would change a replicated path of this standby."""

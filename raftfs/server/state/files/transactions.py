@@ -104,6 +104,9 @@ class TransactionCommandHandler:
         if self._meta.revision == first:  # nothing has changed
             self._meta.revision = before
         if result.code is Code.OK:
+            if self._standby.is_read_only and change.marker.is_promoted and not change.is_hidden:
+                # The source may have handed out later revisions, as ETags and as the version IDs of older gateways.
+                self._meta.revision += self._meta.rules.recovery_revision_gap
             self._standby.apply_marker_change(change, before, result.operations)
         return msgspec.structs.replace(result, revision=self._meta.revision)
 

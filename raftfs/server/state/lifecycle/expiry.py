@@ -22,8 +22,10 @@ from raftfs.server.state.commands import (
 from raftfs.server.state.files.quotas import Usage
 from raftfs.server.state.files.snapshots import load_pinned_read_revision
 from raftfs.server.state.files.tree import FileTree
+from raftfs.server.state.lifecycle.purges import record_purge
 from raftfs.server.state.lifecycle.selection import Selection
 from raftfs.server.state.lifecycle.table import LifecycleTable, lifecycle_version, load_lifecycle
+from raftfs.server.state.lifecycle_records import Lifecycle
 from raftfs.server.state.queries.path_history import VersionSpan
 from raftfs.server.state.queries.removed_names import RemovedName
 from raftfs.server.state.rejections import Rejected, check_path, check_range
@@ -45,6 +47,7 @@ class Expirer:
         self._tree, self._rows, self._table, self._execute = tree, rows, table, execute
         self._db, self._meta = tree.db, tree.meta
         self.authors_of_changes: list[Author] = []  # of the last command, in order
+        self.purging_author = LIFECYCLE  # of the last command's deletions of old versions
 
     def expire(self, command: Expire) -> Result:
         meta, nominated = self._meta, [*(one.path for one in command.files), *command.histories]
@@ -63,10 +66,22 @@ class Expirer:
         self.authors_of_changes = []
         files = self._find_due_files(command, selection)
         done, finished = self._delete_versions(command.histories, selection)
+        self.purging_author = LIFECYCLE
+        if done:
+            self._record_purges(lifecycle, command.histories)
         done += self._remove_files(files, selection)
         if command.totals is not None:
             self._table.finish_pass(lifecycle, command.totals)
         return Result(Code.OK, meta.revision, pruned=finished, operations=done)
+
+    def _record_purges(self, lifecycle: Lifecycle, histories: Sequence[str]) -> None:
+        """Record the authors of all rules that can have deleted versions of these paths."""
+        authors = self._table.rule_authors(lifecycle.path)
+        keys = [paths.relative_to(path, lifecycle.path) for path in histories if paths.is_inside(path, lifecycle.path)]
+        for rule in lifecycle.rules:
+            if rule.enabled and rule.id in authors and any(key.startswith(rule.prefix) for key in keys):
+                self.purging_author = authors[rule.id]
+                record_purge(self._db, lifecycle.path, self.purging_author, self._meta.revision)
 
     def _find_due_files(self, command: Expire, selection: Selection) -> list[tuple[str, Author]]:
         """Return the nominated files that have expired, each with the author of the rule that deletes it."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -63,6 +63,26 @@ def lifecycle_version(db: sqlite3.Connection, path: str) -> int:
 
 def list_lifecycle_paths(db: sqlite3.Connection, after: str) -> list[str]:
     return [path for path, _ in _rows_in_effect(db, "version", "path > ? ORDER BY path", after)]
+
+
+class AuthoredRule(NamedTuple):
+    """A rule of the directory ``path``. ``set_at``: the revision at which any of its rules was last changed."""
+
+    path: str
+    rule: LifecycleRule
+    author: Author
+    set_at: int
+
+
+def list_authored_rules(db: sqlite3.Connection) -> list[AuthoredRule]:
+    """Return all rules whose author is known."""
+    if db.execute("PRAGMA user_version").fetchone()[0] < Since.RULE_AUTHORS:
+        return []
+    found = []
+    for path, since, rules, encoded in _rows_in_effect(db, "since, rules, authors", "authors IS NOT NULL"):
+        authors = _decode_authors(encoded)
+        found += [AuthoredRule(path, one, authors[one.id], since) for one in _decode_rules(rules) if one.id in authors]
+    return found
 
 
 def longest_overdue_ms(db: sqlite3.Connection, now_ms: int) -> int:

@@ -195,14 +195,26 @@ class EventLog:
         if self._meta.format >= Since.MINUTES and self._meta.clock_ms >= self._minute_end_ms:
             self._minute_end_ms = record_minute_start_revision(self._db, self._meta.clock_ms, since)
 
+    def _revision_before(self, count: int) -> int:
+        """Return the revision that lies ``count`` back. The gap that a promotion or a restore leaves does not count."""
+        revision = self._meta.revision - count
+        while gap := self._meta.rules.recovery_revision_gap:
+            query = "SELECT revision, since FROM event WHERE revision > ? ORDER BY revision LIMIT 1"
+            last, since = self._db.execute(query, (revision,)).fetchone() or (0, 0)
+            if last - since < gap // 2 or since >= revision:
+                break
+            revision = since - (last - revision)
+        return revision
+
     def prune(self) -> None:
         """Delete all events beyond the maximum count, and a bounded number of expired ones. Called once per entry."""
         rules, last = self._meta.rules, self._meta.revision
         if self._oldest is None or self._oldest[0] <= last - rules.events_max:
-            self._db.execute("DELETE FROM event WHERE revision <= ?", (last - rules.events_max,))
+            self._db.execute("DELETE FROM event WHERE revision <= ?", (self._revision_before(rules.events_max),))
             self._oldest = self._db.execute("SELECT revision, time_ms FROM event ORDER BY revision LIMIT 1").fetchone()
         cutoff_ms, retained_from = self._meta.clock_ms - rules.event_age_ms_max, last - rules.events_min + 1
         if self._oldest is not None and self._oldest[1] < cutoff_ms and self._oldest[0] < retained_from:
+            retained_from = self._revision_before(rules.events_min) + 1
             self._db.execute(
                 "DELETE FROM event WHERE revision < ? AND time_ms < ?",
                 (min(self._oldest[0] + rules.events_pruned_max, retained_from), cutoff_ms),

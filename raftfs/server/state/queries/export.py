@@ -16,14 +16,18 @@ import msgspec
 from blake3 import blake3
 
 from raftfs import limits, paths
+from raftfs.buckets import MalformedSetting, Versioning, bucket_of
 from raftfs.errors import InvalidRequest, Pruned
 from raftfs.server.state.commands import ChunkRef, Stat
 from raftfs.server.state.queries.listing import ListingQuery, PathOrderWalk, TreeView, parse_cursor, serialize_cursor
+from raftfs.server.state.queries.version_lookup import with_version_id
 from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.directory_times import with_names_changed_until
 from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.packs import CorruptContent, StateConnection
 from raftfs.server.state.storage.patches import find_patched, read_content
 from raftfs.server.state.storage.pieces import ContentPiece
+from raftfs.server.state.storage.version_ids import load_versioning, supports_version_ids
 
 _PATCHED_CHUNKS_MAX = 256  # per patched file and page, because the bytes of the patches are read too
 _ENTRY_BYTES = 300  # estimated size of an entry in the response, without path, metadata, chunks and data
@@ -88,6 +92,33 @@ class SubtreeExport(msgspec.Struct, frozen=True):
     def read(self, db: StateConnection, top: VersionRow, cursor: str | None, limit: int) -> ExportPage:
         """Return up to ``limit`` entries after ``cursor`` (None: the first page). ``top``: the entry at ``path``.
         Raises InvalidRequest if the cursor belongs to another export."""
+        page = self._read_page(db, top, cursor, limit)
+        return msgspec.structs.replace(page, entries=list(self._complete(db, page.entries)))
+
+    def _complete(self, db: StateConnection, entries: list[ExportedEntry]) -> Iterator[ExportedEntry]:
+        """Add what a copy cannot derive: the version IDs that S3 shows, and the directories' last changes of names."""
+        has_directory_times = supports_version_ids(db)
+        by_bucket = dict[str | None, Versioning | None]()
+        for entry in entries:
+            stat = entry.stat
+            if not stat.is_directory:
+                bucket = bucket_of(stat.path)
+                if bucket not in by_bucket:
+                    by_bucket[bucket] = self._find_versioning(db, stat.path)
+                if (versioning := by_bucket[bucket]) is not None:
+                    stat = with_version_id(stat, versioning)
+            elif has_directory_times:
+                stat = with_names_changed_until(db, stat, self.shown)
+            yield entry if stat is entry.stat else msgspec.structs.replace(entry, stat=stat)
+
+    def _find_versioning(self, db: StateConnection, path: str) -> Versioning | None:
+        """Return None if it is unknown, which leaves the files with their stored IDs."""
+        try:
+            return load_versioning(db, path, self.at)
+        except (MalformedSetting, Pruned):
+            return None
+
+    def _read_page(self, db: StateConnection, top: VersionRow, cursor: str | None, limit: int) -> ExportPage:
         entries: list[ExportedEntry] = []
         size, hashed, last = 0, 0, list[str]()
         found = self._walk_from(db, top, None if cursor is None else self._decode_cursor(cursor))
@@ -122,7 +153,7 @@ class SubtreeExport(msgspec.Struct, frozen=True):
         try:
             return tree.find(path)
         except Pruned:
-            if not self.placeholders or (retained := tree.retained_version(path)) is None:
+            if (retained := tree.retained_version(path)) is None:
                 raise
             return retained
 

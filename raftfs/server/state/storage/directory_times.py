@@ -28,6 +28,13 @@ def with_names_changed(db: sqlite3.Connection, stat: Stat) -> Stat:
     return msgspec.structs.replace(stat, names_changed_ms=names_changed_ms(db, stat.inode, stat.revision))
 
 
+def with_names_changed_until(db: sqlite3.Connection, stat: Stat, revision: int) -> Stat:
+    """Like ``with_names_changed``, for a directory as of a revision. The time is unknown if the names changed later."""
+    query = "SELECT names_ms FROM below WHERE inode = ? AND names_revision > ? AND names_revision <= ?"
+    row = db.execute(query, (stat.inode, stat.revision, revision)).fetchone()
+    return stat if row is None else msgspec.structs.replace(stat, names_changed_ms=row[0])
+
+
 class DirectoryTimes:
     """Collects the changes of a log entry, so that a hundred new files in one directory update its row once."""
 

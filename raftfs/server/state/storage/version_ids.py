@@ -7,13 +7,11 @@ of earlier releases hand out the revision in decimal instead, so that *alias* na
 from __future__ import annotations
 
 import sqlite3
-from typing import Final
 
-from raftfs.buckets import Versioning, bucket_of, decode_versioning
+from raftfs.buckets import NO_ALIAS, Versioning, bucket_of, decode_versioning
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.storage import namespace
-
-_NO_ALIAS: Final = 2**63  # above every revision
+from raftfs.server.state.storage.copied_rows import last_copied_revision
 
 
 def supports_version_ids(db: sqlite3.Connection) -> bool:
@@ -21,7 +19,7 @@ def supports_version_ids(db: sqlite3.Connection) -> bool:
 
 
 def make_version_id(revision: int, digest: bytes, *, has_alias: bool) -> str:
-    number = revision if has_alias else revision + _NO_ALIAS
+    number = revision if has_alias else revision + NO_ALIAS
     return f"{number:016x}{digest[:8].hex()}"
 
 
@@ -39,13 +37,17 @@ def names_version(requested: str, version_id: str) -> bool:
     return len(version_id) == 32 and version_id[:16] == prefix_of_alias(requested)
 
 
-def load_versioning(db: sqlite3.Connection, path: str) -> Versioning:
-    """Return the versioning of the bucket that contains ``path``. Raises MalformedSetting."""
+def load_versioning(db: sqlite3.Connection, path: str, revision: int | None = None) -> Versioning:
+    """Return the versioning of the bucket that contains ``path``, now or at a revision. Raises MalformedSetting, and
+    with a revision, Pruned."""
     bucket = bucket_of(path)
-    found = None if bucket is None else namespace.find(db, bucket)
-    if found is None or not found.is_directory:
+    found = None if bucket is None else namespace.find(db, bucket, revision)
+    if bucket is None or found is None or not found.is_directory:
         return Versioning()
-    return decode_versioning(namespace.decode_record(found.metadata).metadata)
+    versioning = decode_versioning(namespace.decode_record(found.metadata).metadata)
+    if versioning.status is None:
+        return versioning
+    return versioning._replace(copied_until=last_copied_revision(db, bucket))
 
 
 def load_marker_id(db: sqlite3.Connection, revision: int) -> str:

@@ -12,7 +12,6 @@ from functools import cache, lru_cache, partial
 from typing import Final, Literal, NamedTuple
 
 from raftfs import limits, paths
-from raftfs.buckets import TOGGLES_KEY, VERSIONING_KEY
 from raftfs.server.state.commands import (
     Author,
     Condition,
@@ -21,30 +20,32 @@ from raftfs.server.state.commands import (
     Remove,
     Rename,
     SetMetadata,
+    SetPublic,
     Undelete,
 )
 from raftfs.server.state.queries.events import Event
 from raftfs.server.state.storage.authorship import is_delayed, load_authors
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.forgotten import find_forgotten_entry
+from raftfs.server.state.storage.history_policies import list_policies_in
 from raftfs.server.state.storage.revision_spans import effective_read_revision, last_revision_before_command
 from raftfs.server.state.undo.changes import Selection, author_id, load_event
 from raftfs.server.state.undo.path_states import PathState, is_subtree_unchanged, last_changes_of_children, state_at
 
 NOT_EMPTY: Final = "it contains entries that were not undone"
 _DELAYED: Final = "it was copied from a backup or another cluster, and may be older than the range to undo"
-_VERSIONING_KEYS: Final = (VERSIONING_KEY, TOGGLES_KEY)  # the IDs of a bucket's versions depend on them
 
 
 class UndoStep(NamedTuple):
     """What happens to a path. The first three fields are as in ``raftfs.models.undo.UndoneChange``. ``operations``
-    carry it out, provided that ``conditions`` still hold."""
+    carry it out, provided that ``conditions`` still hold. ``is_tree``: they also restore what is below the path."""
 
     path: str
     result: Literal["restored", "removed", "moved", "conflict", "lost", "skipped", "failed"]
     detail: str = ""
     conditions: Sequence[Condition] = ()
     operations: Sequence[Operation] = ()
+    is_tree: bool = False
 
 
 class _Streak(NamedTuple):
@@ -122,7 +123,14 @@ class UndoDecider:
                 return self._conflict(path, ended)
         if current.is_directory and not before.is_directory and self._has_foreign_children(current, event):
             return UndoStep(path, "conflict", NOT_EMPTY)
+        if current.is_absent and before.is_bucket and self._has_ended_policies(path):
+            # A new directory would not continue them, so the bucket's kept versions would expire.
+            undelete = Undelete(path, event.since)
+            return UndoStep(path, "restored", "", [Condition(path, exists=False)], [undelete], is_tree=True)
         return _step_between(path, current, before, event.since)
+
+    def _has_ended_policies(self, bucket: str) -> bool:
+        return any(one.ended_ms is not None for one in list_policies_in(self._db, bucket))
 
     def decide_as_a_whole(self, event: Event) -> UndoStep | None:
         """Return a step that reverses a rename, or the deletion of a directory, with one operation. This preserves
@@ -223,14 +231,16 @@ def _step_between(path: str, current: PathState, wanted: PathState, wanted_at: i
     if not (wanted.is_directory or wanted.has_same_data(current)):
         operations.append(Undelete(path, wanted_at, replace=True, parents=True))
         return UndoStep(path, "restored", "", conditions, operations)
-    old, new = current.metadata if wanted.has_same_data(current) else {}, wanted.metadata
-    if wanted.is_directory and current.is_directory:
-        old, new = ({key: one[key] for key in one if key not in _VERSIONING_KEYS} for one in (old, new))
-        if old == new:
-            return None
-    elif wanted.is_directory:
+    if wanted.is_directory and not current.is_directory:
         operations.append(MakeDirectory(path, parents=True, exist_ok=True))
-    if added := old.keys() - new.keys():  # separately, because old and new keys together may exceed the limits
+        # Only a new directory accepts these keys. Without the rest of the metadata, they stay within the limits.
+        if wanted.configuration:
+            operations.append(SetMetadata(path, {**wanted.configuration}))
+    is_kept = wanted.has_same_data(current)
+    if is_kept and (added := current.metadata.keys() - wanted.metadata.keys()):
+        # A separate operation, because old and new keys together may exceed the limits.
         operations.append(SetMetadata(path, dict.fromkeys(added)))
-    operations.append(SetMetadata(path, {**new}, wanted.version.content_type))
+    operations.append(SetMetadata(path, {**wanted.metadata}, wanted.version.content_type))
+    if wanted.is_public != (is_kept and current.is_public):
+        operations.append(SetPublic(path, wanted.is_public))
     return UndoStep(path, "restored", "", conditions, operations)

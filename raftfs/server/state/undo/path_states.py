@@ -6,8 +6,8 @@ import sqlite3
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
-from raftfs import limits, paths
-from raftfs.server.state.storage.namespace import PRUNED_INODE, VERSION_COLUMNS, VersionRow, decode_record
+from raftfs import buckets, limits, paths
+from raftfs.server.state.storage.namespace import PRUNED_INODE, VERSION_COLUMNS, VersionRow, decode_record, to_stat
 from raftfs.server.state.storage.retained_versions import find_retained_version_at
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 
@@ -15,10 +15,11 @@ _NAME: Final = "parent = :parent AND name = :name"
 
 
 class PathState(NamedTuple):
-    """What was at a path during the revisions [``since``, ``until``). ``version`` is None if the path did not exist, or
+    """What was at ``path`` during the revisions [``since``, ``until``). ``version`` is None if the path did not exist, or
     if its version is pruned; only then is ``inode`` not None. ``named``: since when the path referred to that inode.
     ``parent_named``: the same for its parent directory."""
 
+    path: str
     inode: int | None
     version: VersionRow | None
     since: int
@@ -39,7 +40,24 @@ class PathState(NamedTuple):
         return self.version is not None and self.version.is_directory
 
     @property
+    def is_bucket(self) -> bool:
+        return self.is_directory and buckets.is_bucket_path(self.path)
+
+    @property
+    def is_public(self) -> bool:
+        return self.version is not None and to_stat(self.path, self.version).is_public
+
+    @property
     def metadata(self) -> dict[str, str]:
+        """The metadata, without the configuration of a bucket."""
+        return buckets.without_reserved_keys(self._stored_metadata) if self.is_bucket else self._stored_metadata
+
+    @property
+    def configuration(self) -> dict[str, str]:
+        return buckets.reserved_part(self._stored_metadata) if self.is_bucket else {}
+
+    @property
+    def _stored_metadata(self) -> dict[str, str]:
         return {} if self.version is None else decode_record(self.version.metadata).metadata
 
     def has_same_data(self, other: PathState) -> bool:
@@ -51,7 +69,8 @@ class PathState(NamedTuple):
         if self.version is None or other.version is None:
             return self.is_absent and other.is_absent
         has_same_type = self.version.content_type == other.version.content_type
-        return self.has_same_data(other) and has_same_type and self.metadata == other.metadata
+        has_same_attributes = has_same_type and self.metadata == other.metadata and self.is_public == other.is_public
+        return self.has_same_data(other) and has_same_attributes
 
 
 def state_at(db: sqlite3.Connection, path: str, at: int) -> PathState:
@@ -61,18 +80,18 @@ def state_at(db: sqlite3.Connection, path: str, at: int) -> PathState:
         row = _last_row(db, "dirent", "inode, rev_from", _NAME, key)
         if row is None or row[-1] <= at:
             since = max(named, 0 if row is None else row[-1])
-            return PathState(None, None, since, min(until, _next_start(db, "dirent", _NAME, key)))
+            return PathState(path, None, None, since, min(until, _next_start(db, "dirent", _NAME, key)))
         inode, named, parent_named, until = row[0], max(named, row[1]), named, min(until, row[-1])
         if inode == PRUNED_INODE:
-            return PathState(inode, find_retained_version_at(db, path, at), named, until, named, parent_named)
+            return PathState(path, inode, find_retained_version_at(db, path, at), named, until, named, parent_named)
     key = {"inode": inode, "at": at}
     row = _last_row(db, "version", VERSION_COLUMNS, "inode = :inode", key)
     if row is not None and row[-1] > at:
         version, since, end = VersionRow._make(row[:-1]), row[1], row[-1]
-        return PathState(inode, version, max(named, since), min(until, end), named, parent_named)
+        return PathState(path, inode, version, max(named, since), min(until, end), named, parent_named)
     since, end = 0 if row is None else row[-1], _next_start(db, "version", "inode = :inode", key)
     retained = find_retained_version_at(db, path, at)
-    return PathState(inode, retained, max(named, since), min(until, end), named, parent_named)
+    return PathState(path, inode, retained, max(named, since), min(until, end), named, parent_named)
 
 
 def _last_row(

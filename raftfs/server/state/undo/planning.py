@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 from bisect import bisect_left
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import cache
 from typing import Annotated, NamedTuple
 
@@ -22,6 +22,7 @@ from raftfs.server.state.undo.changes import (
     scan_events,
 )
 from raftfs.server.state.undo.decisions import UndoDecider, UndoStep
+from raftfs.server.state.undo.notices import find_active_rules, find_deletions_by_rules, find_reconfigured_buckets
 from raftfs.server.state.undo.path_states import state_at, walk_names
 
 _Number = Annotated[int, msgspec.Meta(ge=0, le=limits.REVISIONS_MAX)]
@@ -46,11 +47,12 @@ def parse_undo_cursor(text: str) -> UndoCursor:
 
 class UndoPage(NamedTuple):
     """``next`` is None after the last page. ``fallback``: set if the only step reverses a whole event; if that is
-    rejected, the undo continues there, path by path."""
+    rejected, the undo continues there, path by path. ``notices``: what the undo does not reverse."""
 
     steps: list[UndoStep]
     next: UndoCursor | None
     fallback: UndoCursor | None = None
+    notices: Sequence[UndoStep] = ()
 
 
 class _Walk(NamedTuple):
@@ -67,7 +69,12 @@ def plan_undo(db: sqlite3.Connection, selection: Selection, current: int, cursor
     if cursor == UndoCursor(cursor.started, selection.until):
         require_known_author(db, selection)
         require_one_token(db, selection)
-    return _Planner(db, selection, current).plan(cursor)
+    planner = _Planner(db, selection, current)
+    page = planner.plan(cursor)
+    notices = [*planner.notices, *find_active_rules(db, selection, page.steps, is_last_page=page.next is None)]
+    if page.next is None:
+        notices += find_deletions_by_rules(db, selection)
+    return page._replace(notices=notices)
 
 
 class _Planner:
@@ -75,6 +82,8 @@ class _Planner:
         self._db, self._selection = db, selection
         self._decider = UndoDecider(db, selection, current)
         self._oldest = self._decider.oldest
+        self._current = current
+        self.notices: list[UndoStep] = []
 
     def plan(self, cursor: UndoCursor) -> UndoPage:
         """Return the next steps. They concern different paths, because each is decided from the current tree."""
@@ -84,6 +93,7 @@ class _Planner:
             whole = None
             if event.changes and cursor.walk is None and event.since >= self._oldest:
                 whole = self._decider.decide_as_a_whole(event)
+                self.notices += find_reconfigured_buckets(self._db, self._selection, self._current, event)
             if whole is not None and event.changes[0].is_directory:
                 if steps:
                     return UndoPage([*steps.values()], cursor)
@@ -92,6 +102,8 @@ class _Planner:
                 if step is not None and steps.setdefault(step.path, step) is not step:
                     return UndoPage([*steps.values()], cursor)
                 cursor = position
+                if step is not None and step.is_tree:  # the paths below it must be decided after it is applied
+                    return UndoPage([*steps.values()], cursor)
                 if len(steps) >= limits.UNDO_PAGE_PATHS_MAX or self._decider.lookups >= limits.UNDO_PAGE_LOOKUPS_MAX:
                     return UndoPage([*steps.values()], cursor)
             cursor, is_finished = following, event.since <= self._selection.since

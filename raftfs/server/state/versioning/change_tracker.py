@@ -145,10 +145,6 @@ class ChangeTracker:
             jobs.setdefault(path, before + 1)
 
     def _keep_all_if_versioning_began(self, bucket: str, before: int, jobs: dict[str, int]) -> None:
-        """A standby gets no policy, because the source's permanent deletions do not reach it."""
-        transaction = self._tree.transaction
-        if transaction is not None and transaction.marker is not None:
-            return
         self._rows.flush()
         if self._versioning_status(bucket, None) != "Enabled":
             return

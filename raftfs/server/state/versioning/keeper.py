@@ -13,7 +13,7 @@ from itertools import islice
 import msgspec
 
 from raftfs.buckets import NULL_ID, Versioning
-from raftfs.server.state.commands import HistoryPolicy
+from raftfs.server.state.files.standby import overlaps_replicated_paths
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan, history_position
 from raftfs.server.state.storage import namespace
@@ -143,14 +143,20 @@ class VersionKeeper:
         return span.since
 
     def _due_ms(self, row: KeptRow) -> int | None:
-        """Without a policy, a row lasts as long as the history would."""
+        """Without a policy, a row lasts as long as the history would. That is also the limit until a standby is
+        promoted, because the source's permanent deletions do not reach it."""
         policy = self._policies.nearest(row.path, even_ended=True)
-        if policy is None:
-            policy = HistoryPolicy(age_s=load_settings(self._db, self._meta.rules)["history_age_s"])
-        return None if policy.age_s is None else row.ended_ms + policy.age_s * 1000
+        age_s = None if policy is None else policy.age_s
+        if policy is None or overlaps_replicated_paths(self._db, row.path):
+            history_age_s = load_settings(self._db, self._meta.rules)["history_age_s"]
+            age_s = history_age_s if age_s is None else min(age_s, history_age_s)
+        return None if age_s is None else row.ended_ms + age_s * 1000
 
     def _reschedule(self, row: KeptRow | None) -> None:
-        if row is not None and (due_ms := self._due_ms(row)) != row.due_ms:
+        # A former source must not apply the limit of a standby to its own old versions: it may have the only copy.
+        if row is None or overlaps_replicated_paths(self._db, row.path):
+            return
+        if (due_ms := self._due_ms(row)) != row.due_ms:
             update_kept_row(self._db, row, due_ms=due_ms)
 
     def _delete_excess(self, path: str, versions: int, limit: int) -> None:

@@ -1,0 +1,99 @@
+"""Undoing what an author did to buckets, to public flags and through lifecycle rules."""
+
+from __future__ import annotations
+
+import asyncio
+
+from raftfs import Transaction
+from raftfs.models.buckets import HistoryPolicy
+from raftfs.models.lifecycle import LifecycleRule
+from tests.server.api.files.test_undo import DAY_MS, Site, pass_time, results, site, write_all
+
+__all__ = ["site"]
+
+
+async def test_a_rule_from_before_the_range_is_reported_until_it_is_disabled(site: Site) -> None:
+    cluster, admin, thief, _ = site
+    await write_all(admin, "/data/report", "/data/other")
+    await thief.set_lifecycle("/data", [LifecycleRule(id="x", prefix="report", expire_s=86_400)])
+    since = await write_all(admin, "/later")
+    assert (await admin.undo("thief", since=since)).changes == []
+    pass_time(cluster, 3 * DAY_MS)
+    while await admin.exists("/data/report"):
+        await asyncio.sleep(0.02)
+
+    planned = await admin.undo("thief", since=since, dry_run=True)
+    assert results(planned) == {"/data/report": "restored", "/data": "skipped"}
+    assert "`raftfs rule disable /data x`" in planned.changes[-1].detail
+    await admin.set_lifecycle("/data", [])
+    assert results(await admin.undo("thief", since=since)) == {"/data/report": "restored"}
+    assert await admin.read("/data/report") == b"/data/report"
+
+
+async def test_old_versions_that_a_rule_deleted_are_reported_as_lost(site: Site) -> None:
+    cluster, admin, thief, _ = site
+    await admin.create_bucket("docs", versioning="Enabled")
+    since = await write_all(admin, "/docs/plan", "/docs/plan")
+    await thief.set_lifecycle("/docs", [LifecycleRule(id="x", noncurrent_s=1)])
+    pass_time(cluster, DAY_MS)
+    while len((await admin.history("/docs/plan")).versions) > 1:
+        await asyncio.sleep(0.02)
+    await thief.set_lifecycle("/docs", [])
+    assert results(await admin.undo("thief", since=since)) == {"/docs": "lost"}
+    assert (await admin.undo("other", since=since)).changes == []
+    assert (await admin.undo("thief", since=await write_all(admin, "/later"))).changes == []
+
+
+async def test_a_changed_configuration_is_left_and_reported(site: Site) -> None:
+    _, admin, thief, _ = site
+    await admin.create_bucket("docs", versioning="Enabled", tags={"team": "a"})
+    since = await admin.revision()
+    await thief.set_bucket("docs", tags={"team": "b"})
+    await thief.set_metadata("/docs", {"note": "pay"})
+    done = await admin.undo("thief", since=since)
+    assert [(one.path, one.result) for one in done.changes if one.result != "skipped"] == [("/docs", "restored")]
+    (notice,) = [one.detail for one in done.changes if one.result == "skipped"]
+    assert "setting tags" in notice
+    assert (await admin.bucket("docs")).tags == {"team": "b"}
+    assert "note" not in (await admin.stat("/docs")).metadata
+    await admin.set_bucket("docs", tags={"team": "a"})
+    assert (await admin.undo("thief", since=since)).changes == []
+
+
+async def test_a_deleted_bucket_returns_with_its_configuration_and_policy(site: Site) -> None:
+    _, admin, thief, _ = site
+    await admin.create_bucket("docs", versioning="Enabled", tags={"team": "a"})
+    await admin.set_history_policy("/docs", HistoryPolicy(versions=500))
+    await admin.cluster_configure({"history_versions": 1})
+    since = await write_all(admin, *["/docs/plan"] * 4)
+    txn = Transaction()  # with two operations, the deletion is not reversed as a whole
+    txn.remove("/docs/plan")
+    txn.remove("/docs")
+    await thief.commit(txn)
+    assert results(await admin.undo("thief", since=since)) == {"/docs": "restored"}
+    bucket = await admin.bucket("docs")
+    assert (bucket.versioning, bucket.tags, bucket.history_policy) == ("Enabled", {"team": "a"}, HistoryPolicy(versions=500))
+    assert await admin.read("/docs/plan") == b"/docs/plan"
+    assert bucket.quota.kept_files >= 3
+
+
+async def test_a_bucket_that_was_created_again_without_its_configuration_is_reported(site: Site) -> None:
+    _, admin, thief, _ = site
+    await admin.create_bucket("docs", versioning="Enabled")
+    since = await write_all(admin, "/docs/plan")
+    await thief.remove("/docs", recursive=True)
+    await thief.mkdir("/docs")
+    assert results(await admin.undo("thief", since=since)) == {"/docs/plan": "restored", "/docs": "skipped"}
+
+
+async def test_public_flags_are_reverted(site: Site) -> None:
+    _, admin, thief, _ = site
+    await admin.write("/site/logo", b"1", parents=True, public=True)
+    await admin.write("/site/page", b"2", public=True)
+    since = await write_all(admin, "/site/secret")
+    await thief.set_public("/site/secret", True)
+    await thief.set_public("/site/logo", False)
+    await thief.write("/site/page", b"defaced")
+    names = ["/site/secret", "/site/logo", "/site/page"]
+    assert results(await admin.undo("thief", since=since)) == dict.fromkeys(names, "restored")
+    assert [(await admin.stat(name)).public for name in names] == [False, True, True]
