@@ -154,6 +154,10 @@ def change_json(change: Change) -> dict[str, Any]:
     fields["replaced"] = change.replaced
     if change.author is not None:
         fields["author"] = author_json(change.author)
+    if change.version_id:
+        fields["version_id"] = change.version_id
+    if change.is_public:
+        fields["public"] = True
     if isinstance(change, MovedOutOfWatchedTree):
         fields["moved_out"] = True
     if change.kind == "reset":

@@ -44,4 +44,6 @@ def list_purges(db: sqlite3.Connection, since: int, until: int) -> list[Purge]:
     if db.execute("PRAGMA user_version").fetchone()[0] < Since.RULE_AUTHORS:
         return []
     query = "SELECT path, author, first, last FROM rule_purge WHERE last >= ? AND first <= ? ORDER BY path"
-    return [Purge(path, _decode(author), first, last) for path, author, first, last in db.execute(query, (since, until))]
+    return [
+        Purge(path, _decode(author), first, last) for path, author, first, last in db.execute(query, (since, until))
+    ]

@@ -56,6 +56,8 @@ class Change(msgspec.Struct, frozen=True, array_like=True):
 
     ``replaced``: the change overwrote another entry at ``path``. The other fields describe the entry as in Stat; for a
     removal, its last state. ``author`` is stored only if a transaction gave it; see ``read_events``.
+    From format 6 on, ``version_id`` is the stored ID of the delete marker that the change has left or, except for a
+    removal or a rename, of the file. ``is_public`` is set only for a copy.
     """
 
     kind: str
@@ -66,6 +68,8 @@ class Change(msgspec.Struct, frozen=True, array_like=True):
     source: str | None = None
     replaced: bool = False
     author: Author | None = None
+    version_id: str = ""
+    is_public: bool = False
 
 
 class MovedOutOfWatchedTree(Change, frozen=True):
@@ -115,6 +119,18 @@ def describe_change(command: Command, result: Result) -> Change:
     return Change(kind, stat.path, stat.is_directory, stat.size, stat.revision, source, replaced=code is Code.REPLACED)
 
 
+def with_stored_ids(change: Change, result: Result) -> Change:
+    """Complete a change with what a replicator needs to repeat it."""
+    assert result.stat is not None
+    version_id = result.marker_id
+    if not version_id and change.kind not in ("removed", "renamed"):
+        version_id = result.stat.version_id
+    is_public = change.kind == "copied" and result.stat.is_public
+    if not (version_id or is_public):
+        return change
+    return msgspec.structs.replace(change, version_id=version_id, is_public=is_public)
+
+
 def changes_seen_under_prefix(changes: Sequence[Change], prefix: str) -> list[Change]:
     """Return the changes as they appear to a client that watches only the subtree at the normalized path ``prefix``."""
     if prefix == paths.ROOT:
@@ -128,7 +144,8 @@ def _change_seen_under_prefix(change: Change, prefix: str) -> Change | None:
     if paths.is_inside(change.path, prefix):
         if source is None or from_inside:
             return change
-        return msgspec.structs.replace(change, kind="copied", source=None)
+        version_id = "" if change.kind == "renamed" else change.version_id  # that marker is at the old path
+        return msgspec.structs.replace(change, kind="copied", source=None, version_id=version_id)
     moved = change.kind == "renamed"
     if moved and from_inside:
         assert source is not None
@@ -189,7 +206,10 @@ class EventLog:
 
     def add(self, since: int, changes: Sequence[Change]) -> None:
         """Store the changes of a command that advanced the tree from revision ``since`` to the current one."""
-        stored = changes if self._meta.format >= Since.AUTHORS else [astuple(one)[:-1] for one in changes]
+        stored: Sequence[object] = changes
+        if self._meta.format < Since.VERSION_IDS:
+            first_unknown = "version_id" if self._meta.format >= Since.AUTHORS else "author"
+            stored = [astuple(one)[: Change.__struct_fields__.index(first_unknown)] for one in changes]
         row = (self._meta.revision, since, self._meta.clock_ms, _encode(stored))
         self._rows.add("event", row)
         if self._meta.format >= Since.MINUTES and self._meta.clock_ms >= self._minute_end_ms:

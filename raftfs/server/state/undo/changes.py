@@ -88,7 +88,7 @@ def require_one_token(db: sqlite3.Connection, selection: Selection) -> None:
     if row is None:
         return
     before, after = selection._replace(until=row[0]), selection._replace(since=row[0])
-    if has_changes(db, before) and _has_changes(db, after):
+    if has_changes(db, before) and has_changes(db, after):
         raise InvalidRequest(
             f"two tokens called {token.name} have made changes in this range: undo until revision {row[0]} for the "
             f"revoked one, or since revision {row[0]} for the current one",

@@ -72,7 +72,11 @@ async def test_a_deleted_bucket_returns_with_its_configuration_and_policy(site: 
     await thief.commit(txn)
     assert results(await admin.undo("thief", since=since)) == {"/docs": "restored"}
     bucket = await admin.bucket("docs")
-    assert (bucket.versioning, bucket.tags, bucket.history_policy) == ("Enabled", {"team": "a"}, HistoryPolicy(versions=500))
+    assert (bucket.versioning, bucket.tags, bucket.history_policy) == (
+        "Enabled",
+        {"team": "a"},
+        HistoryPolicy(versions=500),
+    )
     assert await admin.read("/docs/plan") == b"/docs/plan"
     assert bucket.quota.kept_files >= 3
 
