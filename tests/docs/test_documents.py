@@ -29,6 +29,7 @@ PAGES = (
     "docs/how-to/embedding.md",
     "docs/how-to/http-api.md",
     "docs/how-to/history.md",
+    "docs/how-to/buckets.md",
     "docs/how-to/authorship.md",
     "docs/how-to/lifecycle.md",
     "docs/how-to/object-lock.md",
