@@ -28,8 +28,7 @@ def test_acls_keep_their_meaning_during_an_upgrade(tmp_path: Path) -> None:
     try:
         for name in (node, "frontend"):
             cluster.start(name, wait=False, program=old.program)
-        cluster.start("s3", wait=False)
-        cluster.wait_ready()
+        cluster.up()  # starts this release's gateway
         with cluster.client() as fs:
             wait_until("the format of the old release", lambda: fs.cluster_status().format == 5)
             s3 = s3_client(cluster)
