@@ -64,6 +64,7 @@ ROUTES: Final = {
     "public": Route("/v1/public", _POST_PATHS),
     "undelete": Route("/v1/undelete", _POST_PATHS),
     "forget": Route("/v1/forget", _POST_PATHS),
+    "version-tags": Route("/v1/version-tags", _POST_PATHS),
     "changes": Route("/v1/changes", {"GET": RequiredAccess.ADMIN}),
     "undo": Route("/v1/undo", {"POST": RequiredAccess.ADMIN}),
     "compose": Route("/v1/compose", _POST_PATHS),

@@ -29,6 +29,7 @@ REVISION_MAX: Final = limits.REVISIONS_MAX
 _Revision = Annotated[int, Field(ge=0, le=REVISION_MAX)]
 _FileRevision = Annotated[FileRevision, Field(ge=0, le=REVISION_MAX)]
 _StoreRevision = Annotated[StoreRevision, Field(ge=0, le=REVISION_MAX)]
+_VersionId = Annotated[str, Field(pattern=rf"^[!-~]{{1,{limits.VERSION_ID_CHARACTERS_MAX}}}$")]
 _Seconds = Annotated[float, Field(gt=0, le=limits.CLOCK_MS_MAX / 1000, allow_inf_nan=False)]
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
@@ -124,6 +125,8 @@ class Entry(_Response):
       its history, but not in directory listings or in the response to a write.
     - ``public``: true if this version is marked as readable without a token (S3's ``public-read``). A public access
       block can suspend the mark, and a share can expose a file that lacks it.
+    - ``version_id``: the S3 version ID of the file's content, if it is or was in a bucket with versioning. It is "null"
+      for content that was written while versioning was not enabled.
     - ``author``: who made its last change. It is reported in a history and in an export; for a single entry and in a
       listing only on request; and never through a share.
     """
@@ -143,6 +146,7 @@ class Entry(_Response):
     names_changed_ms: int = 0
     object_lock: ObjectLock | None = None
     author: Author | None = None
+    version_id: str | None = None
     public: bool = False
 
     def model_post_init(self, context: object, /) -> None:
@@ -156,7 +160,7 @@ class Entry(_Response):
         # A null in the output of a listing would suggest that the file is not locked. A return annotation would replace
         # the model's JSON schema.
         fields: dict[str, Any] = serialize(self)
-        for name in ("object_lock", "author"):
+        for name in ("object_lock", "author", "version_id"):
             if getattr(self, name) is None:
                 fields.pop(name, None)
         return fields
@@ -962,6 +966,7 @@ class Version(Entry):
     - ``removed``: true if the file was deleted rather than replaced.
     - ``moved_by``: who put the version at this path by a rename or a restore, if it was written earlier.
     - ``ended_by``: who replaced, moved or deleted it.
+    - ``is_kept``: true if a history policy keeps it beyond the cluster's history.
     """
 
     since: StoreRevision
@@ -971,15 +976,20 @@ class Version(Entry):
     at: StoreRevision
     moved_by: Author | None = None
     ended_by: Author | None = None
+    is_kept: bool = False
 
 
 class Removal(_Response):
-    """The deletion of the file at ``path``, which took effect at ``revision``."""
+    """The deletion of the file at ``path``, which took effect at ``revision``. ``version_id``: the ID of its delete
+    marker, in a bucket with versioning. ``is_kept``: as in ``Version``.
+    """
 
     path: str
     revision: StoreRevision
     removed_ms: int
     author: Author | None = None
+    version_id: str | None = None
+    is_kept: bool = False
 
 
 class VersionList(_Response):
@@ -1066,6 +1076,7 @@ class ForgetRequest(_Request):
     file at ``path``.
 
     - ``revisions``: the revisions of the versions and deletion records to delete.
+    - ``version_ids``: further versions and delete markers to delete, by their IDs. Unknown IDs are ignored.
     - ``if_match``: the revision that the current file must have.
     - ``as_replicator``: permits deleting old versions in the replicated paths of a standby cluster, which are otherwise
       read-only. Requires ``admin:/``.
@@ -1074,22 +1085,39 @@ class ForgetRequest(_Request):
     """
 
     path: str
-    revisions: list[_Revision] = Field(min_length=1, max_length=limits.TRANSACTION_OPERATIONS_MAX)
+    revisions: list[_Revision] = Field(default_factory=list, max_length=limits.TRANSACTION_OPERATIONS_MAX)
     if_match: _FileRevision | None = None
     as_replicator: bool | None = None
     bypass_governance: bool | None = None
+    version_ids: list[_VersionId] | None = Field(default=None, max_length=limits.TRANSACTION_OPERATIONS_MAX)
+
+    @model_validator(mode="after")
+    def _check_selection(self) -> Self:
+        if not self.revisions and not self.version_ids:
+            raise ValueError("specify at least one item in revisions or version_ids")
+        return self
+
+
+class VersionTagsRequest(_Request):
+    """The body of ``POST /v1/version-tags``, which replaces the S3 tags of a noncurrent version of ``path``."""
+
+    path: str
+    version_id: _VersionId
+    tags: dict[str, str] = Field(max_length=limits.S3_TAGS_MAX)
 
 
 class Forgotten(_Response):
     """The revisions of the versions and deletion records that were permanently deleted from history. If a snapshot
     still contains one of them, ``detail`` names that snapshot. ``revision`` is the revision of the file tree after the
-    request.
+    request. ``version_ids`` and ``marker_ids`` are the requested IDs that named a version or a delete marker.
     """
 
     versions: list[int]
     removals: list[int]
     detail: str
     revision: StoreRevision
+    version_ids: list[str] = Field(default_factory=list)
+    marker_ids: list[str] = Field(default_factory=list)
 
 
 class SnapshotRequest(_Request):

@@ -20,6 +20,7 @@ from raftfs.models import (
     _Request,
     _Response,
     _StoreRevision,
+    _VersionId,
 )
 from raftfs.models.buckets import BucketPatch
 from raftfs.models.object_lock import ObjectLockConfigRequest
@@ -44,6 +45,10 @@ class Precondition(_Request):
         return self
 
 
+class _Importable(_Request):
+    version_id: _VersionId | None = None
+
+
 class _FileContent(_Request):
     """Content for a file: either ``data`` (base64), or ``text``, or the ``size`` bytes of the ``upload`` with this
     name."""
@@ -62,7 +67,7 @@ class _FileContent(_Request):
         return self
 
 
-class WriteOperation(_FileContent):
+class WriteOperation(_FileContent, _Importable):
     """Create or replace a file. ``if_match`` is the revision that the existing file must have."""
 
     op: Literal["write"] = "write"
@@ -129,13 +134,13 @@ class ComposeRequest(_Request):
     public: bool | None = None
 
 
-class ComposeOperation(ComposeRequest):
+class ComposeOperation(ComposeRequest, _Importable):
     """Compose a file, like ``POST /v1/compose``. The source files are read as they were before the transaction."""
 
     op: Literal["compose"] = "compose"
 
 
-class AppendOperation(_FileContent):
+class AppendOperation(_FileContent, _Importable):
     """Append data to a file. ``offset`` is the size that the file must have before the append. With ``create``, a
     missing file is created, using ``content_type`` and ``parents``.
     """
@@ -158,7 +163,7 @@ class MkdirOperation(_Request):
     exist_ok: bool = False
 
 
-class RemoveOperation(_Request):
+class RemoveOperation(_Importable):
     """Delete a file or directory. If ``type`` is given, the entry must have that type. With ``recursive``, a directory
     is deleted with everything in it.
     """
@@ -170,13 +175,13 @@ class RemoveOperation(_Request):
     if_match: _FileRevision | None = None
 
 
-class RenameOperation(MoveRequest):
+class RenameOperation(MoveRequest, _Importable):
     """Rename or move a file or directory, like ``POST /v1/rename``."""
 
     op: Literal["rename"] = "rename"
 
 
-class CopyOperation(CopyRequest):
+class CopyOperation(CopyRequest, _Importable):
     """Copy a file or directory, like ``POST /v1/copy``."""
 
     op: Literal["copy"] = "copy"
@@ -245,22 +250,29 @@ class TransactionRequest(_Request):
     of a standby cluster; it is used by replicators and requires ``admin:/``. So does ``authors``, which has one item
     per operation: the author to record instead of the caller, or null for none. It preserves authors in replication and
     when a backup is restored.
+
+    Two more fields import the history of another store, and also require ``admin:/``. The ``version_id`` of an
+    operation is the ID of the version or delete marker that it creates. ``revision_floor`` first raises the revision of
+    the file tree to that number.
     """
 
     conditions: list[Precondition] = Field(alias="if", default_factory=list, max_length=TRANSACTION_OPERATIONS_MAX)
     operations: list[Operation] = Field(alias="do", default_factory=list, max_length=TRANSACTION_OPERATIONS_MAX)
     marker: MarkerChange | None = None
     authors: list[Author | None] | None = Field(default=None, max_length=TRANSACTION_OPERATIONS_MAX)
+    revision_floor: _StoreRevision | None = None
 
 
 class OperationResult(_Response):
     """The result of one operation: the entry at its path immediately afterward. For a rename or copy, this is the entry
-    at ``to``; for a deletion, it is the deleted entry.
+    at ``to``; for a deletion, it is the deleted entry. ``version_id``: the ID that is stored with the file's content
+    or, for a deletion, with its delete marker.
     """
 
     type: EntryType
     size: int
     revision: FileRevision
+    version_id: str | None = None
 
 
 class TransactionResult(_Response):

@@ -64,6 +64,8 @@ class FramedEntry(msgspec.Struct, array_like=True, frozen=True):
     start: int
     read_revision: int
     is_public: bool = False
+    version_id: str = ""
+    bucket_stamp: str = ""  # see ``net.headers.BUCKET_STAMP``
 
 
 class FramedResponse(msgspec.Struct, array_like=True, frozen=True):

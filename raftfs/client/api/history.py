@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import builtins
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from urllib.parse import quote
 
 from raftfs import limits, paths
@@ -11,7 +11,7 @@ from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import ListingMixin
 from raftfs.client.http.encoding import condition_headers, quote_path
 from raftfs.client.http.request import Request, json_request
-from raftfs.client.http.responses import adding_hints_to_errors
+from raftfs.client.http.responses import adding_hints_to_errors, read_response
 from raftfs.client.time_parsing import Moment
 from raftfs.errors import ObjectLocked
 from raftfs.models import (
@@ -21,11 +21,14 @@ from raftfs.models import (
     Quota,
     QuotaList,
     QuotaRequest,
+    Removal,
     SnapshotEntry,
     SnapshotList,
     SnapshotRequest,
     UndeleteRequest,
+    Version,
     VersionList,
+    VersionTagsRequest,
 )
 from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
@@ -49,6 +52,25 @@ class HistoryMixin(ListingMixin):
         query = {"limit": str(limit)} | ({} if before is None else {"before": str(before)})
         target = f"/v1/history{quote_path(path)}"
         return await self._fetch_json(Request("GET", target, query=query, timeout_s=timeout), VersionList)
+
+    async def find_version(
+        self, path: StorePath, version_id: str, *, timeout: float | None = None
+    ) -> Version | Removal | None:
+        """Return the version or delete marker of a file that has this S3 version ID, or None if there is none. To read
+        a version, pass its ``at`` as the ``revision`` of ``read``."""
+        request = Request("GET", f"/v1/history{quote_path(path)}", query={"version_id": version_id}, timeout_s=timeout)
+        page = await self._fetch_json(request, VersionList)
+        if page.versions:
+            return page.versions[0]
+        return next(iter(page.removals), None)
+
+    async def tag_version(
+        self, path: StorePath, version_id: str, tags: Mapping[str, str], *, timeout: float | None = None
+    ) -> None:
+        """Replace the S3 tags of a noncurrent version. Raises NotFound, and PreconditionFailed for the current version,
+        whose tags are its metadata key ``s3:tags``."""
+        body = build_model(VersionTagsRequest, path=paths.normalize(path), version_id=version_id, tags=dict(tags))
+        await self._transport.send(json_request("POST", "/v1/version-tags", body, timeout), read_response)
 
     async def removed(
         self,
@@ -108,8 +130,9 @@ class HistoryMixin(ListingMixin):
     async def forget(
         self,
         path: StorePath,
-        revisions: int | Iterable[int],
+        revisions: int | Iterable[int] = (),
         *,
+        version_ids: str | Iterable[str] = (),
         if_match: FileRevision | None = None,
         as_replicator: bool = False,
         bypass_governance: bool = False,
@@ -121,6 +144,7 @@ class HistoryMixin(ListingMixin):
 
         - ``revisions``: the ``revision`` of each version, as returned by ``history``. Versions that no longer exist are
           ignored.
+        - ``version_ids``: further versions and delete markers, by their S3 version IDs. Unknown IDs are ignored.
         - ``if_match``: proceed only if the current file has this revision; otherwise raise PreconditionFailed.
         - ``as_replicator``: permit deleting old versions under the read-only paths of a standby cluster. Requires
           ``admin:/``.
@@ -133,9 +157,10 @@ class HistoryMixin(ListingMixin):
         hold.
         """
         revision_list = [revisions] if isinstance(revisions, int) else list(revisions)
+        id_list = [version_ids] if isinstance(version_ids, str) else list(version_ids)
         body = build_model(
             ForgetRequest, path=paths.normalize(path), revisions=revision_list, if_match=if_match,
-            as_replicator=as_replicator or None,
+            as_replicator=as_replicator or None, version_ids=id_list or None,
         )  # fmt: skip
         claim = condition_headers(None, lease=lease)
         try:

@@ -47,7 +47,7 @@ from raftfs.models.transactions import (
 )
 from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
-from raftfs.revisions import FileRevision
+from raftfs.revisions import FileRevision, StoreRevision
 
 P = ParamSpec("P")
 
@@ -70,6 +70,8 @@ class Transaction:
         self.marker: MarkerChange | None = None if asked is None else asked.marker  # set by replicators
         # Authors to record instead of the caller, by operation index; the other operations then have none.
         self.authors: dict[int, Author | None] = {} if asked is None else dict(enumerate(asked.authors or ()))
+        # For an import by an administrator: the revision to which the store's revision is raised first.
+        self.revision_floor: StoreRevision | None = None if asked is None else asked.revision_floor
         # File contents (a body or a local file) by operation index; attached to the operations on commit.
         self.bodies: dict[int, SeekableBody | Path] = {}
 
@@ -169,6 +171,12 @@ class Transaction:
         added = range(len(self.authors), len(self.operations))
         self.authors |= dict.fromkeys(added, author)
         return 0 if author is None else len(added) * len(author.model_dump_json().encode())
+
+    def set_version_id(self, version_id: str | None) -> None:
+        """Give this ID to the version or delete marker that the last operation creates, in order to import it from
+        another store. None lets the cluster choose the ID. Requires ``admin:/``."""
+        last = self.operations[-1]
+        self.operations[-1] = build_model(type(last), **{**dict(last), "version_id": version_id})
 
     def remove(self, path: str, *, recursive: bool = False, if_match: FileRevision | None = None) -> None:
         """Delete a file or, with ``recursive``, a directory and its contents."""
@@ -284,6 +292,7 @@ class TransactionMixin(BaseClientMixin):
         request = build_model(
             TransactionRequest, conditions=asked.conditions, operations=asked.operations, marker=asked.marker,
             authors=[*map(asked.authors.get, range(len(asked.operations)))] if asked.authors else None,
+            revision_floor=asked.revision_floor or None,
         )  # fmt: skip
         headers = {**encoding.condition_headers(None, lease=lease), **self._slice_headers}
         async with ContentStager(self._transport) as stager:

@@ -294,6 +294,8 @@ class Client(Configured):
     undo = blocking_method(AsyncClient.undo)
     restore = blocking_method(AsyncClient.restore)
     undelete = blocking_method(AsyncClient.undelete)
+    find_version = blocking_method(AsyncClient.find_version)
+    tag_version = blocking_method(AsyncClient.tag_version)
     forget = blocking_method(AsyncClient.forget)
     snapshot_create = blocking_method(AsyncClient.snapshot_create)
     snapshot_list = blocking_method(AsyncClient.snapshot_list)

@@ -10,7 +10,7 @@ import msgspec
 from msgspec.structs import replace
 
 from raftfs.client.http.encoding import content_headers
-from raftfs.net.headers import ENTRY_HEADERS, PUBLIC
+from raftfs.net.headers import BUCKET_STAMP, ENTRY_HEADERS, PUBLIC, VERSION_ID
 from raftfs.net.multiplexing_protocol import FramedEntry, FramedResponse
 from raftfs.outgoing.buffered_response import BufferedResponse
 from raftfs.outgoing.multiplexing import MultiplexedConnection, ResponseDeadline
@@ -83,6 +83,10 @@ def _entry_headers(entry: FramedEntry, response: FramedResponse) -> list[tuple[s
     }
     if entry.is_public:
         headers[PUBLIC] = "true"
+    if entry.version_id:
+        headers[VERSION_ID] = entry.version_id
+    if entry.bucket_stamp:
+        headers[BUCKET_STAMP] = entry.bucket_stamp
     if response.status == 206:
         headers["Content-Range"] = f"bytes {entry.start}-{entry.start + len(response.body) - 1}/{entry.size}"
     return list(headers.items())

@@ -17,7 +17,7 @@ from raftfs.errors import AlreadyExists, BadAnswer, LeaseLost, PreconditionFaile
 from raftfs.limits import CLIENT_ANSWER_BYTES_MAX
 from raftfs.models import Author, Entry, ObjectLock, Problem, wrong_fields
 from raftfs.models.validation import error_reason
-from raftfs.net.headers import AUTHOR, ENTRY_HEADERS, FILE_ID, NAMES_CHANGED_MS, OBJECT_LOCK_HEADERS, PUBLIC
+from raftfs.net.headers import AUTHOR, ENTRY_HEADERS, FILE_ID, NAMES_CHANGED_MS, OBJECT_LOCK_HEADERS, PUBLIC, VERSION_ID
 from raftfs.outgoing.sessions import NodeResponse, read_body, response_url
 from raftfs.revisions import StoreRevision
 
@@ -27,6 +27,7 @@ _ETAG = re.compile(r'"r([0-9]+)"')
 _METADATA_PREFIX: Final = "raftfs-meta-"
 _ENTRY_FIELDS: Final = tuple((field, istr(name)) for field, name in ENTRY_HEADERS.items())  # istr is faster
 _LEGAL_HOLD: Final = istr(OBJECT_LOCK_HEADERS["legal_hold"])
+_VERSION_ID: Final = istr(VERSION_ID)
 _AUTHOR: Final = istr(AUTHOR)
 _FILE_ID: Final = istr(FILE_ID)
 _NAMES_CHANGED_MS: Final = istr(NAMES_CHANGED_MS)
@@ -180,6 +181,7 @@ def parse_entry(path: str, headers: Mapping[str, str], url: str, size: int | Non
             file_id=headers.get(_FILE_ID),
             names_changed_ms=headers.get(_NAMES_CHANGED_MS, 0) if kind == "directory" else 0,
             public=_PUBLIC in headers,
+            version_id=headers.get(_VERSION_ID),
             author=Author.model_validate_json(unquote(headers[_AUTHOR])) if _AUTHOR in headers else None,
             **{field: value for field, name in _ENTRY_FIELDS if (value := headers.get(name)) is not None},
         )

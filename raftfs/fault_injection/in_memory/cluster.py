@@ -45,6 +45,7 @@ class InProcessNode:
             clock=SystemClock(),
             space=Space(config.data_dir, volume=self.volume),
             tokens_version=lambda: self._machine.tokens_version,
+            buckets_version=lambda: self._machine.buckets_version,
             is_under_object_lock=self._machine.is_under_object_lock,
         )
         stack.push_async_callback(self.service.stop)

@@ -133,7 +133,8 @@ class NodeFastPath:
         command = replace(command, path=request.path, size=len(data), data=data)
         if "?acl=" in request.target:
             command = with_acl(command, request.text_parameter("acl"))
-        return partial(put_response, command, self._propose(call, command, key, self._send_entry))
+        proposal = self._propose(call, command, key, self._send_entry)
+        return partial(put_response, self._service.bucket_cache, command, proposal)
 
     def _propose(
         self, call: FastPathCall, command: CommitFile | Remove, key: str | None,
@@ -153,10 +154,10 @@ class NodeFastPath:
         return proposal
 
     def _deletion_response(self, path: str, caller: Caller | None, result: Result) -> Response:
-        return file_deleted_response(self._service.reader, path, result, caller)
+        return file_deleted_response(self._service, path, result, caller)
 
     def _send_entry(self, call: FastPathCall, result: Result) -> None:
-        status, data = encode_entry_response(result)
+        status, data = encode_entry_response(self._service.bucket_cache, result)
         if self._app.has_audit_log:  # the audit log needs only the status and revision
             call.respond(Response(status=status, headers=revision_headers(result)), data)
         else:

@@ -117,6 +117,8 @@ class FastPathReads:
                     elif read := _start_get(call, files.open_unchecked(call.request.path, info, revision)):
                         chunk_reads.append(read)
                 except Exception as error:
+                    if isinstance(error, NotFound):
+                        call.request.bucket_stamp = self._service.bucket_cache.state_of(call.request.path).stamp
                     call.fall_back_to_slow_path(partial(return_or_raise, error))
         return chunk_reads
 
@@ -128,7 +130,7 @@ class FastPathReads:
     def _respond_to_head(self, call: FastPathCall, info: ReadInfo, revision: StoreRevision | None) -> None:
         if (stat := self._service.reader.stat(call.request.path, revision)) is None:
             raise NotFound(f"{call.request.path} does not exist")
-        info = self._service.files.with_object_lock(info, stat)
+        stat, info = self._service.files.with_bucket_state(stat, self._service.files.with_object_lock(info, stat))
         if stat.is_directory:  # without a Content-Length, the framing depends on the kind of connection
             call.fall_back_to_slow_path(partial(return_or_raise, head_response(stat, info, call.request)))
         elif _wants_entry(call.request, info):
@@ -213,6 +215,7 @@ def _framed_entry(stat: Stat, info: ReadInfo, start: int) -> FramedEntry:
     return FramedEntry(
         stat.size, stat.revision, stat.contents_revision, stat.created_ms, stat.modified_ms, stat.inode,
         stat.content_type or "application/octet-stream", stat.metadata, start, info.revision,
+        version_id=stat.version_id, bucket_stamp=info.bucket_stamp,
         is_public=stat.is_public,
     )  # fmt: skip
 

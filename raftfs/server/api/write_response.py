@@ -9,35 +9,44 @@ from typing import Final
 import msgspec
 
 from raftfs.http.http11 import encode_response, encode_response_head
+from raftfs.net.headers import BUCKET_STAMP
 from raftfs.revisions import FileRevision
 from raftfs.server.api.files.writing import entry_response
+from raftfs.server.api.protocol.bucket_headers import bucket_headers
 from raftfs.server.api.protocol.entry_fields import entry_json
+from raftfs.server.service.bucket_cache import BucketCache
 from raftfs.server.state import Code, Result, Stat
 
 _REVISION_PLACEHOLDER: Final = 2**62  # values that no real response contains
 _LENGTH_PLACEHOLDER: Final = 2**61
+_VERSION_PLACEHOLDER: Final = "<version>"
 _encode_json: Final = msgspec.json.Encoder().encode
 
 
-def encode_entry_response(result: Result) -> tuple[int, bytes]:
-    """Return the status and the serialized bytes of ``entry_response(result)``."""
-    stat = result.stat
-    if stat is None or result.replayed or stat.revision != result.revision:
-        response = entry_response(result)
+def encode_entry_response(buckets: BucketCache, result: Result) -> tuple[int, bytes]:
+    """Return the status and the serialized bytes of ``put_response`` for an applied write."""
+    assert result.stat is not None, "the state machine answers a write with a stat"
+    bucket = buckets.state_of(result.stat.path)
+    stat = bucket.with_version_id(result.stat)
+    if result.replayed or stat.revision != result.revision:
+        response = entry_response(msgspec.structs.replace(result, stat=stat))
+        response.headers.update(bucket_headers(buckets, stat.path))
         return response.status, encode_response(response)
-    status, head = _response_head_template(result.code, int(time.time()))
+    status, head = _response_head_template(result.code, bucket.stamp, bool(stat.version_id), int(time.time()))
     body = _encode_json(entry_json(stat))
-    return status, head % {b"revision": result.revision, b"length": len(body)} + body
+    values = {b"revision": result.revision, b"length": len(body), b"version": stat.version_id.encode()}
+    return status, head % values + body
 
 
-@lru_cache(16)
-def _response_head_template(code: Code, _second: int) -> tuple[int, bytes]:
+@lru_cache(256)
+def _response_head_template(code: Code, stamp: str, has_version_id: bool, _second: int) -> tuple[int, bytes]:
     """Return the status and a %-template of the headers. ``_second`` is a cache key that keeps Date current."""
-    response = entry_response(
-        Result(code, _REVISION_PLACEHOLDER, Stat("/", False, 0, 0, FileRevision(_REVISION_PLACEHOLDER), 0, 0))
-    )
+    version_id = _VERSION_PLACEHOLDER if has_version_id else ""
+    stat = Stat("/", False, 0, 0, FileRevision(_REVISION_PLACEHOLDER), 0, 0, version_id=version_id)
+    response = entry_response(Result(code, _REVISION_PLACEHOLDER, stat))
+    if stamp:
+        response.headers[BUCKET_STAMP] = stamp
     head = encode_response_head(response, length=_LENGTH_PLACEHOLDER).replace(b"%", b"%%")
-    head = head.replace(b"%d" % _REVISION_PLACEHOLDER, b"%(revision)d").replace(
-        b"%d" % _LENGTH_PLACEHOLDER, b"%(length)d"
-    )
-    return response.status, head
+    head = head.replace(b"%d" % _REVISION_PLACEHOLDER, b"%(revision)d")
+    head = head.replace(b"%d" % _LENGTH_PLACEHOLDER, b"%(length)d")
+    return response.status, head.replace(_VERSION_PLACEHOLDER.encode(), b"%(version)b")

@@ -390,6 +390,9 @@ class AccessControl:
             case commands.Forget(as_replicator=False):
                 yield "writer", command.path
                 self._reject_if_standby(command.path, FORGET_ADVICE)
+            case commands.TagVersion():
+                yield "writer", command.path
+                self._reject_if_standby(command.path)
             case commands.UploadBegin():
                 yield "writer", command.path
                 self._reject_standby_upload(command.path)
@@ -428,9 +431,10 @@ class AccessControl:
                     self._reject_if_standby(command.path)
             case commands.SetQuota():
                 yield "admin", paths.split(command.path)[0]
-            case commands.Transaction(authors=[_, *_]):
+            case commands.Transaction() if command.authors or command.version_ids or command.revision_floor:
                 yield "admin", paths.ROOT
-                yield from self._required_permissions(msgspec.structs.replace(command, authors=[]))
+                plain = msgspec.structs.replace(command, authors=[], version_ids=[], revision_floor=0)
+                yield from self._required_permissions(plain)
             case commands.Transaction(conditions=[], operations=[], marker=None):
                 yield (
                     "reader",

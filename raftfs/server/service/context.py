@@ -16,6 +16,7 @@ import msgspec
 from raftfs.disk.space import Space
 from raftfs.server.consensus import ClusterClock, Configuration, ConsensusStatus, wall_ms
 from raftfs.server.consensus.transport.link_state import BulkTransferState
+from raftfs.server.service.bucket_cache import BucketCache
 from raftfs.server.service.revision_holds import RevisionHolds
 from raftfs.server.service.workers import BackgroundTasks, DatabaseReaderThread, WorkerPool
 from raftfs.server.state import Reader, StateMachine
@@ -148,4 +149,5 @@ class ServiceContext(msgspec.Struct, frozen=True, eq=False):
     workers: WorkerPool
     background: BackgroundTasks
     verify_pages: Callable[[int, int], int]  # see StateMachine.verify_pages
+    buckets: BucketCache
     holds: RevisionHolds = msgspec.field(default_factory=RevisionHolds)

@@ -3,9 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from typing import Any
+from urllib.parse import urlencode
+
+from msgspec.structs import replace
 
 from raftfs import models
+from raftfs.buckets import MalformedSetting
 from raftfs.errors import (
     AlreadyExists,
     InvalidRequest,
@@ -50,6 +55,7 @@ from raftfs.server.state import (
     SnapshotCreate,
     SnapshotDelete,
 )
+from raftfs.server.state.commands import TagVersion
 from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX
 from raftfs.server.state.rules import min_format_for_settings
 
@@ -80,6 +86,11 @@ class HistoryRoutes(RouteGroup):
                 "List deleted entries that can be restored, sorted by name or, with `recursive`, by time.",
                 FLAG_SCHEMA,
             ),
+            Parameter(
+                "version_id",
+                "List only the version or delete marker with this ID, or nothing if there is none. To read the "
+                "version, pass its `at` as `revision`.",
+            ),
         ),
         responses={200: ResponseSpec("One page of versions.", models.VersionList, READ_HEADERS)},
         raises=(NotFound, NotADirectory),
@@ -95,8 +106,13 @@ class HistoryRoutes(RouteGroup):
             )
         if (prefix or after) and not (recursive or removed):
             raise InvalidRequest("query parameters 'prefix' and 'after' require 'recursive'")
+        version_id = query.get("version_id")
+        if version_id is not None and (recursive or removed or before is not None):
+            raise InvalidRequest("query parameter 'version_id' cannot be combined with recursive, removed or before")
 
         def read_page(reader: Reader) -> tuple[list[PastVersion], list[Removal], int | None, str | None]:
+            if version_id is not None:
+                return *_find_version(reader, path, version_id), None, None
             if recursive and removed:
                 page = reader.recent_deletions(path, limit=limit, before=before)
             elif not (recursive or removed):
@@ -117,6 +133,8 @@ class HistoryRoutes(RouteGroup):
 
         def read_with_details(reader: Reader) -> tuple[list[PastVersion], list[Removal], int | None, str | None]:
             page = read_page(reader)
+            with suppress(MalformedSetting):  # the history stays readable, with the IDs that are stored
+                reader.add_version_ids(page[0], page[1])
             revisions = [revision for one in page[0] for revision in (one.stat.revision, one.since, one.until)]
             authors.load(reader, revisions + [one.revision for one in page[1]])
             locks.extend(self.service.files.object_lock(reader, one.stat) for one in page[0])
@@ -125,6 +143,8 @@ class HistoryRoutes(RouteGroup):
         (found, ends, next_before, after_key), info = await self.service.files.query(
             path, parse_read_options(request), read_with_details
         )
+
+        info = replace(info, bucket_stamp=self.service.bucket_cache.state_of(path).stamp)
 
         def render() -> Response:
             removals = [_removal_json(one, authors) for one in ends]
@@ -145,14 +165,40 @@ class HistoryRoutes(RouteGroup):
     )
     async def forget(self, request: Request, write: WriteOptions, body: models.ForgetRequest) -> Response:
         command = Forget(
-            normalize(body.path), body.revisions, body.if_match, bool(body.as_replicator), bool(body.bypass_governance)
+            normalize(body.path),
+            body.revisions,
+            body.if_match,
+            as_replicator=bool(body.as_replicator),
+            bypass_governance=bool(body.bypass_governance),
+            version_ids=body.version_ids or [],
         )
         result = await self.service.proposer.write(command, write)
-        versions = [done.revision for done in result.operations if done.inode]
-        removals = [done.revision for done in result.operations if not done.inode]
-        return json_response(
-            {"versions": versions, "removals": removals, "detail": result.detail, "revision": result.revision}
-        )
+        versions = [done for done in result.operations if done.inode]
+        removals = [done for done in result.operations if not done.inode]
+        forgotten = {
+            "versions": [done.revision for done in versions],
+            "removals": [done.revision for done in removals],
+            "detail": result.detail,
+            "revision": result.revision,
+        }
+        if command.version_ids:
+            forgotten["version_ids"] = [done.version_id for done in versions if done.version_id]
+            forgotten["marker_ids"] = [done.version_id for done in removals if done.version_id]
+        return json_response(forgotten)
+
+    @json_write_endpoint(
+        "POST /v1/version-tags",
+        "Replace the S3 tags of a noncurrent version.",
+        text="The tags of the current version are its metadata key `s3:tags`. For that version, this request fails "
+        "with `precondition_failed`.",
+        body=models.VersionTagsRequest,
+        raises=(NotFound, PreconditionFailed),
+        responses={204: ResponseSpec("The version has the requested tags.")},
+    )
+    async def tag_version(self, request: Request, write: WriteOptions, body: models.VersionTagsRequest) -> Response:
+        command = TagVersion(normalize(body.path), body.version_id, urlencode(body.tags) or None)
+        await self.service.proposer.write(command, write)
+        return Response(status=204)
 
     @operation(
         "GET /v1/snapshots", "List the snapshots.",
@@ -207,6 +253,16 @@ class HistoryRoutes(RouteGroup):
         return json_response(self.service.reader.settings())
 
 
+def _find_version(reader: Reader, path: str, version_id: str) -> tuple[list[PastVersion], list[Removal]]:
+    try:
+        found = reader.find_version(path, version_id)
+    except MalformedSetting as error:
+        raise InvalidRequest(str(error)) from None
+    if isinstance(found, Removal):
+        return [], [found]
+    return ([] if found is None else [found]), []
+
+
 def _check_snapshot_name(name: str) -> str:
     """Return ``name``. Raises InvalidRequest if it is reserved for the snapshots that pin downloads."""
     if name.startswith(READ_HOLD_PREFIX):
@@ -217,13 +273,15 @@ def _check_snapshot_name(name: str) -> str:
 def _version_json(one: PastVersion, lock: ObjectLock | None, authors: VisibleAuthors) -> dict[str, Any]:
     moved_at = one.since if one.since > one.stat.revision else None
     span = {"since": one.since, "until": one.until, "ended_ms": one.ended_ms, "removed": one.removed, "at": one.at}
+    span["is_kept"] = one.is_kept
     by = authors.fields(one.stat.path, author=one.stat.revision, moved_by=moved_at, ended_by=one.until)
     return {**entry_json(one.stat), **span, **by} | ({} if lock is None else {"object_lock": object_lock_json(lock)})
 
 
 def _removal_json(one: Removal, authors: VisibleAuthors) -> dict[str, Any]:
     by = authors.fields(one.path, author=one.revision)
-    return {"path": one.path, "revision": one.revision, "removed_ms": one.removed_ms, **by}
+    marker = {"version_id": one.version_id or None, "is_kept": one.is_kept}
+    return {"path": one.path, "revision": one.revision, "removed_ms": one.removed_ms, **marker, **by}
 
 
 def _snapshot_json(one: Snapshot) -> dict[str, Any]:

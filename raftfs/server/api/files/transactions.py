@@ -25,6 +25,7 @@ from raftfs.server.api.files.writing import (
     revision_headers,
     set_metadata_command,
 )
+from raftfs.server.api.protocol.bucket_headers import bucket_headers
 from raftfs.server.api.protocol.entry_fields import check_content_type, check_metadata, is_in_place_request
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.object_lock import to_object_lock
@@ -33,6 +34,7 @@ from raftfs.server.api.protocol.parameters import ACK, IDEMPOTENCY_KEY, IN_PLACE
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.files.compose import ComposePart, StagedUpload
 from raftfs.server.service.files.slices import Slice
+from raftfs.server.state.commands import AppliedOperation
 
 _WRITE_ERRORS: Final = (
     errors.NotFound, errors.AlreadyExists, errors.NotADirectory, errors.IsADirectory, errors.DirectoryNotEmpty,
@@ -115,11 +117,11 @@ class TransactionRoutes(RouteGroup):
         if body.marker is None:  # the replicators of all releases send revisions of the store
             write = _with_revision_check(request, write)
         result = await self.service.transactions.run(command, uploads, write, composed)
-        results = [
-            {"type": "directory" if one.is_directory else "file", "size": one.size, "revision": one.revision}
-            for one in result.operations
-        ]
-        return json_response({"revision": result.revision, "results": results}, headers=revision_headers(result))
+        headers = revision_headers(result)
+        if command.operations and (path := getattr(command.operations[-1], "path", None)):
+            headers |= bucket_headers(self.service.bucket_cache, path)
+        results = [_operation_result_json(one) for one in result.operations]
+        return json_response({"revision": result.revision, "results": results}, headers=headers)
 
     @json_write_endpoint(
         "POST /v1/compose",
@@ -138,6 +140,11 @@ class TransactionRoutes(RouteGroup):
         write = _with_revision_check(request, write)
         command = msgspec.structs.replace(_commit_file_command(body), in_place=is_in_place_request(request.headers))
         return entry_response(await self.service.composer.compose(command, _parse_compose_parts(body), write))
+
+
+def _operation_result_json(one: AppliedOperation) -> dict[str, object]:
+    fields = {"type": "directory" if one.is_directory else "file", "size": one.size, "revision": one.revision}
+    return fields | {"version_id": one.version_id} if one.version_id else fields
 
 
 def _with_revision_check(request: Request, write: WriteOptions) -> WriteOptions:
@@ -172,7 +179,11 @@ def _parse_transaction(
         None if one is None else state.Author(one.type, one.name, one.provider or "", one.subject or "")
         for one in body.authors or ()
     ]
-    return state.Transaction(conditions, operations, marker, authors), uploads, composed
+    version_ids = [getattr(one, "version_id", None) or "" for one in body.operations]
+    if not any(version_ids):
+        version_ids = []
+    command = state.Transaction(conditions, operations, marker, authors, version_ids, body.revision_floor or 0)
+    return command, uploads, composed
 
 
 def _parse_condition(body: shapes.Precondition) -> state.Condition:

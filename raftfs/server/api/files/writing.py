@@ -16,8 +16,10 @@ from raftfs.errors import InvalidRequest
 from raftfs.http import Request, Response, header_names, json_response, problem_response
 from raftfs.http.proxies import Headers
 from raftfs.http.request import is_digits
+from raftfs.net.headers import VERSION_ID
 from raftfs.paths import normalize, split
 from raftfs.server.api.protocol.body_headers import reject_append_headers, require_whole_plain_body
+from raftfs.server.api.protocol.bucket_headers import bucket_headers
 from raftfs.server.api.protocol.conditions import parse_if_none_match_star, parse_write_if_match, reject_date_conditions
 from raftfs.server.api.protocol.entry_fields import (
     check_content_type,
@@ -44,21 +46,23 @@ from raftfs.server.api.protocol.parameters import (
     REPLAYED,
     REVISION,
     UPLOAD_NAME_SCHEMA,
+    VERSION_ID_HEADER,
     WRITE_HEADERS,
     WRITE_QUERY,
     int_schema,
 )
-from raftfs.server.service import WriteOptions
+from raftfs.server.service import Service, WriteOptions
 from raftfs.server.service.authorization import Caller, current_caller
+from raftfs.server.service.bucket_cache import BucketCache
 from raftfs.server.service.files.body import UploadBody
 from raftfs.server.service.files.bucket_compatibility import from_older_gateway
 from raftfs.server.service.proposals import raise_if_rejected
-from raftfs.server.state import Append, Code, CommitFile, MakeDirectory, Reader, Result, SetMetadata
+from raftfs.server.state import Append, Code, CommitFile, MakeDirectory, Result, SetMetadata
 
 ENTRY_CREATED: Final = ResponseSpec("The entry was created.", models.Entry, WRITE_HEADERS)
 ENTRY_REPLACED: Final = ResponseSpec("An existing entry was replaced.", models.Entry, WRITE_HEADERS)
 ENTRY_UPDATED: Final = ResponseSpec("The updated entry.", models.Entry, WRITE_HEADERS)
-_ENTRY_DELETED: Final = ResponseSpec("The entry was deleted.", headers=(REVISION, REPLAYED))
+_ENTRY_DELETED: Final = ResponseSpec("The entry was deleted.", headers=(REVISION, REPLAYED, VERSION_ID_HEADER))
 _CONDITION_HEADERS: Final = (IDEMPOTENCY_KEY, IF_MATCH)
 _UPLOAD_PARAMETERS: Final = (
     Parameter(
@@ -123,7 +127,7 @@ class WriteRoutes(RouteGroup):
             put = self.service.uploads.put(
                 command, body, parse_write_options(request), sha256=sha256, name=upload, more=more, size=size
             )
-            return await put_response(command, put)
+            return await put_response(self.service.bucket_cache, command, put)
 
         return run
 
@@ -151,7 +155,7 @@ class WriteRoutes(RouteGroup):
     )  # fmt: skip
     async def delete_file(self, request: Request, write: WriteOptions) -> Response:
         result = await self._remove_file_or_directory(request, "file", write)
-        return file_deleted_response(self.service.reader, normalize(request.path), result, current_caller())
+        return file_deleted_response(self.service, normalize(request.path), result, current_caller())
 
     @json_write_endpoint(
         "DELETE /v1/dirs/{path}", "Delete a directory.", query=(ACK, RECURSIVE), headers=_CONDITION_HEADERS,
@@ -253,7 +257,7 @@ def with_acl(command: CommitFile, acl: str | None) -> CommitFile:
     return replace(command, public=acl == "public-read", private=acl == "private")
 
 
-async def put_response(command: CommitFile, put: Awaitable[Result]) -> Response:
+async def put_response(buckets: BucketCache, command: CommitFile, put: Awaitable[Result]) -> Response:
     """Await a PUT's result and return the response. Raises if it was rejected; a failed If-None-Match returns 412."""
     try:
         result = raise_if_rejected(await put)
@@ -263,7 +267,9 @@ async def put_response(command: CommitFile, put: Awaitable[Result]) -> Response:
         return problem_response(error, write=True, status=412)
     if result.upload is not None:
         return Response(status=204, headers={"Upload-Offset": str(result.upload.offset)})
-    return entry_response(result)
+    response = entry_response(buckets.with_version_id(result))
+    response.headers.update(bucket_headers(buckets, command.path))
+    return response
 
 
 def set_metadata_command(path: str, patch: models.MetadataPatch, if_match: int | None) -> SetMetadata:
@@ -278,18 +284,21 @@ def entry_response(result: Result, *, status: int | None = None) -> Response:
     """Return the response to a write of one file or directory. ``status`` defaults to 201 if it is new, else 200."""
     assert result.stat is not None, "the state machine answers these commands with a stat"
     headers = {"ETag": header_names.etag(result.stat.revision), **revision_headers(result)}
+    if result.stat.version_id:
+        headers[VERSION_ID] = result.stat.version_id
     status = status or (201 if result.code is Code.CREATED else 200)
     return json_response(entry_json(result.stat), status=status, headers=headers)
 
 
-def file_deleted_response(reader: Reader, path: str, result: Result, caller: Caller | None) -> Response:
+def file_deleted_response(service: Service, path: str, result: Result, caller: Caller | None) -> Response:
     """Return the response to a file's deletion. It reports whether the parent directory is now empty, which saves the
     S3 gateway a listing."""
-    headers, parent = revision_headers(result), split(path)[0]
+    headers = revision_headers(result) | bucket_headers(service.bucket_cache, path, result.marker_id)
+    parent = split(path)[0]
     if caller is None or caller.has_role("reader", parent):
         # The file is already deleted, so a failure to read the hint must not be reported as a failure of the write.
         with suppress(errors.RaftfsError):
-            if (is_empty := reader.is_empty_since(parent, result.revision)) is not None:
+            if (is_empty := service.reader.is_empty_since(parent, result.revision)) is not None:
                 headers[header_names.PARENT_EMPTY] = "true" if is_empty else "false"
     return Response(status=204, headers=headers)
 

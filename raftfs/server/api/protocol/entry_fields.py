@@ -15,7 +15,7 @@ from raftfs.errors import InvalidRequest, TooLarge
 from raftfs.http import header_names
 from raftfs.http.request import percent_decode
 from raftfs.http.response import http_date
-from raftfs.net.headers import ENTRY_HEADERS, FILE_ID, IN_PLACE, NAMES_CHANGED_MS, PUBLIC
+from raftfs.net.headers import ENTRY_HEADERS, FILE_ID, IN_PLACE, NAMES_CHANGED_MS, PUBLIC, VERSION_ID
 from raftfs.server.state.commands import Stat
 
 _DIGEST_ITEM: Final = re.compile(r"\s*([a-z][a-z0-9_.*-]*)=:([A-Za-z0-9+/]*={0,2}):\s*")
@@ -40,6 +40,7 @@ def entry_json(stat: Stat) -> dict[str, Any]:
         "metadata": stat.metadata,
         "inode": stat.inode,
         "contents_revision": stat.contents_revision,
+        "version_id": stat.version_id or None,
     }
     if stat.identity_rev:
         fields["file_id"] = stat.file_id
@@ -64,6 +65,8 @@ def stat_headers(stat: Stat) -> dict[str, str]:
         headers[NAMES_CHANGED_MS] = str(stat.names_changed_ms)
     if stat.is_public:
         headers[PUBLIC] = "true"
+    if stat.version_id:
+        headers[VERSION_ID] = stat.version_id
     for key, value in stat.metadata.items():
         headers[header_names.META_PREFIX + _quote_metadata_key(key)] = quote(value, safe=_VALUE_SAFE_CHARS)
     return headers

@@ -9,7 +9,7 @@ from raftfs.http import header_names
 from raftfs.http.request import FLAG_SCHEMA as FLAG_SCHEMA
 from raftfs.http.request import Schema
 from raftfs.limits import REVISIONS_MAX
-from raftfs.net.headers import ENTRY_HEADERS, FILE_ID, IN_PLACE, NAMES_CHANGED_MS
+from raftfs.net.headers import ENTRY_HEADERS, FILE_ID, IN_PLACE, NAMES_CHANGED_MS, VERSION_ID
 from raftfs.net.headers import PUBLIC as PUBLIC_HEADER
 from raftfs.server.api.protocol.operations import Parameter
 
@@ -158,5 +158,15 @@ IN_PLACE_WRITE: Final = Parameter(
     "mount see the new content. Ignored before data format 6.",
     {"enum": ["true", "false"]},
 )
-STAT_HEADERS: Final = (ETAG, ENTRY_TYPE, _IS_PUBLIC, *_ENTRY_FIELD_HEADERS, _FILE_ID, _NAMES_CHANGED_MS, *READ_HEADERS)
-WRITE_HEADERS: Final = (ETAG, REVISION, REPLAYED)
+VERSION_ID_HEADER: Final = Parameter(VERSION_ID, "The ID of the version or delete marker, if it has one.")
+STAT_HEADERS: Final = (
+    ETAG,
+    ENTRY_TYPE,
+    VERSION_ID_HEADER,
+    _IS_PUBLIC,
+    *_ENTRY_FIELD_HEADERS,
+    _FILE_ID,
+    _NAMES_CHANGED_MS,
+    *READ_HEADERS,
+)
+WRITE_HEADERS: Final = (ETAG, VERSION_ID_HEADER, REVISION, REPLAYED)

@@ -52,6 +52,7 @@ class Files:
         replicas: Replicas, repair: ContentRepair, is_under_object_lock: Callable[[str], bool],
     ) -> None:  # fmt: skip
         self._is_under_object_lock = is_under_object_lock
+        self._buckets = context.buckets
         self._reader, self._list_thread, self._read_gate = context.reader, lists, read_gate
         self._proposer, self._replicas, self._repair = proposer, replicas, repair
         self._read_memory, self._workers = DownloadMemoryLimits(), context.workers
@@ -65,6 +66,7 @@ class Files:
         found, info = await self._authorize_and_look_up(path, read, self._reader.stat)
         if found.names_changed_ms and not can_list(found.path):
             found = msgspec.structs.replace(found, names_changed_ms=0)
+        found, info = self.with_bucket_state(found, info)
         return msgspec.structs.replace(found, metadata={}) if readable_subtrees(found.path) else found, info
 
     async def open(self, path: str, read: ReadOptions) -> OpenFile:
@@ -89,7 +91,15 @@ class Files:
         lock = self.object_lock(self._reader, stat)
         return info if lock is None or is_share_visitor() else msgspec.structs.replace(info, object_lock=lock)
 
+    def with_bucket_state(self, stat: Stat, info: ReadInfo) -> tuple[Stat, ReadInfo]:
+        """Add the version ID that clients see to ``stat``, and the stamp of its bucket to ``info``."""
+        bucket = self._buckets.state_of(stat.path)
+        return bucket.with_version_id(stat), msgspec.structs.replace(info, bucket_stamp=bucket.stamp)
+
     def _open_version(self, version: FileVersion, info: ReadInfo, revision: StoreRevision | None) -> OpenFile:
+        stat, info = self.with_bucket_state(version.stat, info)
+        if stat is not version.stat:
+            version = msgspec.structs.replace(version, stat=stat)
         hold = partial(self.holds.hold_for_download, info.revision if revision is None else revision, "file")
         return OpenFile(version, info, self._reader, self._replicas, self._read_memory, self._repair, hold)
 
