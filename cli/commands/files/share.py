@@ -92,7 +92,10 @@ def share(
 
     link, entry = connection.run_with_client(work)
     output.result({"link": link, "path": path, "expires_ms": entry.expires_ms}, link)
-    requested_s = expires_s or (math.inf if public else limits.SHARE_S_DEFAULT)
+    _warn_about_limitations(link, entry, expires_s or (math.inf if public else limits.SHARE_S_DEFAULT))
+
+
+def _warn_about_limitations(link: str, entry: ShareEntry, requested_s: float) -> None:
     is_shortened = entry.expires_ms is not None and (entry.expires_ms - entry.created_ms + 1) / 1000 < requested_s
     if is_shortened and not output.is_json_mode():
         output.say(f"raftfs: this share expires with your token, at {output.local_time(entry.expires_ms)}")

@@ -63,6 +63,17 @@ def to_file_part(part: Part) -> FilePart:
     return build_model(FilePart, **asdict(part) | {"path": paths.normalize(part.path)})
 
 
+def _find_new_bodies(parts: list[Part]) -> dict[int, SeekableBody]:
+    """Return the parts whose data is not in the store yet, by their index."""
+    bodies = dict[int, SeekableBody]()
+    for number, part in enumerate(parts):
+        if isinstance(part, SeekableBody):
+            bodies[number] = part
+        elif isinstance(part, (bytes, bytearray, memoryview)):
+            bodies[number] = BytesBody(part)
+    return bodies
+
+
 class ComposeMixin(BaseClientMixin):
     async def compose(
         self,
@@ -95,10 +106,7 @@ class ComposeMixin(BaseClientMixin):
         if isinstance(parts, (str, bytes)):
             raise TypeError(f"parts must be a list, such as [{parts!r}]")
         all_parts, target = list(parts), paths.normalize(path)
-        new_bodies = {
-            number: part if isinstance(part, SeekableBody) else BytesBody(part)
-            for number, part in enumerate(all_parts) if isinstance(part, (bytes, bytearray, memoryview, SeekableBody))
-        }  # fmt: skip
+        new_bodies = _find_new_bodies(all_parts)
         inline_max = limits.PATCH_BYTES_MAX if len(all_parts) <= limits.PATCH_PARTS_MAX else limits.INLINE_BYTES_MAX
         inline = sum(body.size for body in new_bodies.values()) <= inline_max
         file_parts = [

@@ -123,4 +123,6 @@ def test_key_has_no_permissions_or_limits_without_access_control(ways: GatewayPa
     s3 = ways.endpoint._replace(key="narrow", secret=secret).client()
     for _ in range(5):
         s3.put_object(Bucket="bucket", Key="published", Body=b"x", ACL="public-read")
+    s3.put_bucket_acl(Bucket="bucket", ACL="public-read")
     assert [share.expires_ms for share in fs.shares()] == [None]
+    s3.put_bucket_acl(Bucket="bucket", ACL="private")
