@@ -16,6 +16,7 @@ from raftfs.client import AsyncClient
 from raftfs.models import Entry
 from raftfs_cli.arguments.history_limits import with_limits
 from raftfs_cli.provisioning.apply_file import ApplyFile, BindingSpec, DirectorySpec, KeySpec
+from raftfs_cli.provisioning.older_nodes import set_bucket_setting
 from raftfs_cli.terminal.history_policy import describe_policy
 
 TEMPORARY_ERRORS: Final = (errors.Unavailable, errors.DeadlineExceeded, errors.UnknownOutcome, errors.UpgradeUnfinished)
@@ -115,7 +116,8 @@ class Reconciler:
                 return
         if not wanted and await self._client.object_lock_config(spec.path) is not None:
             raise errors.Conflict("versioning cannot be suspended, because object lock is enabled")
-        write = partial(self._client.set_bucket, spec.path, versioning="Enabled" if wanted else "Suspended")
+        status = "Enabled" if wanted else "Suspended"
+        write = partial(set_bucket_setting, self._client, spec.path, "versioning", status)
         await self._change("enable versioning" if wanted else "suspend versioning", write)
 
     async def _apply_object_lock(self, spec: DirectorySpec) -> None:
@@ -155,7 +157,7 @@ class Reconciler:
                 if buckets.decode_setting(entry.metadata if entry else {}, name) == wanted:
                     continue
             action = f"{'remove' if wanted is None else 'set'} {_SETTING_LABELS.get(name, name)}"
-            await self._change(action, partial(self._client.set_bucket, spec.path, **{name: wanted}))
+            await self._change(action, partial(set_bucket_setting, self._client, spec.path, name, wanted))
 
     async def _apply_quota(self, spec: DirectorySpec) -> None:
         given = spec.model_dump(include={"quota_files", "quota_bytes"}, exclude_unset=True)

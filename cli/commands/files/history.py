@@ -55,7 +55,7 @@ def history(
         str | None, typer.Option("--at", metavar="TIME", help=f"Start with the version as of {revisions.AT_HELP}.")
     ] = None,
 ) -> None:
-    """List the versions of a file with their revisions, newest first.
+    """List the versions of a file with their revisions and S3 version IDs, newest first.
 
     Read a version with `raftfs cat PATH --revision N` or `raftfs get PATH --revision N`, and restore it with `raftfs
     undelete PATH --revision N`. --forget N deletes a version permanently. If that is the current version, the previous
@@ -109,6 +109,8 @@ def _format_versions(versions: list[Version]) -> list[str]:
     if any(one.author or one.moved_by for one in versions):
         columns["AUTHOR"] = [*map(_version_author_text, versions)]
     columns["UNTIL"] = [*map(_version_end_text, versions)]
+    if any(one.version_id for one in versions):
+        columns["VERSION-ID"] = [one.version_id or "-" for one in versions]
     if any(one.object_lock for one in versions):
         columns["LOCK"] = [describe_lock(one.object_lock) for one in versions]
     return output.format_table([*columns], [*zip(*columns.values(), strict=True)], right=[0, 1])

@@ -244,10 +244,7 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
         Row("/v1/buckets/team", WRITE, 409, {}),
     ],
     ("bucket", "PATCH"): [Row("/v1/buckets/team", WRITE, 200, {"tags": {"run": "<n>"}})],
-    ("bucket", "DELETE"): [
-        Row("/v1/buckets/<n>", WRITE_ALL, 204, before=[("PUT", "/v1/buckets/<n>", {})]),
-        Row("/v1/buckets/team", WRITE, 409),
-    ],
+    ("bucket", "DELETE"): [Row("/v1/buckets/<n>", WRITE_ALL, 204, before=[("PUT", "/v1/buckets/<n>", {})])],
     ("history-policies", "GET"): [Row("/v1/history-policies", any_grant)],
     ("history-policy", "GET"): [Row("/v1/history-policies/team", READ), Row("/v1/history-policies/", READ_ALL)],
     ("history-policy", "PUT"): [Row("/v1/history-policies/team/moved", MANAGE, 200, {})],

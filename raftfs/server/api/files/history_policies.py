@@ -91,7 +91,7 @@ def read_policy_page(after: str, limit: int, reader: Reader) -> models.HistoryPo
 
 def _read_status(path: str, reader: Reader) -> models.HistoryPolicyStatus:
     stored = reader.history_policy(path)
-    if stored is None:  # the path may still have the policy of a deleted bucket
+    if stored is None and not _exists(path, reader):  # it may still have the policy of a deleted bucket
         stored = next((one for one in reader.history_policies(path) if one.path == path), None)
     return _describe(path, stored, reader)
 

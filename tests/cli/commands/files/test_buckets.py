@@ -10,9 +10,11 @@ import pytest
 
 from raftfs.testing import LocalCluster
 from raftfs_cli.arguments.completion import complete_bucket_name
+from raftfs_cli.main import run
 from raftfs_cli.terminal.exit_codes import INTERRUPTED
 from tests.cli.conftest import Raftfs
 from tests.cli.terminal.test_confirmation import QUESTION, terminal
+from tests.system.upgrades.test_older_releases import extract_release
 
 
 @pytest.fixture(scope="module")
@@ -69,7 +71,8 @@ def test_losing_versions_needs_a_confirmation(cluster: LocalCluster, raftfs: Raf
     assert raftfs("quota", "/docs", "--bytes", "1K").code == 0
     with cluster.client() as client:
         client.write("/docs/a", b"123")
-        client.write("/docs/a", b"4")
+        newest = client.write("/docs/a", b"4")
+    assert raftfs("history", "/docs/a").out.splitlines()[1].split()[-1] == newest.version_id
     assert raftfs("quota", "/docs").out.splitlines()[-1].split()[:4] == ["kept", "bytes", "3", "(count"]
     assert ["1", "none", "1", "1024", "1", "3", "yes", "/docs"] in map(
         str.split, raftfs("quota", "--all").out.split("\n")
@@ -116,3 +119,23 @@ def test_apply_sets_a_history_policy_and_bucket_settings(raftfs: Raftfs, home: P
     for wrong in ('history_age = "6m"', "history_age = 5", "history_versions = true", 'tags = { "<" = "" }'):
         (home / "a.toml").write_text(f"{directory}{wrong}\n")
         assert "a.toml" in raftfs("apply", "--check", "a.toml").err, wrong
+
+
+@pytest.mark.deep
+@pytest.mark.cluster
+def test_apply_works_with_nodes_that_have_no_bucket_routes(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    release = extract_release(5, tmp_path / "release")
+    file = tmp_path / "a.toml"
+    file.write_text('[[directories]]\npath = "/app"\nversioning = true\ncors = [{origins = ["*"], methods = ["GET"]}]')
+    old = LocalCluster(nodes=1, dir=tmp_path / "cluster")
+    try:
+        for name in (*old.nodes, "frontend"):
+            old.start(name, wait=False, program=release.program)
+        old.wait_ready()
+        for summary in ("3 changes made", "nothing to change"):
+            assert run(["--endpoint", old.url, "apply", str(file), "--wait", "30"]) == 0
+            assert capfd.readouterr().out.splitlines()[-1] == summary
+        assert run(["--endpoint", old.url, "bucket", "list"]) != 0
+        assert "requires a newer release" in capfd.readouterr().err
+    finally:
+        old.stop()

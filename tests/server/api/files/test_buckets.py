@@ -106,6 +106,14 @@ async def test_deleting_a_bucket_protects_files_and_versions_and_ends_public_acc
     await fs.delete_bucket("docs")  # the versions of the earlier bucket do not count
 
 
+async def test_the_policy_of_a_deleted_bucket_does_not_apply_to_its_successor(fs: AsyncClient) -> None:
+    await fs.create_bucket("docs", versioning="Enabled")
+    await fs.delete_bucket("docs")
+    assert (await fs.history_policy("/docs")).ended_ms is not None
+    assert (await fs.create_bucket("docs")).history_policy is None
+    assert (await fs.history_policy("/docs")).policy is None
+
+
 async def test_a_new_bucket_does_not_inherit_public_access(fs: AsyncClient) -> None:
     await fs.mkdir("/docs")
     await fs.share("/docs", public=True)
