@@ -302,6 +302,7 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         "CREATE INDEX kept_by_id ON kept_version (version_id, path)",
         "CREATE INDEX kept_by_origin ON kept_version (origin, path)",
         "CREATE INDEX kept_by_revision ON kept_version (rev_from, path)",
+        "CREATE INDEX kept_by_removal ON kept_version (until) WHERE removed",
         "CREATE INDEX kept_by_content ON kept_version (content, size) WHERE content IS NOT NULL",
         "CREATE INDEX kept_by_due ON kept_version (due_ms) WHERE due_ms IS NOT NULL",
         """CREATE TABLE kept_below (

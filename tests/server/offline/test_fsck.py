@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shutil
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import msgspec
@@ -15,6 +16,7 @@ from raftfs.config import MemberConfig, NodeConfig
 from raftfs.disk import fsync
 from raftfs.errors import ConfigError, Conflict, CorruptData
 from raftfs.server.chunks import ChunkStore, hash_chunk
+from raftfs.server.chunks.store import chunk_path
 from raftfs.server.consensus import Configuration, Journal, MemberRecord, RejoinFile
 from raftfs.server.consensus.log.membership import encode_configuration
 from raftfs.server.data_directory import Identity, check_identity, read_identity, write_identity
@@ -24,12 +26,18 @@ from raftfs.server.state import (
     ChunkRef,
     CommitFile,
     Envelope,
+    HistoryPolicy,
     MakeDirectory,
+    Prune,
+    Remove,
+    SetHistoryPolicy,
+    SetSettings,
     StateMachine,
     UploadBegin,
     UploadChunk,
     encode,
 )
+from tests.server.offline.stopped_nodes import REFS, build_node
 
 APPLIED, LAST = 8, 10
 MEMBERS = [
@@ -407,6 +415,16 @@ def test_missing_chunks_are_reported_as_a_note(node: Path) -> None:
         "1 missing chunk (4 bytes), which the node will fetch from other members",
         "/f (upload of revision 0) lacks chunks",
     ]
+
+
+def test_missing_chunk_names_a_version_that_only_a_history_policy_keeps(tmp_path: Path) -> None:
+    with closing(build_node(tmp_path / "node")) as log:
+        log.add(SetHistoryPolicy("/", HistoryPolicy()), SetSettings({"history_age_s": 0}))
+        log.add(Remove("/big"))
+        log.add(Prune())
+    chunk_path(log.data_dir / "chunks", REFS[2].digest).unlink()
+    report = examine(log.data_dir, chunks=True)
+    assert report.notes[-1] == "/big (version of revision 2) lacks chunks"
 
 
 def test_state_snapshot_with_a_corrupt_ready_file_is_moved_aside(node: Path) -> None:

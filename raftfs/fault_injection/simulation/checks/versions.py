@@ -21,6 +21,7 @@ from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.simulation.checks.retention import RetentionChecker
 from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
+from raftfs.server.state.files.standby import overlaps_replicated_paths
 from raftfs.server.state.queries.path_history import PastVersion
 from raftfs.server.state.queries.version_lookup import with_version_id
 
@@ -93,7 +94,9 @@ class VersionChecker:
         self._kept = {key: stat for key, stat in self._kept.items() if self._must_stay(stat, policies)}
 
     def _must_stay(self, stat: c.Stat, policies: dict[str, c.HistoryPolicy]) -> bool:
-        """The null version need not, because the next one replaces it."""
+        """The null version need not, because the next one replaces it. A standby has only the cluster's history."""
+        if self._reader.run_query(overlaps_replicated_paths, stat.path):
+            return False
         nearest = next((policies[each] for each in paths.ancestors(stat.path) if each in policies), None)
         return nearest == c.HistoryPolicy() and self._shown_id(stat) != NULL_ID
 

@@ -117,12 +117,14 @@ class VersionKeeper:
         update_kept_row(self._db, row, version_id=renamed.version_id, metadata=renamed.version.metadata)
 
     def new_row(self, path: str, entry: VersionSpan | Removal, versioning: Versioning) -> KeptRow:
-        """Return the row for an entry that has ended. Without versioning, it gets an ID for the time when there is."""
+        """Return the row for an entry that has ended. Without versioning, it keeps its stored ID or gets a new one,
+        for the time when there is."""
         if isinstance(entry, Removal):
             revision = entry.revision
             marker = VersionRow(0, revision, 0, entry.removed_ms, entry.removed_ms, None, None, None)
             row = KeptRow(None, path, revision, revision, entry.removed_ms, True, revision, "", None, marker)
-            version_id = versioning.marker_id(entry.version_id, revision)
+            stored_id = entry.version_id
+            version_id = versioning.marker_id(stored_id, revision)
         else:
             assert entry.until is not None, "it has ended"
             assert entry.ended_ms is not None
@@ -131,7 +133,10 @@ class VersionKeeper:
             row = KeptRow(
                 None, path, since, entry.until, entry.ended_ms, entry.removed, origin, "", None, entry.version
             )
-            version_id = _version_id(entry.version, versioning)
+            stored_id = namespace.decode_record(entry.version.metadata).version_id
+            version_id = versioning.version_id(stored_id, origin)
+        if not version_id and stored_id != NULL_ID:  # such as after its bucket was renamed
+            version_id = stored_id
         row = _with_id(row, version_id or self._tree.version_ids.generate(row.origin))
         return row._replace(due_ms=self._due_ms(row))
 

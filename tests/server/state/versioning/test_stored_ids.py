@@ -1,0 +1,37 @@
+"""A stored version ID lasts exactly as long as its version or marker."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftfs.server.state import Forget, Remove, Rename
+from raftfs.server.state.commands import SetLockConfiguration
+from raftfs.server.state.lock_records import DefaultRetention
+from tests.server.state.driver import Driver
+from tests.server.state.versioning.support import must, prune, read_version, versioned_bucket
+
+
+@pytest.fixture
+def driver(tmp_path):
+    with Driver(tmp_path / "state.db") as driver:
+        versioned_bucket(driver)
+        yield driver
+
+
+def test_version_that_ends_with_the_rename_of_its_bucket_keeps_its_id(driver):
+    version_id = driver.put("/b/f", b"old").stat.version_id
+    must(driver, Rename("/b", "/c"))
+    driver.put("/c/f", b"new")
+    must(driver, Rename("/c", "/b"))
+    prune(driver)
+    assert read_version(driver, "/b/f", version_id) == b"old"
+
+
+def test_id_of_a_pruned_marker_is_deleted_with_the_locked_version_below_it(driver):
+    must(driver, SetLockConfiguration("/b", DefaultRetention("governance", days=100)))
+    version_id = driver.put("/b/f", b"locked").stat.version_id
+    marker_id = must(driver, Remove("/b/f")).marker_id
+    prune(driver)
+    must(driver, Forget("/b/f", [], bypass_governance=True, version_ids=[version_id]))
+    assert read_version(driver, "/b/f", marker_id) == "marker"
+    assert driver.reader.run_query(lambda db: db.execute("SELECT * FROM marker_id").fetchall()) == []
