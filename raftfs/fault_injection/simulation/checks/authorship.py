@@ -30,7 +30,10 @@ class AuthorshipChecker:
             self._observe_rules(reader, envelope.command, _expected_author(reader, envelope))
         if result.replayed or result.revision <= self._revision:
             return
-        revisions, self._revision = range(self._revision + 1, result.revision + 1), result.revision
+        revisions = range(self._revision + 1, result.revision + 1)
+        if len(revisions) >= limits.RECOVERY_REVISION_GAP:  # a promotion skips them after its changes
+            revisions = revisions[: -limits.RECOVERY_REVISION_GAP]
+        self._revision = result.revision
         command = envelope.command
         if isinstance(command, c.Transaction) and command.authors:
             self._observe_given_authors(reader, command, result, revisions)
@@ -67,10 +70,12 @@ class AuthorshipChecker:
                 self._authors[done.revision] = author
 
     def check(self, reader: Reader) -> None:
-        stored, visible = reader.run_query(load_authors, self._authors), {*_visible_revisions(reader)}
+        stored = reader.run_query(load_authors, self._authors)
+        horizon = _load_horizon(reader)
+        listed = {*_listed_revisions(reader)}
         for revision, expected in self._authors.items():
             found = stored.get(revision)
-            if found != expected and (found is not None or revision in visible):
+            if found != expected and (found is not None or revision > horizon or revision in listed):
                 raise Violation(_RULE, f"revision {revision} has the author {found}, not {expected}")
 
 
@@ -84,12 +89,16 @@ def _expected_author(reader: Reader, envelope: c.Envelope) -> c.Author | None:
     return c.Author("person", token.person.name, token.person.provider, token.person.subject)
 
 
-def _visible_revisions(reader: Reader) -> Iterator[int | None]:
-    """Yield the revisions whose authors clients can ask for."""
+def _load_horizon(reader: Reader) -> int:
+    """Return the revision after which clients can ask for every author."""
     oldest, events = reader.run_query(
         lambda db: db.execute("SELECT oldest, (SELECT min(since) FROM event) FROM pruning").fetchone()
     )
-    yield from range(min(oldest, oldest if events is None else events) + 1, reader.newest_revision() + 1)
+    return int(oldest if events is None else min(oldest, events))
+
+
+def _listed_revisions(reader: Reader) -> Iterator[int | None]:
+    """Yield the revisions whose authors a listing or a history shows."""
     yield from (one.revision for one in reader.list(paths.ROOT, limit=limits.PAGE_ENTRIES_MAX, recursive=True).entries)
     history = reader.key_history(paths.ROOT, limit=limits.PAGE_ENTRIES_MAX)
     yield from (one.revision for one in history.removals)

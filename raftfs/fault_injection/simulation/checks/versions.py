@@ -45,6 +45,7 @@ class VersionChecker:
 
     def __init__(self, files: RetentionChecker) -> None:
         self._files = files
+        self._current: dict[str, c.Stat] = {}  # the files after the last command that was observed
         self._origins: dict[int, int] = {}  # revision of a version → revision at which its data was written
         self._data_by_id: dict[tuple[str, str], bytes] = {}  # by path and version ID
         self._kept: dict[tuple[str, int], c.Stat] = {}  # what must stay, by path and origin
@@ -62,9 +63,18 @@ class VersionChecker:
         if isinstance(command, c.Forget | c.Expire):
             deleted = {self._origins.get(one.revision) for one in result.operations}
             self._kept = {key: stat for key, stat in self._kept.items() if stat.contents_revision not in deleted}
+        self._follow_moved_directories(command)
         self._follow_settings(command)
         self._is_active = self._reader.applied_position().format >= Since.KEPT_VERSIONS
         self._follow_files()
+
+    def _follow_moved_directories(self, command: c.Command) -> None:
+        """A directory takes its policy along, so its current files need not stay at their old paths."""
+        for operation in _operations_of(command):
+            if isinstance(operation, c.Rename):
+                for path, stat in self._current.items():
+                    if operation.source in paths.ancestors(path):
+                        self._kept.pop((path, stat.contents_revision), None)
 
     def _follow_settings(self, command: c.Command) -> None:
         before = self._settings
@@ -73,16 +83,16 @@ class VersionChecker:
         is_replicated = isinstance(command, c.Transaction) and command.marker is not None
         if is_replicated or not self._is_active:
             return
-        operations = command.operations if isinstance(command, c.Transaction) else [command]
         for bucket in sorted(before.keys() & self._settings.keys()):
             for name, key in buckets.SETTING_KEYS.items():
                 old = before[bucket].get(key)
                 new = self._settings[bucket].get(key)
-                if old not in (None, new) and not _may_change(operations, bucket, name):
+                if old not in (None, new) and not _may_change(command, bucket, name):
                     raise Violation("bucket settings", f"{command} changed {name} of {bucket} from {old} to {new}")
 
     def _follow_files(self) -> None:
-        for path, stat in self._files.files.items():
+        self._current = self._files.files
+        for path, stat in self._current.items():
             self._origins[stat.revision] = stat.contents_revision
             self._kept[path, stat.contents_revision] = stat
             version_id = self._shown_id(stat)
@@ -145,9 +155,13 @@ class VersionChecker:
             raise Violation(rule, f"{version} reads as {found!r}, but was written as {data!r}")
 
 
-def _may_change(operations: Sequence[c.Command], bucket: str, name: str) -> bool:
-    """Return True if one of the operations configures this setting, or ends the bucket so that another can follow."""
-    for operation in operations:
+def _operations_of(command: c.Command) -> Sequence[c.Command]:
+    return command.operations if isinstance(command, c.Transaction) else [command]
+
+
+def _may_change(command: c.Command, bucket: str, name: str) -> bool:
+    """Return True if the command configures this setting, or ends the bucket so that another can follow."""
+    for operation in _operations_of(command):
         match operation:
             case c.ConfigureBucket(path=path, names=names) if path == bucket and name in names:
                 return True

@@ -262,7 +262,9 @@ def _set_history_policy(s: CommandSource) -> c.SetHistoryPolicy:
 
 def _undelete(s: CommandSource) -> c.Undelete:
     path, target = s.pick((s.file(), s.file()), s.two_paths())
-    revision = s.pick(None, s.pick(*s.history(path)), s.rng.randint(0, s.reader.revision()))
+    revision = s.pick(
+        None, s.pick(*s.history(path)), s.reader.revision() - s.rng.randint(0, min(200, s.reader.revision()))
+    )
     return c.Undelete(path, revision, s.pick(None, target), s.often(), s.often())
 
 

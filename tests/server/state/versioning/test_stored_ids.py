@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftfs.server.state import Forget, Remove, Rename
+from raftfs.server.state import Forget, HistoryPolicy, Remove, Rename, SetHistoryPolicy
 from raftfs.server.state.commands import SetLockConfiguration
 from raftfs.server.state.lock_records import DefaultRetention
 from tests.server.state.driver import Driver
@@ -19,6 +19,7 @@ def driver(tmp_path):
 
 
 def test_version_that_ends_with_the_rename_of_its_bucket_keeps_its_id(driver):
+    must(driver, SetHistoryPolicy("/", HistoryPolicy()))
     version_id = driver.put("/b/f", b"old").stat.version_id
     must(driver, Rename("/b", "/c"))
     driver.put("/c/f", b"new")
