@@ -179,11 +179,18 @@ def _parse_transaction(
         None if one is None else state.Author(one.type, one.name, one.provider or "", one.subject or "")
         for one in body.authors or ()
     ]
-    version_ids = [getattr(one, "version_id", None) or "" for one in body.operations]
+    version_ids = [_supplied_version_id(one) for one in body.operations]
     if not any(version_ids):
         version_ids = []
     command = state.Transaction(conditions, operations, marker, authors, version_ids, body.revision_floor or 0)
     return command, uploads, composed
+
+
+def _supplied_version_id(operation: shapes.Operation) -> str:
+    """Return the ID for the version that an operation creates; "" for a new one."""
+    if isinstance(operation, shapes.PublicOperation):  # its field selects an existing version
+        return ""
+    return getattr(operation, "version_id", None) or ""
 
 
 def _parse_condition(body: shapes.Precondition) -> state.Condition:
