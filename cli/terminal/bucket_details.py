@@ -18,7 +18,7 @@ def describe_bucket(bucket: Bucket) -> list[str]:
     """Return one line for each setting, or for each of its rules."""
     usage = bucket.quota
     cors = [f"{' '.join(rule.origins)}: {', '.join(rule.methods)}" for rule in bucket.cors or ()]
-    sections = {
+    sections: dict[str, list[str]] = {
         "name": [bucket.name],
         "files": [f"{usage.files}, {output.human_bytes(usage.bytes)}"],
         "kept_versions": [f"{usage.kept_files}, {output.human_bytes(usage.kept_bytes)}"],

@@ -138,4 +138,4 @@ def test_apply_works_with_nodes_that_have_no_bucket_routes(tmp_path: Path, capfd
         assert run(["--endpoint", old.url, "bucket", "list"]) != 0
         assert "requires a newer release" in capfd.readouterr().err
     finally:
-        old.stop()
+        old.down()

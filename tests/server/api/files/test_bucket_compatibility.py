@@ -60,6 +60,21 @@ async def test_format_5_gets_metadata_writes_and_doctor_names_its_buckets_after_
         assert await findings() == [("history_policy", "raftfs history-policy remove '/team/a b'")]
 
 
+async def test_doctor_expects_no_history_policy_on_a_standby(api: ApiDriver, url: str) -> None:
+    async with AsyncClient(url) as fs:
+        for name in ("own", "replicated"):
+            await fs.create_bucket(name, versioning="Enabled")
+            await fs.set_history_policy(f"/{name}", None)
+        marker = {"if_match": 0, "marker": {"source": "other", "paths": ["/replicated"]}}
+        assert (await api("POST", "transactions", {"marker": marker}))[0] == 200
+        found = [one.what for one in (await diagnose(fs)).findings if one.about == "versioning"]
+    served = [
+        one["what"] for one in (await api("GET", "cluster/doctor"))[1]["findings"] if one["about"] == "versioning"
+    ]
+    assert found == served
+    assert [what.split()[2] for what in found] == ["own"]
+
+
 async def change_settings_like_an_older_gateway(gateway: AsyncClient) -> None:
     revision = (await gateway.stat("/docs")).revision
     await gateway.set_metadata("/docs", {"s3:versioning": "Suspended", "s3:versioned": "1 1"}, if_match=revision)
