@@ -60,7 +60,7 @@ class FailingQueries:
     async def _fail(self, *_: object) -> NoReturn:
         raise self._error
 
-    get_at = bindings = diverged_standbys = lifecycles = _fail
+    get_at = bindings = diverged_standbys = lifecycles = buckets = history_policies = standby_paths = _fail
 
 
 @pytest.mark.parametrize(
@@ -74,6 +74,11 @@ async def test_failed_check_does_not_pass_for_a_healthy_result(
     with socket.create_server(split_address(status.members[0].peer)):  # an in-process member has no peer port
         found = await diagnose_cluster(FailingQueries(status, error), repeat_s=0)
     unchecked = [one.what for one in found.findings if one.about == "unchecked"]
-    subjects = ("replication to standby clusters", "the lifecycle rules", "the identity providers")
+    subjects = (
+        "replication to standby clusters",
+        "the lifecycle rules",
+        "the buckets and history policies",
+        "the identity providers",
+    )
     expected = [f"cannot check {subject}: busy" for subject in subjects]
     assert unchecked == (expected if is_reported else [])
