@@ -1,4 +1,5 @@
-"""Lifecycle rules and object lock in a backup: recording them in the manifest, and restoring them after the files."""
+"""History policies, lifecycle rules and object lock in a backup: recording them in the manifest, and restoring them
+after the files."""
 
 from __future__ import annotations
 
@@ -17,6 +18,7 @@ from raftfs.backup.manifest import DirectoryLine, EntryLine, FileLine
 from raftfs.client import AsyncClient
 from raftfs.errors import CorruptData, Forbidden, InvalidRequest, ObjectLocked, TooLarge, UpgradeUnfinished
 from raftfs.models import ObjectLock
+from raftfs.models.buckets import HistoryPolicy
 from raftfs.models.lifecycle import LifecycleRule
 from raftfs.models.object_lock import ObjectLockConfigRequest
 from raftfs.revisions import FileRevision, StoreRevision
@@ -33,6 +35,7 @@ class ConfigurationRecorder:
     def __init__(self) -> None:
         self._rules: dict[str, list[dict[str, Any]]] = {}
         self._lock_configs: dict[str, dict[str, Any]] = {}
+        self._policies: dict[str, dict[str, Any]] = {}
         self._locks, self._recorded_locks = LockIndex(), 0
         self._notes: list[str] = []
 
@@ -47,10 +50,28 @@ class ConfigurationRecorder:
         for config in configs:
             self._lock_configs[config.path] = config.model_dump(exclude={"path"}, exclude_none=True)
             await self._locks.load(client, config.path, revision)
+        await self._load_history_policies(client)
+
+    async def _load_history_policies(self, client: AsyncClient) -> None:
+        try:
+            found = await client.history_policies()
+        except UpgradeUnfinished as error:
+            self._notes.append(f"not included: history policies, because {error.detail}")
+            return
+        kept = 0
+        for one in found:
+            if one.policy is not None and one.ended_ms is None:
+                self._policies[one.path] = one.policy.model_dump(exclude_none=True)
+            if self._policies.keys().isdisjoint(paths.ancestors(one.path)):  # otherwise they are already counted
+                kept += one.kept_files
+        if kept:
+            self._notes.append(f"not included: {plural(kept, 'old version')} that history policies keep")
 
     def complete_directory(self, line: DirectoryLine) -> DirectoryLine:
         rules, config = self._rules.get(line.path, []), self._lock_configs.get(line.path)
-        return msgspec.structs.replace(line, lifecycle=rules, object_lock=config)
+        return msgspec.structs.replace(
+            line, lifecycle=rules, object_lock=config, history_policy=self._policies.get(line.path)
+        )
 
     def complete_file(self, line: FileLine) -> FileLine:
         if (lock := self._locks.find(line.path, FileRevision(line.revision))) is None:
@@ -61,14 +82,16 @@ class ConfigurationRecorder:
     def notes(self) -> list[str]:
         if not (omitted := self._locks.count - self._recorded_locks):
             return self._notes
-        return [f"not included: {plural(omitted, 'locked version')} of overwritten or deleted files"]
+        return [*self._notes, f"not included: {plural(omitted, 'locked version')} of overwritten or deleted files"]
 
     def close(self) -> None:
         self._locks.close()
 
 
 def has_configuration(line: EntryLine) -> bool:
-    return line.object_lock is not None or (isinstance(line, DirectoryLine) and bool(line.lifecycle))
+    if isinstance(line, DirectoryLine) and (line.lifecycle or line.history_policy is not None):
+        return True
+    return line.object_lock is not None
 
 
 class ConfigurationRestorer:
@@ -78,9 +101,15 @@ class ConfigurationRestorer:
         self._client, self._object_lock = client, object_lock
         self._notes: list[str] = []
         self._unlocked_files = self._unlocked_directories = self._compliance_files = 0
+        self._public_entries = 0
+        self._new_directories = set[str]()  # those with a history policy
 
-    def preview(self, line: EntryLine) -> None:
-        """Validate and count the lock of a file that is about to be restored."""
+    def preview(self, path: str, line: EntryLine, *, is_new: bool) -> None:
+        """Validate and count the protection of an entry that is about to be restored to ``path``. Unless it
+        ``is_new``, a directory keeps the history policy that it has."""
+        self._public_entries += line.public
+        if is_new and isinstance(line, DirectoryLine) and line.history_policy is not None:
+            self._new_directories.add(path)
         if self._object_lock and isinstance(line, FileLine) and line.object_lock is not None:
             missing = missing_protection(None, _parse(ObjectLock, line.object_lock, line))
             self._compliance_files += missing is not None and missing.mode == "compliance"
@@ -95,6 +124,8 @@ class ConfigurationRestorer:
 
     async def restore(self, path: str, line: EntryLine, revision: FileRevision) -> None:
         """Restore the configuration of the entry that was restored to ``path`` and has this revision."""
+        if isinstance(line, DirectoryLine) and line.history_policy is not None:  # rules are checked against it
+            await self._restore_history_policy(path, _parse(HistoryPolicy, line.history_policy, line))
         if isinstance(line, DirectoryLine) and line.lifecycle:
             await self._restore_rules(path, line)
         if line.object_lock is None:
@@ -111,6 +142,15 @@ class ConfigurationRestorer:
                 f"all files are restored, but the object lock of {path} is not: {error.detail}. Repeat the restore "
                 "once that is resolved, or without object lock"
             ) from None
+
+    async def _restore_history_policy(self, path: str, policy: HistoryPolicy) -> None:
+        try:
+            if path in self._new_directories:
+                await self._client.set_history_policy(path, policy)
+            elif (await self._client.history_policy(path)).policy != policy:
+                self._notes.append(f"{path} keeps its history policy, which differs from the backup's")
+        except (Forbidden, InvalidRequest, UpgradeUnfinished) as error:
+            self._notes.append(f"the history policy of {path} is not restored: {error.detail}")
 
     async def _enable_object_lock(self, path: str, default: ObjectLockConfigRequest) -> None:
         present = await self._client.object_lock_config(path)
@@ -149,6 +189,8 @@ class ConfigurationRestorer:
     async def notes(self, targets: Sequence[str]) -> list[str]:
         """Return what was left out, and which rules of the cluster can delete the files restored to ``targets``."""
         notes = list(self._notes)
+        if self._public_entries:  # the cluster may lack the restrictions that limited them
+            notes.append(f"not restored: the public-read ACL of {plural(self._public_entries, 'object')}")
         if self._unlocked_files or self._unlocked_directories:
             directories = plural(self._unlocked_directories, "directory", "directories")
             notes.append(
@@ -168,4 +210,4 @@ def _parse(model: type[_Model], fields: dict[str, Any], line: EntryLine) -> _Mod
     try:
         return model.model_validate(fields)
     except ValidationError:
-        raise CorruptData(f"the backup has an invalid lifecycle rule or object lock for {line.path}") from None
+        raise CorruptData(f"the backup has an invalid rule, object lock or history policy for {line.path}") from None

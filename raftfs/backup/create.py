@@ -31,6 +31,7 @@ from raftfs.client import AsyncClient
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry, TreePage
 from raftfs.client.progress import ProgressCallback, Tally
+from raftfs.disk.file_attributes import MTIME, time_text
 from raftfs.disk.private_files import open_private
 from raftfs.errors import BadAnswer, CorruptData, Diverged, InvalidRequest, NotFound, Pruned
 from raftfs.models import Bookmark
@@ -140,6 +141,13 @@ class _MissingChunk:
     path: str  # a file that contains the chunk
     offset: int  # within that file
     data: bytes | None  # the data, if the export page included it
+
+
+def _directory_metadata(entry: TreeEntry) -> dict[str, str]:
+    """Bring an outdated mtime up to date. None is added, because S3 lists a directory with metadata as an object."""
+    if entry.names_changed_ms and MTIME in entry.metadata:
+        return entry.metadata | {MTIME: time_text(entry.names_changed_ms * 10**6)}
+    return entry.metadata
 
 
 class _BackupRun:
@@ -291,8 +299,9 @@ class _BackupRun:
         for entry in page.entries:
             if entry.type == "directory":
                 line = DirectoryLine(
-                    entry.path, entry.revision, entry.created_ms, entry.modified_ms, entry.metadata, author=entry.author
-                )
+                    entry.path, entry.revision, entry.created_ms, entry.modified_ms, _directory_metadata(entry),
+                    author=entry.author, public=entry.public,
+                )  # fmt: skip
                 writer.add_directory(recorder.complete_directory(line))
             elif entry.offset:
                 writer.continue_chunk_list(self._locate_chunks_in_backup(entry), more=entry.more)
@@ -300,6 +309,7 @@ class _BackupRun:
                 file = FileLine(
                     entry.path, entry.revision, entry.created_ms, entry.modified_ms, entry.size, entry.content_type,
                     entry.metadata, self._locate_chunks_in_backup(entry), entry.more, author=entry.author,
+                    version_id=entry.version_id, public=entry.public,
                 )  # fmt: skip
                 writer.add_file(recorder.complete_file(file))
         writer.flush()

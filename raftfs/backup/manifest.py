@@ -54,8 +54,8 @@ class HeaderLine(_Line, frozen=True, tag="raftfs-backup"):
 
 class DirectoryLine(_Line, frozen=True, tag="directory"):
     """The manifest line of a directory. The root directory comes first. ``lifecycle`` (its rules), ``object_lock``
-    (its default retention, which may be empty) and ``author`` have the fields of the HTTP API. Older releases ignore
-    them."""
+    (its default retention, which may be empty), ``history_policy`` and ``author`` have the fields of the HTTP API.
+    Older releases ignore them. The ``metadata`` of a bucket includes its configuration."""
 
     path: str
     revision: int
@@ -65,10 +65,13 @@ class DirectoryLine(_Line, frozen=True, tag="directory"):
     lifecycle: list[dict[str, Any]] = []
     object_lock: dict[str, Any] | None = None
     author: TreeAuthor | None = None
+    history_policy: dict[str, Any] | None = None
+    public: bool = False
 
 
 class FileLine(_Line, frozen=True, tag="file"):
-    """The manifest line of a file. With ``more``, its chunk list continues on the next line."""
+    """The manifest line of a file. With ``more``, its chunk list continues on the next line. Older releases neither
+    write nor read ``version_id`` and ``public``."""
 
     path: str
     revision: int
@@ -81,6 +84,8 @@ class FileLine(_Line, frozen=True, tag="file"):
     more: bool = False
     object_lock: dict[str, Any] | None = None
     author: TreeAuthor | None = None
+    version_id: str | None = None
+    public: bool = False
 
 
 class ChunksLine(_Line, frozen=True, tag="chunks"):

@@ -18,8 +18,9 @@ from typing import Final, Literal, TypeAlias
 
 from blake3 import blake3
 
-from raftfs import limits, paths
+from raftfs import buckets, limits, paths
 from raftfs.backup import manifest
+from raftfs.backup.bucket_restore import BucketRestorer
 from raftfs.backup.configuration import ConfigurationRestorer, has_configuration
 from raftfs.backup.manifest import BackupChunk, DirectoryLine, EntryLine, FileLine, Info, path_sort_key
 from raftfs.backup.pin import pinned_revision
@@ -32,7 +33,7 @@ from raftfs.client.export_pages import TreeEntry
 from raftfs.client.http.body import BytesBody, SeekableBody
 from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.compatibility.formats import Since
-from raftfs.disk.file_attributes import undo_inherited
+from raftfs.disk.file_attributes import MTIME, TIMES, undo_inherited
 from raftfs.errors import (
     AlreadyExists,
     Conflict,
@@ -162,7 +163,10 @@ class _RestoreRun:
         self._configuration, self._has_configuration = ConfigurationRestorer(client, object_lock=object_lock), False
         # The cluster's directories with object lock, whose metadata is kept, and the modes of their default retentions.
         self._locked_directories: dict[str, RetentionMode | None] = {}
+        self._buckets = BucketRestorer(client, is_full=is_full)
         self._has_authors = self._keeps_authors = False
+        self._has_version_ids = self._keeps_version_ids = False
+        self._has_directory_times = False
         self._files = self._size = 0  # count and total bytes of the files to restore
         self._written = self._same = self._skipped = 0
         self._corrupt = Omissions()  # files whose data in the backup is corrupt or missing
@@ -177,12 +181,16 @@ class _RestoreRun:
                 pinned = await stack.enter_async_context(pinned_revision(self._client))
             revisions = [await self._check_conflicts(top, target, pinned) for top, target in roots]
             self._configuration.warn_of_compliance_mode()
-            self._keeps_authors = self._is_full and self._has_authors and await self._may_give_authors()
+            await self._prepare_import()
+            await self._buckets.restore(with_authors=self._keeps_authors)
             if self._keeps_authors:
                 await self._restore_directories_first(revisions[0])
             tally = Tally(report, self._size, self._files)
             for (top, target), revision in zip(roots, revisions, strict=True):
                 await self._restore_subtree(top, target, revision, tally, concurrency)
+        if self._has_directory_times:
+            for (top, target), revision in zip(roots, revisions, strict=True):
+                await self._restore_directory_times(top, target, revision)
         reached = StoreRevision(0)
         for top, target in roots:
             reached = await self._verify_restored_subtree(top, target)
@@ -197,14 +205,34 @@ class _RestoreRun:
         for top, target in roots if self._has_configuration else ():
             await self._restore_configuration(top, target, concurrency)
         notes = await self._configuration.notes([target for _, target in roots])
+        notes += self._buckets.notes
+        if self._has_version_ids and not self._keeps_version_ids:
+            notes.append(
+                "the files have new S3 version IDs: only a full restore with admin:/ and data format 6 keeps them"
+            )
         if self._is_full and self._has_authors and not self._keeps_authors:
             notes.append("The authors of the files were not restored: that requires admin:/ and data format 5.")
         return Restored(self._info, reached, self._written, self._same, self._skipped, self._size, tuple(notes))
 
-    async def _may_give_authors(self) -> bool:
+    async def _prepare_import(self) -> None:
+        """Decide what the files keep of their origin, and move past the revisions that the backed-up cluster has used:
+        applications may have stored them as ETags, and as the version IDs of older gateways."""
+        if not (self._is_full or self._has_version_ids):
+            return
         grants = (await self._client.whoami()).grants
-        is_admin = any((grant.role, grant.prefix) == ("admin", paths.ROOT) for grant in grants)
-        return is_admin and ((await self._client.cluster_status()).format or 0) >= Since.AUTHORS
+        if not any((grant.role, grant.prefix) == ("admin", paths.ROOT) for grant in grants):
+            return
+        active_format = (await self._client.cluster_status()).format or 0
+        self._keeps_version_ids = self._is_full and self._has_version_ids and active_format >= Since.VERSION_IDS
+        # A transaction with authors, even unknown ones, is also what marks its versions as copies.
+        needs_authors = self._is_full and (self._has_authors or self._keeps_version_ids)
+        self._keeps_authors = needs_authors and active_format >= Since.AUTHORS
+        if active_format >= Since.VERSION_IDS and (
+            self._is_full or await self._client.revision() < self._info.revision
+        ):
+            tx = Transaction()
+            tx.revision_floor = StoreRevision(self._info.revision + limits.RECOVERY_REVISION_GAP)
+            await self._client.commit(tx)
 
     # Checking for conflicts
 
@@ -221,8 +249,13 @@ class _RestoreRun:
                     any_item = True
                     self._has_authors |= pair.in_backup.author is not None
                     self._has_configuration |= has_configuration(pair.in_backup)
-                    self._configuration.preview(pair.in_backup)
+                    is_new = self._is_full or pair.in_cluster is None
+                    self._configuration.preview(pair.path, pair.in_backup, is_new=is_new)
+                if isinstance(pair.in_backup, DirectoryLine):
+                    self._buckets.preview(pair.path, pair.in_backup, pair.in_cluster)
+                    self._has_directory_times |= MTIME in pair.in_backup.metadata
                 if isinstance(pair.in_backup, FileLine):
+                    self._has_version_ids |= self._buckets.version_id(pair.path, pair.in_backup) is not None
                     self._files += 1
                     self._size += pair.in_backup.size
                 if (fault := await self._describe_restore_conflict(pair, cluster)) is not None:
@@ -252,7 +285,8 @@ class _RestoreRun:
         if kind != existing.type:
             return f"is a {existing.type}, but a {kind} in the backup"
         if isinstance(item, DirectoryLine):
-            differs = bool(existing.metadata) and item.metadata != existing.metadata
+            present = _comparable_metadata(pair.path, existing.metadata)
+            differs = bool(present) and _comparable_metadata(pair.path, item.metadata) != present
             differs &= pair.path not in self._locked_directories
             return "has different metadata than in the backup" if self._is_full and differs else None
         if self._existing != "refuse" or await matches_backup(self._client, pair, cluster.revision):
@@ -339,7 +373,7 @@ class _RestoreRun:
         if pair.in_cluster is None or self._is_replaceable(pair):
             return False
         if isinstance(pair.in_backup, DirectoryLine):
-            return bool(pair.in_cluster.metadata)  # an existing directory keeps its metadata
+            return bool(_own_metadata(pair.path, pair.in_cluster.metadata))  # an existing directory keeps its metadata
         return self._existing == "skip"
 
     def _is_replaceable(self, pair: BackupClusterPair) -> bool:
@@ -370,7 +404,7 @@ class _RestoreRun:
             if isinstance(item, DirectoryLine):
                 if existing is None:
                     tx.mkdir(pair.path, parents=True, exist_ok=True)
-                changes = _directory_metadata_changes(item, existing)
+                changes = _directory_metadata_changes(pair.path, item, existing)
             else:
                 is_large = item.size > limits.INLINE_BYTES_MAX
                 data = BackupFileBody(self._chunk_reader, item)
@@ -380,6 +414,8 @@ class _RestoreRun:
                     if_match=None if existing is None else existing.revision, content_type=item.content_type,
                     metadata=item.metadata, parents=True,
                 )  # fmt: skip
+                if self._keeps_version_ids:
+                    tx.set_version_id(self._buckets.version_id(pair.path, item))
                 changes = {} if existing is None else undo_inherited(item.metadata, existing.metadata)
             if changes:
                 tx.set_metadata(pair.path, changes)
@@ -397,7 +433,7 @@ class _RestoreRun:
     async def _restore_directory(self, pair: BackupClusterPair, item: DirectoryLine) -> None:
         if pair.in_cluster is None:
             await self._client.mkdir(pair.path, parents=True, exist_ok=True)
-        if changes := _directory_metadata_changes(item, pair.in_cluster):
+        if changes := _directory_metadata_changes(pair.path, item, pair.in_cluster):
             await self._client.set_metadata(pair.path, changes)
 
     async def _restore_file(self, pair: BackupClusterPair, item: FileLine) -> None:
@@ -415,6 +451,23 @@ class _RestoreRun:
                 await self._client.set_metadata(pair.path, changes, if_match=written.revision)
         except (AlreadyExists, PreconditionFailed) as error:
             raise _changed_during_restore(pair.path, error) from None
+
+    async def _restore_directory_times(self, top: str, target: str, started: StoreRevision) -> None:
+        """Set the mtimes again that the restore has set and then outdated, by adding entries to the directories."""
+        tx = Transaction()
+        async with aclosing(self._iter_pairs(top, target, ClusterTree(self._client, target))) as pairs:
+            async for pair in pairs:
+                item, present = pair.in_backup, pair.in_cluster
+                if not isinstance(item, DirectoryLine) or present is None or MTIME not in item.metadata:
+                    continue
+                if present.names_changed_ms and present.revision > started:
+                    times = {key: value for key, value in item.metadata.items() if key in TIMES}
+                    tx.set_metadata(pair.path, times)
+                if len(tx.operations) >= _BATCH_ENTRIES_MAX:
+                    await self._client.commit(tx)
+                    tx = Transaction()
+        if tx.operations:
+            await self._client.commit(tx)
 
     async def _restore_configuration(self, top: str, target: str, concurrency: int) -> None:
         """Restore the rules and locks of the directories, and the locks of the files that match the backup."""
@@ -465,7 +518,7 @@ class _RestoreRun:
         if pair.in_cluster is None or self._is_replaceable(pair):
             return False
         return self._existing == "skip" or (
-            isinstance(pair.in_backup, DirectoryLine) and bool(pair.in_cluster.metadata)
+            isinstance(pair.in_backup, DirectoryLine) and bool(_own_metadata(pair.path, pair.in_cluster.metadata))
         )
 
     async def _iter_pairs(self, top: str, target: str, cluster: ClusterTree) -> AsyncGenerator[BackupClusterPair, None]:
@@ -506,8 +559,19 @@ def _entry_bytes(pair: BackupClusterPair, item: EntryLine) -> int:
     return len(pair.path) + metadata_bytes + (item.size if isinstance(item, FileLine) else 0)
 
 
-def _directory_metadata_changes(item: DirectoryLine, existing: TreeEntry | None) -> dict[str, str | None]:
-    return {**dict.fromkeys(() if existing is None else existing.metadata), **item.metadata}
+def _directory_metadata_changes(path: str, item: DirectoryLine, existing: TreeEntry | None) -> dict[str, str | None]:
+    present = {} if existing is None else _own_metadata(path, existing.metadata)
+    return {**dict.fromkeys(present), **_own_metadata(path, item.metadata)}
+
+
+def _own_metadata(directory: str, metadata: dict[str, str]) -> dict[str, str]:
+    """Return the metadata without the configuration of a bucket, which ``BucketRestorer`` handles."""
+    return buckets.without_reserved_keys(metadata) if buckets.is_bucket_path(directory) else metadata
+
+
+def _comparable_metadata(directory: str, metadata: dict[str, str]) -> dict[str, str]:
+    """Also leave out the mtime, which changes with the directory's entries."""
+    return {key: value for key, value in _own_metadata(directory, metadata).items() if key != MTIME}
 
 
 # Comparing a backup with a cluster
@@ -587,11 +651,13 @@ async def matches_backup(client: AsyncClient, pair: BackupClusterPair, revision:
     """Return True if the cluster's entry has the same type, content, content type and metadata as the backup's. Content
     is compared by chunk digests, or by reading the data if the chunk boundaries differ."""
     item, existing = pair.in_backup, pair.in_cluster
-    if item is None or existing is None or item.metadata != existing.metadata:
+    if item is None or existing is None or isinstance(item, DirectoryLine) != (existing.type == "directory"):
         return False
-    if isinstance(item, DirectoryLine) or existing.type == "directory":
-        return isinstance(item, DirectoryLine) and existing.type == "directory"
-    if item.size != existing.size or item.content_type != existing.content_type:
+    if isinstance(item, DirectoryLine):
+        if MTIME in item.metadata and MTIME not in existing.metadata:
+            return False
+        return _comparable_metadata(pair.path, item.metadata) == _comparable_metadata(pair.path, existing.metadata)
+    if (item.size, item.content_type, item.metadata) != (existing.size, existing.content_type, existing.metadata):
         return False
     if [chunk.length for chunk in item.chunks] == [length for _, length in existing.chunks]:
         return [chunk.digest for chunk in item.chunks] == [digest for digest, _ in existing.chunks]

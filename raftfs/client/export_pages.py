@@ -39,6 +39,9 @@ class TreeEntry(msgspec.Struct):
     chunks: list[tuple[str, int]] = []
     data: bytes | None = None
     author: TreeAuthor | None = None
+    version_id: str | None = None
+    public: bool = False
+    names_changed_ms: int = 0
 
 
 class PrunedTreeEntry(msgspec.Struct):

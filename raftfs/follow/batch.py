@@ -9,11 +9,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
 from typing import Final, NamedTuple
 
 from raftfs import limits, paths
+from raftfs.buckets import NULL_ID
 from raftfs.errors import InvalidRequest
-from raftfs.models import Author, Change, WatchEvent
+from raftfs.models import Change, WatchEvent
 from raftfs.paths import StorePath
 from raftfs.revisions import StoreRevision
 
@@ -58,6 +60,18 @@ def replicated_changes(event: WatchEvent, roots: Sequence[str]) -> list[Change]:
     return found
 
 
+def with_copies_as_resets(event: WatchEvent, directories: Sequence[str]) -> WatchEvent:
+    """Have directories that were copied into ``directories`` compared instead of copied again. In a bucket with
+    versioning, each of their files has a new version ID, which the event does not list."""
+    changes = []
+    for change in event.changes:
+        if (change.change, change.type) == ("copied", "directory") and is_replicated(change.path, directories):
+            changes.append(change.model_copy(update={"source": None}))
+        else:
+            changes.append(change)
+    return event.model_copy(update={"changes": changes})
+
+
 def changed_paths(change: Change) -> list[str]:
     """Return the paths whose entries a change modifies, including the old path of a rename."""
     return _involved_paths(change) if change.change == "renamed" else [change.path]
@@ -76,7 +90,7 @@ class Removers:
     """Attributes the removals that a comparison finds to the first change that can have removed the entry."""
 
     def __init__(self, changes: Iterable[Change] = ()) -> None:
-        self._by_path: dict[str, Author | None] = {}
+        self._by_path: dict[str, Change] = {}
         for change in changes:
             self.add(change)
 
@@ -84,10 +98,16 @@ class Removers:
         is_destructive = change.change in ("removed", "reset") or change.replaced
         for path in changed_paths(change):
             if (is_destructive or path != change.path) and self._covering(path) is None:
-                self._by_path[path] = change.author
+                self._by_path[path] = change
 
-    def find(self, path: str) -> Author | None:
-        return self._by_path.get(self._covering(path) or "")
+    def removal_of(self, path: str) -> Change:
+        """Return the removal of a path, with its author and the ID of its delete marker as far as they are known."""
+        removal = Change(change="removed", path=path)
+        if (cause := self._by_path.get(self._covering(path) or "")) is not None:
+            removal.author = cause.author
+            if cause.change in ("removed", "renamed"):
+                removal.version_id = cause.version_id
+        return removal
 
     def _covering(self, path: str) -> str | None:
         return max((one for one in (path, *paths.ancestors(path)) if one in self._by_path), key=len, default=None)
@@ -214,11 +234,20 @@ class EventBatch:
 
 
 def split_into_batches(
-    events: Sequence[WatchEvent], roots: Sequence[str], retained: int, stops: set[StoreRevision]
+    events: Sequence[WatchEvent],
+    roots: Sequence[str],
+    retained: int,
+    stops: set[StoreRevision],
+    kept: Sequence[str] | None = None,
 ) -> Iterator[EventBatch]:
-    """Group events into batches that end at revisions in ``stops``. The target keeps ``retained`` versions per file."""
+    """Group events into batches that end at revisions in ``stops``. The target keeps ``retained`` versions per file.
+    ``kept``: its directories with history policies, or None if it supports neither those nor version IDs."""
     per_event = [replicated_changes(event, roots) for event in events]
     upcoming = Counter(change.path for changes in per_event for change in changes)
+    if kept is not None:
+        for change in chain.from_iterable(per_event):
+            if change.version_id not in (None, NULL_ID) or is_replicated(change.path, kept):
+                upcoming[change.path] = 0  # so that none of its versions is omitted
     batch = EventBatch(upcoming, retained)
     for event, changes in zip(events, per_event, strict=True):
         if (batch.last_event is not None and batch.last_event.revision in stops) or not batch.add(event, changes):

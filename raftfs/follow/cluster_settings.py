@@ -84,7 +84,15 @@ class ClusterConfigReplicator:
         target, grants = self._target, (await self._source.whoami()).grants
         if not any(grant.prefix == paths.ROOT and grant.role != "reader" for grant in grants):  # shares would be hidden
             raise Forbidden("replicating policies requires the permission admin:/ or writer:/ at the source")
+        await self._keep_ignoring_public_acls()
         theirs, own = await self._source.shares(), await target.client.shares()
+        for share in theirs:
+            if share.type == "public" and not share.policy and is_replicated(share.path, target.marker.paths):
+                self._warn_once(
+                    "access through public shares",
+                    f"this affects {share.path} and any others in `raftfs share --list`, except for what S3 shows in "
+                    "a bucket policy. Create them again after a failover",
+                )
         expiring = {one.path for one in theirs if one.policy and one.expires_ms is not None}
         public = [one.path for one in (*theirs, *own) if one.type == "public"]
         for name in sorted({name for path in public for name in paths.components(path)[:1]}):
@@ -110,6 +118,13 @@ class ClusterConfigReplicator:
                     self._warn_once(what, error.detail)
             if await _read_policy(target.client, route) is not None:
                 await target.client._send_delete(route, None)
+
+    async def _keep_ignoring_public_acls(self) -> None:
+        """The public flags of files are replicated along with the policies, even if the settings are not."""
+        target = self._target
+        is_ignored = target.has_format_6 and (await self._source.cluster_settings()).ignore_public_acls
+        if is_ignored and not (await target.client.cluster_settings()).ignore_public_acls:
+            await target.client.cluster_configure({"ignore_public_acls": 1})
 
     async def _replicate_quotas(self) -> None:
         target, roots = self._target.client, self._target.marker.paths

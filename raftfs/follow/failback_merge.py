@@ -10,7 +10,7 @@ from typing import Final
 
 from blake3 import blake3
 
-from raftfs import paths
+from raftfs import buckets, paths
 from raftfs.backup.locks import add_protection
 from raftfs.client import AsyncClient, Transaction
 from raftfs.client.api.chunk_lists import chunks_with_offsets
@@ -32,7 +32,7 @@ from raftfs.errors import (
 )
 from raftfs.follow.contents import UNREADABLE_ERRORS, SourceReader, upload_missing_chunks
 from raftfs.follow.failures import path_too_long_message
-from raftfs.follow.target import read_status
+from raftfs.follow.target import has_format_6, read_status
 from raftfs.models import Author
 from raftfs.models.transactions import RemoveOperation, TransactionResult
 from raftfs.revisions import FileRevision, StoreRevision
@@ -60,9 +60,11 @@ class FailbackMerge:
         self._old_tree = RemoteTree(reader.source, revision)
         self._common = None if common is None else RemoteTree(promoted, common)
         self._keeps_authors = False
+        self._has_format_6 = False
 
     async def run(self, roots: Sequence[str]) -> None:
         self._keeps_authors = (await read_status(self._promoted)).identity is not None  # needs format 5
+        self._has_format_6 = await has_format_6(self._promoted)
         for root in roots:
             base = self._common or RemoteTree(self._promoted, await self._promoted.revision())
             files: list[EntryDiff] = []
@@ -137,6 +139,10 @@ class FailbackMerge:
             await self._commit(txn, new.author)
             theirs = await self._promoted.stat(new.path)
             keys = [key for key in before.keys() | new.metadata.keys() if theirs.metadata.get(key) == before.get(key)]
+            if self._has_format_6 and buckets.is_bucket_path(new.path):
+                changed = [key for key in keys if new.metadata.get(key) != before.get(key)]
+                await self._merge_bucket_settings(new, changed)
+                keys = [key for key in keys if key not in buckets.RESERVED_KEYS]
             for changes in (
                 {key: None for key in keys if key not in new.metadata},
                 {key: new.metadata[key] for key in keys if key in new.metadata},
@@ -145,6 +151,18 @@ class FailbackMerge:
                     with suppress(ObjectLocked):  # the versioning of a bucket with object lock cannot change
                         (txn := Transaction()).set_metadata(new.path, changes)
                         await self._commit(txn, new.author)
+
+    async def _merge_bucket_settings(self, new: TreeEntry, keys: Sequence[str]) -> None:
+        """Give a bucket those of the old source's settings that are stored under ``keys``."""
+        for name, key in buckets.SETTING_KEYS.items():
+            if key not in keys:
+                continue
+            try:
+                txn = Transaction()
+                txn.configure_bucket(new.path, **{name: buckets.decode_setting(new.metadata, name)})
+                await self._commit(txn, new.author)
+            except (buckets.MalformedSetting, InvalidRequest, ObjectLocked) as error:
+                self._log_skipped(f"the setting {name} of {new.path}", str(error))
 
     async def _merge_file(self, difference: EntryDiff) -> None:
         new, old, _ = difference
@@ -156,13 +174,19 @@ class FailbackMerge:
                 and await self._is_same_ignoring_chunking(new, self._common, old)
             ):
                 return
+            is_new_version = self._has_format_6 and (old is None or old.version_id != new.version_id)
+            version_id = new.version_id if is_new_version else None
             while True:
-                with suppress(*_CONCURRENT_CHANGE_ERRORS):
-                    return await self._write_file_or_conflict_copy(new, old)
+                try:
+                    return await self._write_file_or_conflict_copy(new, old, version_id)
+                except AlreadyExists:  # the path may have had this version already
+                    version_id = None
+                except _CONCURRENT_CHANGE_ERRORS:
+                    pass
         except (*UNREADABLE_ERRORS, InvalidPath) as error:  # the name of a conflict copy can be too long
             self._log_skipped(new.path, error.detail)
 
-    async def _write_file_or_conflict_copy(self, new: TreeEntry, old: TreeEntry | None) -> None:
+    async def _write_file_or_conflict_copy(self, new: TreeEntry, old: TreeEntry | None, version_id: str | None) -> None:
         """Write a file at its own path, or as a conflict copy if the promoted cluster has changed that path too."""
         now = await self._current_tree()
         for number in itertools.count():
@@ -180,10 +204,14 @@ class FailbackMerge:
             path, content, content_type=new.content_type, metadata=new.metadata, parents=True,  # type: ignore[arg-type]
             if_absent=theirs is None, if_match=None if theirs is None else theirs.revision,
         )  # fmt: skip
+        if version_id not in (None, buckets.NULL_ID):  # null would replace the promoted cluster's null version
+            txn.set_version_id(version_id)
         if changes := undo_inherited(new.metadata, {} if theirs is None else theirs.metadata):
             txn.set_metadata(path, changes)
         written = (await self._commit(txn, new.author)).results[-1]
         await self._copy_lock(new.path, path, written.revision)
+        if new.public:
+            log.warning("%s is merged as a private file, although it was public on %s", path, self._name)
         if path == new.path:
             log.info("%s wrote %s: copied it to the other cluster", self._name, path)
         else:

@@ -1,4 +1,4 @@
-"""Replication of lifecycle rules, object lock configurations and the locks of versions.
+"""Replication of history policies, lifecycle rules, object lock configurations and the locks of versions.
 
 None of them produces events, so they are polled. Locks are only ever added or extended: a bypass or a released legal
 hold at the source cannot be told from the work of a stolen token.
@@ -31,8 +31,9 @@ from raftfs.errors import (
 from raftfs.follow.advice import UPGRADE_THE_TARGET
 from raftfs.follow.batch import is_replicated
 from raftfs.follow.contents import SourceReader
-from raftfs.follow.target import Standby
+from raftfs.follow.target import Standby, has_format_6
 from raftfs.models import Entry
+from raftfs.models.buckets import HistoryPolicy
 from raftfs.models.lifecycle import Lifecycle
 from raftfs.models.object_lock import LockedVersion, ObjectLockConfig
 from raftfs.paths import is_inside
@@ -45,19 +46,25 @@ _PAUSE_PER_PASS: Final = 3  # in durations of the previous pass, so that many lo
 
 
 class Protection(NamedTuple):
-    """A cluster's lifecycle rules and object lock configurations that apply to the replicated paths."""
+    """A cluster's lifecycle rules, object lock configurations and history policies for the replicated paths."""
 
     lifecycles: list[Lifecycle]
     locks: list[ObjectLockConfig]
+    policies: dict[str, HistoryPolicy]
 
 
 async def read_protection(client: AsyncClient, roots: Sequence[str]) -> Protection:
     def overlaps(path: str) -> bool:
         return any(is_inside(path, root) or is_inside(root, path) for root in roots)
 
+    policies = {}
+    for one in await client.history_policies():
+        if one.policy is not None and one.ended_ms is None and overlaps(one.path):
+            policies[one.path] = one.policy
     return Protection(
         [one for one in await client.lifecycle_list() if overlaps(one.path)],
         [one for one in await client.object_lock_configs() if overlaps(one.path)],
+        policies,
     )
 
 
@@ -71,6 +78,14 @@ class ProtectionReplicator:
         self._pending: tuple[int, Protection] | None = None  # with the source's revision at which it was read
         self._defaults: list[ObjectLockConfig] | None = None  # the standby's default retentions, if they are known
         self._warned: set[str] = set()
+
+    async def find_kept_directories(self) -> list[str] | None:
+        """Return the source's directories with history policies; None if the standby cannot have any."""
+        if not self._target.has_format_6:
+            return None
+        with self._tolerating_old_frontend():
+            return [one.path for one in await self._source.history_policies()]
+        return []
 
     async def remove_outdated_defaults(self) -> None:
         """Remove the standby's default retentions that the source has reduced. Call this before copying files, which
@@ -102,13 +117,36 @@ class ProtectionReplicator:
         self._pending = None
         present = await read_protection(self._target.client, self._target.marker.paths)
         self._defaults = [one for one in present.locks if one.mode]
-        if not (any(expected) or present.lifecycles) or not await _supports_protection(self._source):
+        if not (any(expected) or present.lifecycles or present.policies) or not await _supports_protection(
+            self._source
+        ):
             return
         if not await _supports_protection(self._target.client):
             self._warn_once("lifecycle rules and object lock", UPGRADE_THE_TARGET)
             return
+        await self._replicate_history_policies(expected.policies, present.policies)  # rules are checked against them
         await self._replicate_rules(expected.lifecycles, present.lifecycles)
         await self._replicate_lock_configs(expected.locks, present.locks)
+
+    async def _replicate_history_policies(
+        self, expected: dict[str, HistoryPolicy], present: dict[str, HistoryPolicy]
+    ) -> None:
+        if expected == present or not await has_format_6(self._source):
+            return
+        for path in sorted(expected.keys() | present.keys()):
+            what = f"the history policy of {path}"
+            if expected.get(path) == present.get(path):
+                continue
+            if not self._target.has_format_6:
+                self._warn_once(what, UPGRADE_THE_TARGET)
+            elif is_replicated(path, self._target.marker.paths):
+                try:
+                    with suppress(NotFound, NotADirectory):  # the directory is not replicated yet
+                        await self._target.client.set_history_policy(path, expected.get(path))
+                except _REJECTIONS as error:
+                    self._warn_once(what, error.detail)
+            elif path not in present:
+                self._warn_once(what, "only a part of that directory is replicated: set a policy on the target")
 
     async def _replicate_rules(self, expected: list[Lifecycle], present: list[Lifecycle]) -> None:
         theirs, own = ({one.path: one.rules for one in found} for found in (expected, present))

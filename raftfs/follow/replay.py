@@ -8,15 +8,24 @@ from contextlib import aclosing, suppress
 from functools import partial
 from typing import Final
 
-from raftfs import limits, paths
+from raftfs import buckets, limits, paths
 from raftfs.backup.pin import pinned_revision
 from raftfs.client import Transaction
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry, decode_page
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
-from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree, is_same_entry
-from raftfs.errors import AlreadyExists, InvalidRequest, IsADirectory, NotADirectory, NotFound, ObjectLocked, Pruned
+from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree
+from raftfs.errors import (
+    AlreadyExists,
+    Forbidden,
+    InvalidRequest,
+    IsADirectory,
+    NotADirectory,
+    NotFound,
+    ObjectLocked,
+    Pruned,
+)
 from raftfs.follow import feed
 from raftfs.follow.batch import (
     DirtyPath,
@@ -27,17 +36,31 @@ from raftfs.follow.batch import (
     is_replicated,
     outermost_paths,
     replicated_changes,
+    with_copies_as_resets,
 )
 from raftfs.follow.contents import UNREADABLE_ERRORS, SourceReader
-from raftfs.follow.step import ReplicationStep
+from raftfs.follow.step import ReplicationStep, repeat_change
 from raftfs.follow.target import Standby
-from raftfs.models import Bookmark, Change
+from raftfs.models import Bookmark, Change, WatchEvent
 from raftfs.models.replication import Marker
 from raftfs.revisions import StoreRevision
 
 TREE_MISMATCH_ERRORS: Final = (NotFound, AlreadyExists, NotADirectory, IsADirectory)
 _BULK_READ_FILES_MIN: Final = 4  # fewer small files are read individually
 _CHANGED_PATHS_MAX: Final = 5000  # above this, comparing the whole tree is faster
+
+
+async def prepare_events(reader: SourceReader, target: Standby, events: Sequence[WatchEvent]) -> Sequence[WatchEvent]:
+    """Return the events, changed so that applying them gives every version the ID that it has at the source."""
+    copies = [one for event in events for one in event.changes if (one.change, one.type) == ("copied", "directory")]
+    if not (copies and target.has_format_6):
+        return events
+    versioned = []
+    for bucket in {buckets.bucket_of(one.path) or one.path for one in copies}:
+        with suppress(NotFound, Forbidden):
+            if buckets.VERSIONING_KEY in (await reader.source.stat(bucket)).metadata:
+                versioned.append(bucket)
+    return [with_copies_as_resets(event, versioned) for event in events]
 
 
 async def apply_batch(reader: SourceReader, target: Standby, batch: EventBatch) -> None:
@@ -67,7 +90,8 @@ async def fast_forward_standby(reader: SourceReader, target: Standby, goal: Stor
     marker, named, removers, time_ms, timeline = target.marker, set[str](), Removers(), None, None
     async with aclosing(feed.events_until(reader.source, marker, goal)) as events:
         async for event in events:
-            for change in replicated_changes(event, marker.paths):
+            (prepared,) = await prepare_events(reader, target, [event])
+            for change in replicated_changes(prepared, marker.paths):
                 if len(named) <= _CHANGED_PATHS_MAX:
                     named.update(changed_paths(change))
                     removers.add(change)
@@ -104,7 +128,7 @@ async def _update_subtrees_by_diff(
 async def _try_replay_rename_or_copy(target: Standby, change: Change, goal: StoreRevision) -> None:
     assert change.source is not None
     txn = Transaction()
-    (txn.rename if change.change == "renamed" else txn.copy)(change.source, change.path, replace=True, parents=True)
+    repeat_change(txn, change.model_copy(update={"replaced": True}), target)
     if target.status.identity is not None:
         txn._attribute_to(change.author)
     with suppress(*TREE_MISMATCH_ERRORS, InvalidRequest, ObjectLocked):  # the comparison makes up for it
@@ -162,7 +186,7 @@ async def _add_changes_to_step(
             await step.add_subtree_differences(source, item.last.path)
             continue
         new, old, _ = difference
-        if (new or old) and not (new and old and item.kind != "modified" and is_same_entry(new, old)):
+        if (new or old) and not (new and old and item.kind != "modified" and step.is_replicated(new, old)):
             await step.add(difference)
         if new is None:
             await _add_missing_parent(step, source, item.last.path, roots)

@@ -254,12 +254,14 @@ class Replicator:
                     if target.marker.is_promoted:
                         return
                     retained, checked_s = (await target.client.cluster_settings()).history_versions, time.monotonic()
+                    kept = await self._protection.find_kept_directories()
                 # Listed after the events were read, so that snapshots taken between two of them are included.
                 listed = await snapshots.list_user_snapshots(reader.source)
                 await self._protection.remove_outdated_defaults()
                 await self._snapshots.replicate(listed, reached)
                 stops = {one.revision for one in listed}
-                for batch in split_into_batches(events, self._roots, retained, stops):
+                prepared = await replay.prepare_events(reader, target, events)
+                for batch in split_into_batches(prepared, self._roots, retained, stops, kept):
                     assert batch.last_event is not None
                     reached = batch.last_event.revision
                     is_save_due = time.monotonic() > saved_s + _IDLE_SAVE_INTERVAL_S

@@ -9,9 +9,10 @@ from typing import Final
 import msgspec
 
 from raftfs import limits
+from raftfs.buckets import NULL_ID
 from raftfs.client import Held, Slice, Transaction
 from raftfs.client.export_pages import TreeAuthor, TreeEntry
-from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree, diff_trees
+from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree, diff_trees, is_same_entry
 from raftfs.errors import ChunkUnavailable, InvalidPath, ObjectLocked, RaftfsError
 from raftfs.follow.bandwidth_limit import BandwidthLimiter
 from raftfs.follow.batch import Removers
@@ -63,7 +64,7 @@ class ReplicationStep:
             if item.new is None:
                 async with aclosing(self._locked.plan_removal(entry)) as removals:
                     async for path in removals:
-                        await self.add(Change(change="removed", path=path, author=self.removers.find(path)))
+                        await self.add(self.removers.removal_of(path))
                 return None
             if entry.type == "file" and entry.path in self._locked.undeletable:
                 return self._skip_file(entry.path, _UNDELETABLE_DIRECTORY, ObjectLocked)
@@ -88,9 +89,24 @@ class ReplicationStep:
 
     async def add_subtree_differences(self, source: RemoteTree, path: str) -> None:
         """Add all differences at and below a path. The step must not have changed that subtree yet."""
-        async with aclosing(diff_trees(source, self.initial_tree, path)) as found:
+        async with aclosing(diff_trees(source, self.initial_tree, path, self.is_replicated)) as found:
             async for difference in found:
                 await self.add(difference)
+
+    def is_replicated(self, new: TreeEntry, old: TreeEntry) -> bool:
+        """Return True if the standby's entry ``old`` needs no change to be a copy of ``new``."""
+        has_same_flag = self._wants_public(new, old) == old.public
+        return is_same_entry(new, old) and has_same_flag and not self._has_other_id(new, old)
+
+    def _has_other_id(self, new: TreeEntry, old: TreeEntry) -> bool:
+        """A standby shows no IDs if it has only a part of the bucket, and so lacks its configuration."""
+        are_known = self._target.has_format_6 and new.version_id is not None and old.version_id is not None
+        return are_known and new.version_id != old.version_id
+
+    def _wants_public(self, new: TreeEntry, old: TreeEntry | None = None) -> bool:
+        if not new.public:
+            return False
+        return (old is not None and old.public) or self._is_undo or self._target.may_publish(new.path)
 
     async def commit_partial_step(self) -> None:
         """Commit the changes so far, hidden from readers. Only the initial copy is visible while incomplete."""
@@ -143,22 +159,28 @@ class ReplicationStep:
             self._json_bytes += self._txn._attribute_to(author)
 
     def _needs_write(self, item: EntryDiff) -> bool:
-        return _changes_file_content(item) or (item.new is not None and item.new.path in self._rewritten)
+        new, old, _ = item
+        if new is None or new.type != "file":
+            return False
+        if old is None or old.chunks != new.chunks or new.path in self._rewritten or self._has_other_id(new, old):
+            return True
+        is_same_version = new.version_id == old.version_id and new.version_id not in (None, NULL_ID)
+        return old.modified_ms != new.modified_ms and not (is_same_version and self._target.has_format_6)
 
     async def _add_rename_copy_or_removal(self, change: Change) -> None:
-        await self._commit_if_transaction_full(1, len(msgspec.json.encode((change.path, change.source))))
+        await self._commit_if_transaction_full(
+            1, len(msgspec.json.encode((change.path, change.source, change.version_id)))
+        )
         self.failures.apply_path_change(change)
-        if change.source is None:
-            self._txn.remove(change.path, recursive=True)
-        else:
-            how = self._txn.rename if change.change == "renamed" else self._txn.copy
-            how(change.source, change.path, replace=change.replaced, parents=True)
+        repeat_change(self._txn, change, self._target)
 
     async def _add_directory_or_attributes(self, new: TreeEntry, old: TreeEntry | None) -> None:
         """Add a directory, or the content type and metadata of a file whose contents are unchanged."""
         removed = dict.fromkeys(key for key in (old.metadata if old else ()) if key not in new.metadata)
         has_attributes = bool(new.metadata) or new.type == "file"
-        count = (old is None) + bool(removed) + has_attributes
+        is_public = self._wants_public(new, old)
+        changes_flag = is_public != (old is not None and old.public)
+        count = (old is None) + bool(removed) + has_attributes + changes_flag
         await self._commit_if_transaction_full(
             count, len(msgspec.json.encode((count * [new.path], removed, new.metadata)))
         )
@@ -168,28 +190,34 @@ class ReplicationStep:
             self._txn.set_metadata(new.path, removed)
         if has_attributes:
             self._txn.set_metadata(new.path, new.metadata, content_type=new.content_type)
+        if changes_flag:
+            self._txn.set_public(new.path, is_public)
 
     async def _add_file(self, new: TreeEntry, content: StagedContent) -> None:
         path, kind, metadata = new.path, new.content_type, new.metadata
-        size = len(msgspec.json.encode((path, kind, metadata)))
+        size = len(msgspec.json.encode((path, kind, metadata, new.version_id)))
+        public = self._wants_public(new)
         if isinstance(content, bytes):
             # While the step may still be a single transaction, contents that do not fit in the request become uploads.
             await self._commit_if_transaction_full(1, size + len(content) * self._is_split)
-            self._txn.write(path, content, content_type=kind, metadata=metadata, parents=True)
+            self._txn.write(path, content, content_type=kind, metadata=metadata, parents=True, public=public)
         elif self._is_undo and isinstance(old := content[0], Slice) and old.revision is not None:
             await self._commit_if_transaction_full(1, size)
             self._txn.operations.append(RevertOperation(path=path, revision=old.revision))
         elif len(content) == 1 and isinstance(held := content[0], Held):
             await self._commit_if_transaction_full(1, size)
             self._txn.operations.append(WriteOperation(
-                path=path, upload=held.upload, size=new.size, content_type=kind, metadata=metadata, parents=True
+                path=path, upload=held.upload, size=new.size, content_type=kind, metadata=metadata, parents=True,
+                public=public or None,
             ))  # fmt: skip
         else:
             named = sum(len(path.encode()) * isinstance(part, Slice) + _OPERATION_JSON_BYTES // 3 for part in content)
             inline_bytes = new.size if new.size <= limits.INLINE_BYTES_MAX else 0  # stored in the log
             await self._commit_if_transaction_full(1, size + named + inline_bytes)
-            self._txn.compose(path, content, content_type=kind, metadata=metadata, parents=True)
+            self._txn.compose(path, content, content_type=kind, metadata=metadata, parents=True, public=public)
             self._composed_files += 1
+        if self._target.has_format_6 and new.version_id:
+            self._txn.set_version_id(new.version_id)
         self._file_bytes += new.size
 
     async def _commit_if_transaction_full(self, operations: int, json_bytes: int) -> None:
@@ -202,12 +230,17 @@ class ReplicationStep:
         self._json_bytes += json_bytes
 
 
-def _changes_file_content(item: EntryDiff) -> bool:
-    if item.new is None or item.new.type != "file":
-        return False
-    old = item.old
-    has_same_bytes = old is not None and old.chunks == item.new.chunks and old.modified_ms == item.new.modified_ms
-    return not has_same_bytes
+def repeat_change(txn: Transaction, change: Change, target: Standby) -> None:
+    """Add a removal, rename or copy of the source to a transaction of the standby."""
+    if change.source is None:
+        txn.remove(change.path, recursive=True)
+    elif change.change == "renamed":
+        txn.rename(change.source, change.path, replace=change.replaced, parents=True)
+    else:
+        public = change.public and target.may_publish(change.path)
+        txn.copy(change.source, change.path, replace=change.replaced, parents=True, public=public)
+    if target.has_format_6 and change.version_id and (change.change, change.type) != ("copied", "directory"):
+        txn.set_version_id(change.version_id)
 
 
 async def undo_unpublished_changes(target: Standby, marker: Marker) -> None:

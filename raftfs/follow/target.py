@@ -3,6 +3,7 @@ so only one of two concurrent replicators or repeated attempts can apply a chang
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Sequence
 from typing import Self
 
@@ -13,6 +14,8 @@ from raftfs.errors import NoSuchRoute, NotFound, PreconditionFailed, UpgradeUnfi
 from raftfs.follow.failures import SkippedFileList
 from raftfs.models.replication import Copied, FailedPath, FollowStatus, Marker, MarkerChange
 from raftfs.revisions import StoreRevision
+
+log = logging.getLogger(__name__)
 
 
 async def read_status(client: AsyncClient) -> FollowStatus:
@@ -25,17 +28,25 @@ async def read_status(client: AsyncClient) -> FollowStatus:
         ) from None
 
 
+async def has_format_6(client: AsyncClient) -> bool:
+    return (await client.cluster_settings()).ignore_public_acls is not None
+
+
 class Standby:
-    """A client for a standby cluster, with the cluster's ``status`` as of the last ``reload`` or ``commit``."""
+    """A client for a standby cluster, with the cluster's ``status`` as of the last ``reload`` or ``commit``.
+    ``has_format_6``: the last ``reload`` has found that it stores version IDs, public flags and history policies."""
 
     def __init__(self, client: AsyncClient, status: FollowStatus) -> None:
         self.client, self.status = client, status
+        self.has_format_6 = False
+        self._has_warned_of_public_files = False
 
     @classmethod
     async def load(cls, client: AsyncClient) -> Self:
         return cls(client, await read_status(client))
 
     async def reload(self) -> None:
+        self.has_format_6 = self.has_format_6 or await has_format_6(self.client)
         self.status = await read_status(self.client)
 
     async def reload_and_verify_marker(self) -> None:
@@ -55,6 +66,19 @@ class Standby:
     @property
     def newest_tree(self) -> RemoteTree:
         return RemoteTree(self.client, self.status.newest)
+
+    def may_publish(self, path: str) -> bool:
+        """Return True if the copy of a public entry is public too, and warn otherwise."""
+        if self.has_format_6 and "policies" in self.status.copied.extras:
+            return True
+        if not self._has_warned_of_public_files:
+            self._has_warned_of_public_files = True
+            log.warning(
+                "public files such as %s are private on the target: replicating their flags needs data format 6 and "
+                "--with policies. Add --compare for the files that are already replicated",
+                path,
+            )
+        return False
 
     def failures(self) -> SkippedFileList:
         """Return a copy of the list of skipped files."""

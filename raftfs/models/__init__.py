@@ -1017,6 +1017,8 @@ class Change(_Response):
     - ``moved_out``: for "removed" and "reset", true if the entry was not deleted but moved out of the watched
       directory.
     - ``author``: who made the change, if that is known.
+    - ``version_id``: the stored ID of the delete marker that a deletion or a rename has left, or else of the file.
+    - ``public``: for "copied", true if the copy is public.
     """
 
     change: str
@@ -1028,6 +1030,8 @@ class Change(_Response):
     revision: FileRevision | None = None
     moved_out: bool = False
     author: Author | None = None
+    version_id: str | None = None
+    public: bool = False
 
 
 class Bookmark(_Response):

@@ -217,7 +217,7 @@ class BucketOperation(BucketPatch):
     path: str
 
 
-class RevertOperation(_Request):
+class RevertOperation(_Importable):
     """Restore the file at ``path`` to its state at ``revision``. This replaces the current file, creates missing
     parent directories, and copies no data.
     """

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from functools import wraps
 
-from raftfs import paths
+from raftfs import buckets, paths
 from raftfs.client import Transaction
 from raftfs.client.http import encoding
 from raftfs.errors import (
@@ -189,7 +189,10 @@ async def handle_copy_or_move(call: DavRequest) -> Response:
         if call.has_version_precondition:
             changes.require(call.path, revision=source.revision)
         changes.mkdir(target)
-        changes.set_metadata(target, source.metadata)
+        metadata = source.metadata
+        if existing is not None and existing.type == "directory" and buckets.is_bucket_path(target):
+            metadata = buckets.without_reserved_keys(metadata) | buckets.reserved_part(existing.metadata)
+        changes.set_metadata(target, metadata)
     else:
         seen = source.revision if call.has_version_precondition else None
         (changes.rename if moves else changes.copy)(call.path, target, replace=overwrites, if_match=seen)

@@ -17,7 +17,7 @@ from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
 from raftfs import errors, limits, paths
-from raftfs.buckets import TOGGLES_KEY, VERSIONING_KEY
+from raftfs.buckets import is_bucket_path, without_reserved_keys
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import RestoreSummary
@@ -180,15 +180,14 @@ async def _compare(
 
 
 def _is_unchanged(pair: _EntryPair) -> bool:
-    """Also removes the metadata in which a bucket records when it was versioned. That is never rolled back, because the
-    IDs of its existing versions depend on it."""
+    """Also removes the configuration from the metadata of a bucket that still exists: it is never rolled back."""
     if pair.wanted is None or pair.current is None:
         return False
-    if pair.wanted.type == pair.current.type == "directory":
-        for key in (VERSIONING_KEY, TOGGLES_KEY):
-            pair.wanted.metadata.pop(key, None)
-            pair.current.metadata.pop(key, None)
-    return is_same_entry(pair.wanted, pair.current)
+    if pair.wanted.type == pair.current.type == "directory" and is_bucket_path(pair.path):
+        pair.wanted.metadata = without_reserved_keys(pair.wanted.metadata)
+        pair.current.metadata = without_reserved_keys(pair.current.metadata)
+    has_same_flag = pair.wanted.type == "directory" or pair.wanted.public == pair.current.public
+    return is_same_entry(pair.wanted, pair.current) and has_same_flag
 
 
 def _leave_out_unknown_states(
@@ -370,7 +369,10 @@ def _batches(steps: list[_Step]) -> Iterator[list[_Step]]:
     batch, size = list[_Step](), 0
     for step in steps:
         step_bytes = len(step.model_dump_json().encode())
-        if len(batch) == limits.TRANSACTION_OPERATIONS_MAX or size + step_bytes > _BATCH_BYTES_MAX:
+        is_full = len(batch) == limits.TRANSACTION_OPERATIONS_MAX or size + step_bytes > _BATCH_BYTES_MAX
+        # Only the transaction that creates a bucket can give it its configuration, which is the next step.
+        starts_bucket = isinstance(step, MkdirOperation) and is_bucket_path(step.path)
+        if batch and (is_full or starts_bucket):
             yield batch
             batch, size = [], 0
         batch.append(step)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from typing import NamedTuple
 
@@ -68,7 +68,9 @@ def path_order(entry: TreeEntry) -> list[bytes]:
     return [name.encode() for name in paths.components(entry.path)]
 
 
-async def diff_trees(source: RemoteTree, target: RemoteTree, path: str) -> AsyncGenerator[EntryDiff, None]:
+async def diff_trees(
+    source: RemoteTree, target: RemoteTree, path: str, is_same: Callable[[TreeEntry, TreeEntry], bool] = is_same_entry
+) -> AsyncGenerator[EntryDiff, None]:
     """Yield the differences in a subtree, in the order to apply them. A removed directory is a single difference."""
     async with aclosing(target.entries(path)) as old_entries:
         old, at = await anext(old_entries, None), source.revision
@@ -76,7 +78,7 @@ async def diff_trees(source: RemoteTree, target: RemoteTree, path: str) -> Async
             new = await anext(new_entries, None)
             while new is not None or old is not None:
                 if new is not None and old is not None and (new.path, new.type) == (old.path, old.type):
-                    if not is_same_entry(new, old):
+                    if not is_same(new, old):
                         yield EntryDiff(new, old, at)
                     new, old = await anext(new_entries, None), await anext(old_entries, None)
                 elif old is None or (new is not None and path_order(new) < path_order(old)):

@@ -15,7 +15,7 @@ _NAME: Final = "parent = :parent AND name = :name"
 
 
 class PathState(NamedTuple):
-    """What was at ``path`` during the revisions [``since``, ``until``). ``version`` is None if the path did not exist, or
+    """What ``path`` had during the revisions [``since``, ``until``). ``version`` is None if the path did not exist, or
     if its version is pruned; only then is ``inode`` not None. ``named``: since when the path referred to that inode.
     ``parent_named``: the same for its parent directory."""
 

@@ -2,25 +2,30 @@
 
 from __future__ import annotations
 
-import asyncio
-
 from raftfs import Transaction
 from raftfs.models.buckets import HistoryPolicy
 from raftfs.models.lifecycle import LifecycleRule
-from tests.server.api.files.test_undo import DAY_MS, Site, pass_time, results, site, write_all
+from raftfs.server.state.commands import Envelope, Expire, SourceFile, encode
+from tests.server.api.files.test_undo import Site, results, site, write_all
 
 __all__ = ["site"]
 
 
+async def expire(site: Site, directory: str, path: str) -> None:
+    """Apply the rules of a directory to one path, as a pass of the leader would."""
+    version = (await site.admin.lifecycle(directory)).version
+    command = Expire(directory, version, [SourceFile(path, (await site.admin.stat(path)).revision)], [path])
+    time_ms = site.cluster.nodes["n1"].service.reader.clock_ms()
+    site.cluster.log.append("n1", encode(Envelope(command, time_ms, format=5)))
+
+
 async def test_a_rule_from_before_the_range_is_reported_until_it_is_disabled(site: Site) -> None:
-    cluster, admin, thief, _ = site
+    _, admin, thief, _ = site
     await write_all(admin, "/data/report", "/data/other")
-    await thief.set_lifecycle("/data", [LifecycleRule(id="x", prefix="report", expire_s=86_400)])
+    await thief.set_lifecycle("/data", [LifecycleRule(id="x", prefix="report", expire_at_ms=1000)])
     since = await write_all(admin, "/later")
     assert (await admin.undo("thief", since=since)).changes == []
-    pass_time(cluster, 3 * DAY_MS)
-    while await admin.exists("/data/report"):
-        await asyncio.sleep(0.02)
+    await expire(site, "/data", "/data/report")
 
     planned = await admin.undo("thief", since=since, dry_run=True)
     assert results(planned) == {"/data/report": "restored", "/data": "skipped"}
@@ -31,13 +36,12 @@ async def test_a_rule_from_before_the_range_is_reported_until_it_is_disabled(sit
 
 
 async def test_old_versions_that_a_rule_deleted_are_reported_as_lost(site: Site) -> None:
-    cluster, admin, thief, _ = site
+    _, admin, thief, _ = site
     await admin.create_bucket("docs", versioning="Enabled")
-    since = await write_all(admin, "/docs/plan", "/docs/plan")
-    await thief.set_lifecycle("/docs", [LifecycleRule(id="x", noncurrent_s=1)])
-    pass_time(cluster, DAY_MS)
-    while len((await admin.history("/docs/plan")).versions) > 1:
-        await asyncio.sleep(0.02)
+    since = await write_all(admin, *["/docs/plan"] * 3)
+    await thief.set_lifecycle("/docs", [LifecycleRule(id="x", noncurrent_keep=1)])
+    await expire(site, "/docs", "/docs/plan")
+    assert len((await admin.history("/docs/plan")).versions) == 2
     await thief.set_lifecycle("/docs", [])
     assert results(await admin.undo("thief", since=since)) == {"/docs": "lost"}
     assert (await admin.undo("other", since=since)).changes == []
@@ -68,7 +72,7 @@ async def test_a_deleted_bucket_returns_with_its_configuration_and_policy(site: 
     since = await write_all(admin, *["/docs/plan"] * 4)
     txn = Transaction()  # with two operations, the deletion is not reversed as a whole
     txn.remove("/docs/plan")
-    txn.remove("/docs")
+    txn.remove("/docs", recursive=True)
     await thief.commit(txn)
     assert results(await admin.undo("thief", since=since)) == {"/docs": "restored"}
     bucket = await admin.bucket("docs")

@@ -1,0 +1,84 @@
+"""What a backup keeps of buckets: their configuration, history policies and version IDs."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from pathlib import Path
+
+from raftfs import backup, limits
+from raftfs.client import AsyncClient
+from raftfs.models.buckets import HistoryPolicy
+from tests.follow.conftest import sites
+
+__all__ = ["sites"]
+
+
+async def test_a_restored_bucket_keeps_its_versioning_and_ids(sites: tuple[AsyncClient, AsyncClient], tmp_path: Path):
+    old, new = sites
+    await old.write("/docs/before", b"0", parents=True)
+    await old.set_bucket("docs", versioning="Enabled", tags={"team": "a"})
+    await old.set_history_policy("/docs", HistoryPolicy(versions=50))
+    await old.write("/docs/plan", b"1")
+    current = await old.write("/docs/plan", b"2", public=True)
+    created = await backup.create(old, tmp_path / "backup")
+    assert created.notes == ("not included: 1 old version that history policies keep",)
+    with closing(backup.open_source(tmp_path / "backup")) as source:
+        assert (await backup.restore(new, source)).notes == ("not restored: the public-read ACL of 1 object",)
+        assert (await backup.restore(new, source)).written == 0
+    bucket = await new.bucket("docs")
+    assert (bucket.versioning, bucket.tags) == ("Enabled", {"team": "a"})
+    assert bucket.history_policy == HistoryPolicy(versions=50)
+    assert (await new.stat("/docs/before")).version_id == "null"
+    assert (await new.write("/docs/plan", b"3")).revision > limits.RECOVERY_REVISION_GAP
+    assert (await new.history("/docs/plan")).versions[1].version_id == current.version_id
+
+
+async def test_restoring_paths_leaves_an_existing_bucket_alone(sites: tuple[AsyncClient, AsyncClient], tmp_path: Path):
+    site, _ = sites
+    await site.create_bucket("docs", versioning="Suspended", tags={"team": "a"})
+    await site.write("/docs/plan", b"1")
+    await backup.create(site, tmp_path / "backup")
+    await site.set_bucket("docs", versioning="Enabled", tags=None)
+    await site.write("/docs/plan", b"2")
+    with closing(backup.open_source(tmp_path / "backup")) as source:
+        done = await backup.restore_paths(site, source, ["/docs"], existing="replace")
+        await backup.restore_paths(site, source, ["/docs"], to="/copy")
+    assert "/docs keeps its setting tags, which differs from the backup's" in done.notes
+    assert await site.read("/docs/plan") == b"1"
+    found = [(one.name, one.versioning, one.tags) for one in await site.buckets()]
+    assert found == [("copy", "Suspended", {"team": "a"}), ("docs", "Enabled", None)]
+
+
+async def test_directory_mtimes_survive_a_restore(sites: tuple[AsyncClient, AsyncClient], tmp_path: Path):
+    old, new = sites
+    await old.write("/set/file", b"", parents=True)
+    await old.set_metadata("/set", {"mtime": "1000"})
+    await old.mkdir("/outdated")
+    await old.set_metadata("/outdated", {"mtime": "1000"})
+    await old.write("/outdated/file", b"")
+    changed_ms = (await old.stat("/outdated")).names_changed_ms
+    await backup.create(old, tmp_path / "backup")
+    with closing(backup.open_source(tmp_path / "backup")) as source:
+        await backup.restore(new, source)
+        await backup.restore_paths(new, source, ["/set"], to="/again")
+    for path, expected_ms in {"/set": 10**6, "/again": 10**6, "/outdated": changed_ms}.items():
+        entry = await new.stat(path)
+        assert not entry.names_changed_ms
+        assert round(float(entry.metadata["mtime"]) * 1000) == expected_ms
+
+
+async def test_restore_in_place_leaves_the_configuration_and_uses_kept_versions(sites: tuple[AsyncClient, AsyncClient]):
+    site, _ = sites
+    await site.cluster_configure({"history_versions": 1})
+    await site.create_bucket("docs", versioning="Enabled", tags={"team": "a"})
+    await site.write("/docs/secret", b"")
+    revision = (await site.write("/docs/plan", b"first")).revision
+    for _ in range(4):
+        await site.write("/docs/plan", b"later")
+    await site.set_bucket("docs", tags={"team": "b"})
+    await site.set_public("/docs/secret", True)
+    assert sorted((await site.restore("/", revision=revision)).restored) == ["/docs/plan", "/docs/secret"]
+    assert (await site.restore("/", revision=revision)).restored == []
+    assert await site.read("/docs/plan") == b"first"
+    assert not (await site.stat("/docs/secret")).public
+    assert (await site.bucket("docs")).tags == {"team": "b"}
