@@ -218,6 +218,7 @@ class Oracle:
                     if self.retention is None:
                         self.expiry.check_command(envelope, result)
                     else:
+                        self.retention.adopt_state_hash(self.state_hashes[index - 1])
                         self.retention.apply_command(index, envelope, result, node.machine.loop.now_s)
                     self.cluster_time.check_command_time_not_ahead(envelope.time_ms, node.machine.loop.now_s)
                 except Violation as violation:

@@ -35,6 +35,10 @@ class RetentionReplica:
         self._authors = AuthorshipChecker()
         self._versions = VersionChecker(self.checker)
 
+    def adopt_state_hash(self, state_hash: bytes) -> None:
+        """Version IDs depend on the hash before their entry, which differs here because the entries differ."""
+        self._machine._meta.state_hash = state_hash
+
     def apply_command(self, index: int, envelope: Envelope, result: Result, now_s: float) -> None:
         with fsync.simulated(fsync.Kernel()):
             (own,) = self._machine.apply(self._machine.applied_index + 1, 1, [encode(envelope)])

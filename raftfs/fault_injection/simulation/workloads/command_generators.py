@@ -159,7 +159,7 @@ class CommandSource:
         return c.CommitFile(
             path, size, data, upload, f"text/{self.name()}", metadata, self.if_match(path),
             if_absent=self.rng.random() < 0.1, parents=True, lock=self.lock(path),
-            public=self.is_new_option_set(), in_place=self.is_new_option_set(),
+            public=self.is_new_option_set(), in_place=self.is_new_option_set(), private=self.is_new_option_set(),
         )  # fmt: skip
 
     def upload(self, *chunks: bytes) -> Generator[c.Command, None, int]:
