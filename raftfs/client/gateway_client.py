@@ -18,7 +18,7 @@ from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.pending_read import PendingRead, ResponseCallback
 from raftfs.client.http.pending_write import PendingWrite
 from raftfs.client.http.request import Request
-from raftfs.client.http.responses import parse_entry, read_response, read_response_as_model
+from raftfs.client.http.responses import parse_entry, parse_store_revision, read_response, read_response_as_model
 from raftfs.client.http.upload_relay import relay_upload
 from raftfs.client.options import Options
 from raftfs.errors import BadAnswer, Forbidden, InvalidRequest, NotADirectory, NotFound, Unauthorized
@@ -27,6 +27,7 @@ from raftfs.http.conditions import ByteRange
 from raftfs.models import Entry, EntryList, S3Secret, UploadList, VersionList
 from raftfs.net import key_listing
 from raftfs.net.decoding import UNDECODABLE
+from raftfs.net.headers import BUCKET_STAMP, VERSION_ID
 from raftfs.net.key_listing import KeyListingPage
 from raftfs.outgoing.sessions import NodeResponse, response_url
 from raftfs.paths import StorePath
@@ -46,6 +47,22 @@ class RangeDownload(NamedTuple):
     entry: Entry
     download: Download
     byte_range: ByteRange | None
+
+
+class DirectoryState(NamedTuple):
+    """A directory, the version of its lifecycle rules or 0, and the stamp of both ("" from an older node)."""
+
+    entry: Entry
+    lifecycle_version: int
+    stamp: str
+
+
+class FileRemoval(NamedTuple):
+    """A deletion at ``revision``. ``marker_id``: the ID that is stored with its delete marker, or ""."""
+
+    revision: StoreRevision
+    marker_id: str
+    may_parent_be_empty: bool
 
 
 async def _read_key_page(response: NodeResponse) -> KeyListingPage:
@@ -93,12 +110,13 @@ class GatewayClient(AsyncClient):
             self.has_seen_public_versions = (await self.cluster_settings()).ignore_public_acls is not None
         return self.has_seen_public_versions
 
-    async def stat_directory(self, path: str) -> tuple[Entry, int]:
-        """Return a directory's entry, and the version of its lifecycle rules or 0. Raises NotFound, NotADirectory."""
+    async def stat_directory(self, path: str) -> DirectoryState:
+        """Raises NotFound, NotADirectory."""
 
-        async def consume(response: NodeResponse) -> tuple[Entry, int]:
+        async def consume(response: NodeResponse) -> DirectoryState:
             entry = parse_entry(path, response.headers, response_url(response))
-            return entry, int(response.headers.get(header_names.LIFECYCLE_VERSION, 0))
+            lifecycle_version = int(response.headers.get(header_names.LIFECYCLE_VERSION, 0))
+            return DirectoryState(entry, lifecycle_version, response.headers.get(BUCKET_STAMP, ""))
 
         return await self._transport.send(Request("HEAD", encoding.directory_url_path(path)), consume)
 
@@ -187,12 +205,12 @@ class GatewayClient(AsyncClient):
 
     async def remove_file(
         self, path: StorePath, *, if_match: FileRevision | None = None, pending: PendingWrite | None = None
-    ) -> bool:
-        """Delete a file. Return True if its parent directory may now be empty, and False if it has other entries."""
-
-        async def consume(response: NodeResponse) -> bool:
+    ) -> FileRemoval:
+        async def consume(response: NodeResponse) -> FileRemoval:
             await read_response(response)
-            return response.headers.get(header_names.PARENT_EMPTY) != "false"
+            headers = response.headers
+            revision = parse_store_revision(headers, response_url(response))
+            return FileRemoval(revision, headers.get(VERSION_ID, ""), headers.get(header_names.PARENT_EMPTY) != "false")
 
         headers = encoding.condition_headers(if_match)
         request = Request("DELETE", encoding.file_url_path(path), headers=headers, mutation=True)

@@ -17,7 +17,7 @@ from raftfs.limits import COMPONENT_BYTES_MAX
 from raftfs.models import Entry, ObjectLockRequest
 from raftfs.s3.auth.signature_v4 import Signer
 from raftfs.s3.body import VerifiedBody
-from raftfs.s3.bucket_settings import BucketSettings, BucketSettingsCache
+from raftfs.s3.bucket_settings import BucketSettings, BucketSettingsCache, new_version_header
 from raftfs.s3.notify.position import DeliveryPositionFile
 from raftfs.s3.protocol import checksums, lock_headers, xml
 from raftfs.s3.protocol.attributes import OWNER_ID
@@ -180,26 +180,26 @@ class S3Call:
         return entry
 
     async def bucket_settings_for(self, path: str) -> BucketSettings:
-        """Return the settings of the bucket that contains ``path``, which may be a few seconds old."""
+        """Return the settings of the bucket that contains ``path``; see ``BucketSettingsCache.read``."""
         return await self.bucket_cache.read(_bucket_path_of(path))
-
-    async def current_bucket_settings_for(self, path: str) -> BucketSettings:
-        """Like ``bucket_settings_for``, but never from the cache. They decide which versions the id "null" names."""
-        return await self.bucket_cache.read_current(_bucket_path_of(path))
 
     async def version_header(self, entry: Entry, bucket: str | None = None) -> dict[str, str]:
         """Return the object's version id header, or no header if ``bucket`` (default: the request's) is unversioned."""
         settings = await self.bucket_settings_for(self.bucket_path if bucket is None else bucket_path(bucket))
         return settings.version_header(entry)
 
-    async def headers_after_write(self, revision: int, size: int, metadata: Mapping[str, str]) -> dict[str, str]:
-        """Return the headers with the version id and the expiration of an object just written, if it has them."""
+    async def headers_after_write(
+        self, revision: int, version_id: str | None, size: int, metadata: Mapping[str, str]
+    ) -> dict[str, str]:
+        """Return the headers with the version ID and the expiration of an object just written, if it has them.
+        ``version_id`` is what the node has reported for the data written at ``revision``."""
         try:
             settings = await self.bucket_settings_for(self.bucket_path)
         except S3Error:  # the write has succeeded, and an error would make the client repeat it
-            return {}
-        version = {"x-amz-version-id": str(revision)} if settings.is_versioning_enabled else {}
-        return version | settings.lifecycle.expiration_header(self.key, size, metadata)
+            return new_version_header(version_id)
+        if not self.is_directory_key:
+            version_id = settings.versioning.version_id(version_id or "", revision)
+        return new_version_header(version_id) | settings.lifecycle.expiration_header(self.key, size, metadata)
 
 
 def xml_response(

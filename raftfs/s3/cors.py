@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Iterable, Mapping
-from typing import Final, TypedDict
-
-import msgspec
+from typing import Final
 
 from raftfs import limits
+from raftfs.buckets import CorsRule
 from raftfs.http.request import is_digits
-from raftfs.s3.bucket_settings import CORS_KEY, malformed_setting_error
 from raftfs.s3.protocol.errors import S3Error
 from raftfs.s3.protocol.request import S3Request
 from raftfs.s3.protocol.xml import Element, Value
@@ -23,17 +20,6 @@ _DEFAULT_EXPOSED: Final = (
     "x-amz-request-id", "x-amz-version-id", "x-amz-delete-marker", "x-amz-bucket-region", "*",
 )  # fmt: skip
 _VARY: Final = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method"
-
-
-class CorsRule(TypedDict):
-    """A ``CORSRule`` element in its stored JSON form."""
-
-    id: str | None
-    origins: list[str]
-    methods: list[str]
-    headers: list[str]
-    exposed: list[str]
-    max_age_s: int | None
 
 
 def default_rule(origins: list[str]) -> CorsRule:
@@ -72,23 +58,11 @@ def _parse_rule(element: Element) -> CorsRule:
     )  # fmt: skip
 
 
-def to_json(rules: list[CorsRule]) -> str:
-    return json.dumps(rules, ensure_ascii=False, separators=(",", ":"))
-
-
-def rules_from_json(text: str) -> list[CorsRule]:
-    """Parse the rules in a bucket's metadata. Raise S3Error if they are malformed: any client can write there."""
-    try:
-        return msgspec.json.decode(text, type=list[CorsRule])
-    except msgspec.MsgspecError:
-        raise malformed_setting_error(CORS_KEY, "a list of CORS rules") from None
-
-
 def rules_to_xml(rules: list[CorsRule]) -> list[Value]:
     return [
         {
-            "ID": rule["id"], "AllowedOrigin": rule["origins"], "AllowedMethod": rule["methods"],
-            "AllowedHeader": rule["headers"], "ExposeHeader": rule["exposed"], "MaxAgeSeconds": rule["max_age_s"],
+            "ID": rule.id, "AllowedOrigin": rule.origins, "AllowedMethod": rule.methods,
+            "AllowedHeader": rule.headers, "ExposeHeader": rule.exposed, "MaxAgeSeconds": rule.max_age_s,
         }
         for rule in rules
     ]  # fmt: skip
@@ -104,20 +78,20 @@ def response_headers(rules: list[CorsRule], request: S3Request) -> Mapping[str, 
     method = request.header("Access-Control-Request-Method") if is_preflight else request.method
     requested = [name.strip() for name in request.header("Access-Control-Request-Headers").split(",") if name.strip()]
     for rule in rules:
-        if not (origin and _matches_any_pattern(rule["origins"], origin) and method in rule["methods"]):
+        if not (origin and _matches_any_pattern(rule.origins, origin) and method in rule.methods):
             continue
-        if is_preflight and not all(_matches_any_pattern(rule["headers"], name) for name in requested):
+        if is_preflight and not all(_matches_any_pattern(rule.headers, name) for name in requested):
             continue
-        any_origin = "*" in rule["origins"]
+        any_origin = "*" in rule.origins
         found = {"Access-Control-Allow-Origin": "*" if any_origin else origin, "Vary": _VARY}
-        found["Access-Control-Allow-Methods"] = ", ".join(rule["methods"])
+        found["Access-Control-Allow-Methods"] = ", ".join(rule.methods)
         if not any_origin:
             found["Access-Control-Allow-Credentials"] = "true"
-        if rule["exposed"]:
-            found["Access-Control-Expose-Headers"] = ", ".join(rule["exposed"])
+        if rule.exposed:
+            found["Access-Control-Expose-Headers"] = ", ".join(rule.exposed)
         if is_preflight and requested:
             found["Access-Control-Allow-Headers"] = ", ".join(requested).lower()
-        if is_preflight and rule["max_age_s"] is not None:
-            found["Access-Control-Max-Age"] = str(rule["max_age_s"])
+        if is_preflight and rule.max_age_s is not None:
+            found["Access-Control-Max-Age"] = str(rule.max_age_s)
         return found
     return {}

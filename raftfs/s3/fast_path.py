@@ -127,7 +127,7 @@ class _PendingGet:
         """Return the status and the serialized S3 response, or None if the slow path must build it."""
         request, length = self._request, entry.size if self._call.request.is_head else len(body)
         is_complete = length == entry.size if self._part.range is None else length > 0
-        settings = self._fast_path.bucket_cache.get_cached(bucket_path(request.bucket))
+        settings = self._fast_path.bucket_cache.get_if_current(bucket_path(request.bucket), entry.bucket_stamp)
         if settings is None or not is_complete:
             return None
         try:

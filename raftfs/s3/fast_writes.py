@@ -19,13 +19,16 @@ from raftfs.http import Response, header_names
 from raftfs.http.fast_path import Continuation, FastPathCall
 from raftfs.http.http11 import encode_response
 from raftfs.http.slow_call_timer import SlowCallTimer
+from raftfs.net.headers import BUCKET_STAMP, VERSION_ID
 from raftfs.net.multiplexing_protocol import FramedResponse
 from raftfs.net.overload import AdaptiveTimeout
 from raftfs.s3.auth import signature_v4
 from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.auth.signature_v4 import Signer
+from raftfs.s3.bucket_settings import BucketSettings, new_version_header
 from raftfs.s3.call import PUBLIC_READ, S3Call
 from raftfs.s3.operations import deleting, objects, writing
+from raftfs.s3.operations.object_versions import delete_marker_headers
 from raftfs.s3.operations.public_access import requested_acl
 from raftfs.s3.operations.table import find_operation
 from raftfs.s3.operations.writing import BufferedObject
@@ -42,8 +45,6 @@ _SLOW_PATH_HEADERS: Final = (
     *lock_headers.NAMES,
 )  # fmt: skip
 """Headers that may need further requests to the cluster, or that a frame does not carry."""
-_PARENT_NOT_EMPTY: Final = (header_names.PARENT_EMPTY, "false")
-_PARENT_NOT_EMPTY_LINE: Final = "\r\n{}: {}\r\n".format(*_PARENT_NOT_EMPTY).encode()
 
 
 class S3FastWrites:
@@ -105,12 +106,9 @@ class S3FastWrites:
 
     def _send_put(self, call: FastPathCall, s3_call: S3Call, new: BufferedObject) -> Continuation | None:
         def on_response(result: FramedResponse | Exception) -> None:
-            is_stored = not isinstance(result, Exception) and result.status in (200, 201)
-            settings = s3_call.bucket_cache.get_cached(s3_call.bucket_path) if is_stored else None
             response = None
-            if settings is not None and not settings.is_versioning_enabled:
-                expiration = settings.lifecycle.expiration_header(s3_call.key, len(new.data), new.metadata)
-                response = Response(headers=objects.checksum_headers(new.sums) | expiration)
+            if not isinstance(result, Exception) and result.status in (200, 201):
+                response = _put_response(s3_call, new, result)
             self._finish(call, pending, response)
 
         acl = requested_acl(s3_call)
@@ -119,13 +117,11 @@ class S3FastWrites:
         return None if pending is None else partial(objects.finish_pending_put, s3_call, new, pending)
 
     def _start_delete(self, call: FastPathCall, s3_call: S3Call) -> Continuation | None:
-        settings = s3_call.bucket_cache.get_cached(s3_call.bucket_path)
-        if settings is None or settings.versioning:
-            return None
-
         def on_response(result: FramedResponse | Exception) -> None:
-            is_done = not isinstance(result, Exception) and result.status == 204 and _has_other_entries(result)
-            self._finish(call, pending, Response(status=204) if is_done else None)
+            response = None
+            if not isinstance(result, Exception) and result.status == 204:
+                response = _delete_response(s3_call, result)
+            self._finish(call, pending, response)
 
         pending = s3_call.store.start_remove(s3_call.path, on_response)
         return None if pending is None else partial(deleting.finish_pending_delete, s3_call, pending)
@@ -141,9 +137,35 @@ class S3FastWrites:
         call.relay_raw_response(response.status, encode_response(response))
 
 
-def _has_other_entries(deletion: FramedResponse) -> bool:
-    """Return True if the deleted file's directory is not empty, so that it need not be removed too."""
-    return _PARENT_NOT_EMPTY_LINE in deletion.body if deletion.is_raw else _PARENT_NOT_EMPTY in deletion.headers
+def _put_response(call: S3Call, new: BufferedObject, result: FramedResponse) -> Response | None:
+    if (settings := _confirmed_settings(call, result)) is None:
+        return None
+    headers = objects.checksum_headers(new.sums)
+    if settings.is_versioned:
+        headers |= new_version_header(_header(result, VERSION_ID))
+    return Response(headers=headers | settings.lifecycle.expiration_header(call.key, len(new.data), new.metadata))
+
+
+def _delete_response(call: S3Call, result: FramedResponse) -> Response | None:
+    settings = _confirmed_settings(call, result)
+    if settings is None or _header(result, header_names.PARENT_EMPTY) != "false":  # it must be removed too
+        return None
+    if not settings.is_versioned:
+        return Response(status=204)
+    marker_id = _header(result, VERSION_ID)
+    return Response(status=204, headers=delete_marker_headers(marker_id)) if marker_id else None
+
+
+def _confirmed_settings(call: S3Call, result: FramedResponse) -> BucketSettings | None:
+    return call.bucket_cache.get_if_current(call.bucket_path, _header(result, BUCKET_STAMP))
+
+
+def _header(response: FramedResponse, name: str) -> str:
+    """Return a header of a node's response, or "". The JSON body of a raw response has no line breaks."""
+    if not response.is_raw:
+        return next((value for each, value in response.headers if each == name), "")
+    rest = response.body.partition(f"\r\n{name}: ".encode())[2]
+    return rest.partition(b"\r\n")[0].decode()
 
 
 def _result_without_waiting(coroutine: Coroutine[object, None, _T]) -> _T | None:

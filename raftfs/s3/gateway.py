@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from typing import Final, NamedTuple, TypeVar
 
 from raftfs import http
+from raftfs.client.http.bucket_stamps import collecting_stamps
 from raftfs.client.http.pending_read import PendingRead
 from raftfs.errors import RaftfsError
 from raftfs.http import HttpMetrics, Response
@@ -19,7 +20,7 @@ from raftfs.s3 import cors
 from raftfs.s3.auth import signature_v2, signature_v4
 from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.auth.signature_v4 import ANONYMOUS_SIGNER, UNSIGNED_PAYLOAD, SecretLookup, Signer
-from raftfs.s3.bucket_settings import BucketSettingsCache
+from raftfs.s3.bucket_settings import BucketSettingsCache, read_setting
 from raftfs.s3.call import S3Call, S3GatewaySettings, bucket_path
 from raftfs.s3.fast_path import S3FastPath
 from raftfs.s3.fast_writes import S3FastWrites
@@ -75,6 +76,10 @@ class S3Gateway:
     async def respond(self, raw: http.Request, pending_read: PendingRead | None = None) -> Response:
         """Handle a request, turning every error except the client's ConnectionError into a response. ``pending_read``
         is the object read that the fast path has already started, if any."""
+        with collecting_stamps():
+            return await self._respond(raw, pending_read)
+
+    async def _respond(self, raw: http.Request, pending_read: PendingRead | None) -> Response:
         request, id = None, new_request_id()
         try:
             request = S3Request(raw, self._settings.domains, pending_read)
@@ -97,7 +102,8 @@ class S3Gateway:
         """Complete a write that the fast path has sent. It may have been applied, so it is not checked again."""
         id = new_request_id()
         try:
-            response = await finish()
+            with collecting_stamps():
+                response = await finish()
         except Exception as error:
             response = _error_response(raw, _as_s3_error(raw, error), id)
         await _handle_unread_body(raw, response)
@@ -193,14 +199,14 @@ class S3Gateway:
     async def _cors_headers(self, request: S3Request) -> dict[str, str]:
         """Return the CORS response headers, or no headers if no rule allows the request. The cluster's default applies
         only if the bucket has no rules. Raise S3Error if the rules cannot be read."""
-        own = ""
+        rules = None
         if request.bucket:
             if not is_bucket_name(request.bucket):
                 return {}
-            own = (await self._bucket_cache.read(bucket_path(request.bucket))).cors
-        rules = (
-            cors.rules_from_json(own) if own else [cors.default_rule(await self._bucket_cache.default_cors_origins())]
-        )
+            settings = await self._bucket_cache.read(bucket_path(request.bucket))
+            rules = read_setting(settings.metadata, "cors")
+        if rules is None:
+            rules = [cors.default_rule(await self._bucket_cache.default_cors_origins())]
         return dict(cors.response_headers(rules, request))
 
     def _run_cleanup_in_background(self, work: Coroutine[None, None, None]) -> None:

@@ -47,7 +47,8 @@ def test_unreadable_settings_fail_the_requests_that_depend_on_them(s3: Any, buck
         assert error_code(other.delete_bucket, Bucket=bucket) == "ServiceUnavailable"
         assert error_code(other.list_object_versions, Bucket=bucket) == "ServiceUnavailable"
         assert list_history(s3, bucket) == before
-        assert "VersionId" not in other.put_object(Bucket=bucket, Key="new", Body="stored all the same")
+        stored = other.put_object(Bucket=bucket, Key="new", Body="stored all the same")["VersionId"]
+        assert stored == s3.head_object(Bucket=bucket, Key="new")["VersionId"]
 
 
 @pytest.mark.parametrize("earlier", ["", "Suspended"])
@@ -64,11 +65,63 @@ def test_null_version_is_resolved_with_the_current_settings(
     assert list_history(s3, bucket) == [("k", second, True), ("k", first, False)]
 
 
-@pytest.mark.parametrize(("key", "value"), [("s3:versioning", "on"), ("s3:versioned", ""), ("s3:versioned", "x")])
+@pytest.mark.parametrize(("key", "value"), [("s3:versioning", "on"), ("s3:versioned", "x")])
 def test_malformed_settings_are_reported(s3: Any, bucket: str, endpoint: Endpoint, key: str, value: str) -> None:
+    endpoint.fs.mkdir(f"/{bucket}/inner")
+    endpoint.fs.set_metadata(f"/{bucket}/inner", {"s3:versioning": "Enabled", key: value})
+    endpoint.fs.write(f"/{bucket}/inner/k", b"one")
+    malformed = endpoint.fs.rename(f"/{bucket}/inner", f"/{bucket}-malformed").name
+    with pytest.raises(ClientError, match=r"setting versioning .* is malformed"):
+        s3.delete_object(Bucket=malformed, Key="k", VersionId="null")
+    assert endpoint.fs.read(f"/{malformed}/k") == b"one"
+    set_versioning(s3, malformed, "Enabled")
+    assert s3.get_object(Bucket=malformed, Key="k")["Body"].read() == b"one"
+
+
+def test_the_next_request_to_another_gateway_reflects_a_change(s3: Any, bucket: str, endpoint: Endpoint) -> None:
+    key = {"Bucket": bucket, "Key": "k"}
+    with second_gateway(endpoint, bucket) as other:
+
+        def warm_up() -> None:
+            """Cache the current settings, and get onto the fast paths."""
+            for _ in range(3):
+                other.put_object(**key)
+                other.head_object(**key)
+
+        s3.put_object(Bucket=bucket, Key="neighbor")
+        warm_up()
+        set_versioning(s3, bucket, "Enabled")
+        assert other.head_object(**key)["VersionId"] == "null"
+        assert other.put_object(**key)["VersionId"] == endpoint.fs.stat(f"/{bucket}/k").version_id
+        warm_up()
+        assert other.put_object(**key)["VersionId"] == endpoint.fs.stat(f"/{bucket}/k").version_id
+        assert other.delete_object(**key)["VersionId"] == endpoint.fs.history(f"/{bucket}/k").removals[0].version_id
+
+        set_versioning(s3, bucket, "Suspended")
+        assert "VersionId" not in other.put_object(**key)
+        warm_up()
+        rule = {"ID": "soon", "Status": "Enabled", "Filter": {}, "Expiration": {"Days": 3}}
+        s3.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": [rule]})
+        assert 'rule-id="soon"' in other.put_object(**key)["Expiration"]
+        s3.delete_bucket_lifecycle(Bucket=bucket)
+        assert "Expiration" not in other.head_object(**key)
+
+        other.meta.events.register("before-send.s3", lambda request, **_: request.headers.update(Origin="https://a"))
+        for exposed in ("x-one", "x-two"):
+            cors = {"AllowedOrigins": ["*"], "AllowedMethods": ["HEAD"], "ExposeHeaders": [exposed]}
+            s3.put_bucket_cors(Bucket=bucket, CORSConfiguration={"CORSRules": [cors]})
+            headers = other.head_object(**key)["ResponseMetadata"]["HTTPHeaders"]
+            assert headers["access-control-expose-headers"] == exposed
+
+
+def test_confirmed_settings_need_no_further_request(s3: Any, bucket: str, endpoint: Endpoint) -> None:
     set_versioning(s3, bucket, "Enabled")
-    put(s3, bucket, "one")
-    endpoint.fs.set_metadata(f"/{bucket}", {key: value})
-    with pytest.raises(ClientError, match=f"{key} of the bucket's directory must be"):
-        s3.delete_object(Bucket=bucket, Key="k", VersionId="null")
-    assert endpoint.fs.read(f"/{bucket}/k") == b"one"
+    with second_gateway(endpoint, bucket) as other:
+        for _ in range(3):
+            put(other, bucket, "warm")
+        endpoint.fs.token_revoke(bucket)  # from now on, reading the settings fails
+        (version,) = put(other, bucket, "one")
+        assert other.get_object(Bucket=bucket, Key="k")["VersionId"] == version
+        assert error_code(other.get_object, Bucket=bucket, Key="missing") == "NoSuchKey"
+        s3.put_bucket_tagging(Bucket=bucket, Tagging={"TagSet": []})
+        assert error_code(other.get_object, Bucket=bucket, Key="k") == "ServiceUnavailable"

@@ -19,6 +19,7 @@ from yarl import URL
 
 from raftfs import limits
 from raftfs.client.http.body import BytesBody
+from raftfs.client.http.bucket_stamps import record_stamp
 from raftfs.client.http.pending_read import PendingRead, ResponseCallback
 from raftfs.client.http.pending_write import PendingWrite
 from raftfs.client.http.request import Request
@@ -160,6 +161,7 @@ class MultiplexedTransport(Transport):
                 limiter.release()
         if response is None:
             return await super()._attempt(request, headers, endpoint, deadline, consume, direct=direct)
+        record_stamp(response.headers)
         try:
             result = await self._handle_response(request, response, endpoint, consume, direct=direct)
         except RaftfsError as error:
@@ -174,6 +176,7 @@ class MultiplexedTransport(Transport):
         sent_s = asyncio.get_running_loop().time()
         response = await super()._send_http(endpoint, method, url, headers, data)
         self._pool.record_http_transfer(endpoint, response, sent_s)
+        record_stamp(response.headers)
         return response
 
     def _start_multiplexing(self, endpoint: str) -> None:

@@ -11,6 +11,7 @@ from urllib.parse import quote_plus
 import msgspec
 
 from raftfs import errors, limits
+from raftfs.buckets import NotificationRule
 from raftfs.client import AsyncClient
 from raftfs.models import WatchEvent
 from raftfs.revisions import StoreRevision
@@ -19,7 +20,6 @@ from raftfs.s3.bucket_settings import BucketSettings
 from raftfs.s3.notify import rules
 from raftfs.s3.notify.changes import ChangedPath, ObjectChange, changed_paths, object_changes, sort_key
 from raftfs.s3.notify.position import DeliveryPosition
-from raftfs.s3.notify.rules import NotificationRule
 from raftfs.s3.protocol import attributes, xml
 from raftfs.s3.protocol.attributes import OWNER_ID
 from raftfs.s3.protocol.errors import S3Error
@@ -65,9 +65,7 @@ class WebhookMessageBuilder:
                 del self._bucket_cache[bucket]
             new = await self._cached_bucket_config(bucket, event.revision)
             old = earlier.get(bucket, new)
-            matches = (
-                NotificationRule.may_match_in_directory if changed.kind == "tree" else NotificationRule.matches_key
-            )
+            matches = rules.may_match_in_directory if changed.kind == "tree" else rules.matches_key
             if (not key and changed.kind != "tree") or not any(matches(rule, key) for rule in (*old.rules, *new.rules)):
                 continue
             try:
@@ -111,12 +109,12 @@ class WebhookMessageBuilder:
         except errors.NotFound:
             return _BucketConfig(BucketSettings(), [])
         try:
-            found = rules.rules_from_json(entry.metadata.get(bucket_settings.NOTIFICATION_KEY, ""))
+            found = bucket_settings.read_setting(entry.metadata, "notifications") or []
             return _BucketConfig(
                 bucket_settings.settings_from_metadata(entry.metadata),
-                [one for one in found if one.receiver == self._name],
+                [one for one in found if rules.receiver_of(one) == self._name],
             )
-        except (ValueError, S3Error) as error:
+        except S3Error as error:
             log.error("no notifications are sent for bucket %s, because its settings cannot be read: %s", name, error)
             return _BucketConfig(BucketSettings(), [])
 
@@ -129,7 +127,7 @@ class WebhookMessageBuilder:
         bucket: _BucketConfig,
     ) -> list[WebhookMessage]:
         name, _, key = change.path[1:].partition("/")
-        if not (matching := [rule for rule in bucket.rules if rule.matches_key(key)]):
+        if not (matching := [rule for rule in bucket.rules if rules.matches_key(rule, key)]):
             return []
         if not change.is_removed:
             kind, fields = rules.PUT_EVENT, _created_object_fields(change, bucket.settings)
@@ -146,21 +144,23 @@ class WebhookMessageBuilder:
         return [
             WebhookMessage(self._message_id(position.cluster, event, change, rule),
                 self._encode_s3_event_json(event, kind, rule, name, fields, principal))
-            for rule in matching if rule.matches_event(kind)
+            for rule in matching if rules.matches_event(rule, kind)
         ]  # fmt: skip
 
     async def _delete_marker_id(
         self, path: str, settings: BucketSettings, before: StoreRevision, after: StoreRevision
     ) -> str | None:
         """Return the id of the delete marker left by a removal between two revisions, if any."""
-        if not settings.versioning or path.endswith("/"):
+        if not settings.is_versioned or path.endswith("/"):
             return None
         try:
             removals = (await self._store.history(path, limit=2, before=after + 1)).removals
         except errors.InvalidPath:  # renaming an ancestor has made the path too long to query
             return None
-        revision = max((one.revision for one in removals if before < one.revision <= after), default=None)
-        return None if revision is None else settings.version_id_at(revision)
+        for removal in removals:  # newest first
+            if before < removal.revision <= after:
+                return settings.versioning.marker_id(removal.version_id or "", removal.revision) or None
+        return None
 
     def _message_id(self, cluster: str, event: WatchEvent, change: ObjectChange, rule: NotificationRule) -> str:
         digest = hashlib.sha256(msgspec.json.encode((self._name, rule.id, change.path))).hexdigest()
@@ -191,6 +191,6 @@ def _created_object_fields(change: ObjectChange, settings: BucketSettings) -> di
     found: dict[str, str | int] = {"size": change.size, "eTag": ""}
     if (entry := change.entry) is not None:
         found["eTag"] = attributes.stored_checksums(entry).etag
-        if settings.versioning:
+        if settings.is_versioned:
             found["versionId"] = settings.version_id_of(entry)
     return found

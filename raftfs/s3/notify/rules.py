@@ -7,11 +7,9 @@ import uuid
 from collections.abc import Collection, Sequence
 from typing import Final
 
-import msgspec
-
+from raftfs.buckets import NotificationRule
 from raftfs.s3.protocol.errors import S3Error, not_implemented_error
 from raftfs.s3.protocol.xml import Element, Value
-from raftfs.wording import describe_decode_error
 
 PUT_EVENT: Final = "ObjectCreated:Put"
 """The event for every new object. A watch cannot distinguish a PUT from a POST, a copy or a multipart upload."""
@@ -25,31 +23,23 @@ _ARN_PATTERN: Final = re.compile(rf"arn:(?:raftfs|minio):(?:sqs|sns):[^:]*:({REC
 _DESTINATION_KINDS: Final = ("Queue", "Topic")
 
 
-class NotificationRule(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A notification rule in its stored JSON form. ``kind`` is "Queue" or "Topic", which differ only in their XML."""
+def receiver_of(rule: NotificationRule) -> str | None:
+    """Return the receiver named in the rule's ARN, or None if the ARN has another form."""
+    found = _ARN_PATTERN.fullmatch(rule.arn)
+    return None if found is None else found[1]
 
-    id: str
-    kind: str
-    arn: str
-    events: list[str]
-    prefix: str = ""
-    suffix: str = ""
 
-    @property
-    def receiver(self) -> str | None:
-        """The receiver named in the ARN, or None if the ARN has another form."""
-        found = _ARN_PATTERN.fullmatch(self.arn)
-        return None if found is None else found[1]
+def matches_key(rule: NotificationRule, key: str) -> bool:
+    return key.startswith(rule.prefix) and key.endswith(rule.suffix)
 
-    def matches_key(self, key: str) -> bool:
-        return key.startswith(self.prefix) and key.endswith(self.suffix)
 
-    def may_match_in_directory(self, directory: str) -> bool:
-        """Return True if a key that starts with ``directory`` could match."""
-        return directory.startswith(self.prefix) or self.prefix.startswith(directory)
+def may_match_in_directory(rule: NotificationRule, directory: str) -> bool:
+    """Return True if a key that starts with ``directory`` could match."""
+    return directory.startswith(rule.prefix) or rule.prefix.startswith(directory)
 
-    def matches_event(self, event: str) -> bool:
-        return f"s3:{event}" in self.events or f"s3:{event.partition(':')[0]}:*" in self.events
+
+def matches_event(rule: NotificationRule, event: str) -> bool:
+    return f"s3:{event}" in rule.events or f"s3:{event.partition(':')[0]}:*" in rule.events
 
 
 def parse_rules(document: Element, receivers: Collection[str]) -> list[NotificationRule]:
@@ -59,7 +49,7 @@ def parse_rules(document: Element, receivers: Collection[str]) -> list[Notificat
     ]
     ids = set[str]()
     for rule in rules:
-        if rule.receiver not in receivers:
+        if receiver_of(rule) not in receivers:
             raise _invalid_argument_error(
                 f"{rule.arn} is not a notification target of this gateway: `raftfs s3 run --notify NAME=URL` defines a "
                 "target with the ARN arn:raftfs:sqs::NAME:webhook",
@@ -98,18 +88,6 @@ def _parse_rule(kind: str, element: Element) -> NotificationRule:
 
 def _invalid_argument_error(message: str, value: str) -> S3Error:
     return S3Error("InvalidArgument", message, ArgumentValue=value)
-
-
-def to_json(rules: Sequence[NotificationRule]) -> str:
-    return msgspec.json.encode(rules).decode()
-
-
-def rules_from_json(text: str) -> list[NotificationRule]:
-    """Parse the rules in a bucket's metadata. Raise ValueError if they are malformed: any client can write there."""
-    try:
-        return msgspec.json.decode(text or "[]", type=list[NotificationRule])
-    except msgspec.MsgspecError as error:
-        raise ValueError(describe_decode_error(error)) from None
 
 
 def rules_to_xml(rules: Sequence[NotificationRule]) -> Value:

@@ -2,22 +2,23 @@
 
 from __future__ import annotations
 
-import json
-import re
-from collections.abc import Mapping
-from typing import Final
+from typing import Any, Final, Unpack
+
+import msgspec
 
 from raftfs import errors, limits, paths
-from raftfs.buckets import VERSIONING_KEY
+from raftfs.buckets import BucketConfiguration, ObjectOwnership, encode_settings
+from raftfs.client.api.buckets import BucketChanges
 from raftfs.client.api.transactions import Transaction
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.models import Entry
-from raftfs.revisions import FileRevision
-from raftfs.s3 import bucket_settings, cors
+from raftfs.models.buckets import is_new_bucket_name
+from raftfs.s3 import cors
+from raftfs.s3.bucket_settings import read_setting
 from raftfs.s3.call import OWNER_ELEMENT, PUBLIC_READ, S3Call, xml_response
 from raftfs.s3.notify import rules as notifications
-from raftfs.s3.operations import policies, public_access
+from raftfs.s3.operations import format5_versions, policies, public_access
 from raftfs.s3.operations.listing import decode_token, encode_continuation_token
 from raftfs.s3.operations.objects import parse_tag_set, parse_tagging, tag_set_xml
 from raftfs.s3.operations.version_listing import bucket_has_versions
@@ -26,10 +27,8 @@ from raftfs.s3.protocol.errors import S3Error, not_implemented_error, to_s3_erro
 from raftfs.s3.protocol.request import is_bucket_name
 from raftfs.s3.protocol.xml import time_from_ms
 
-_NEW_NAME_PATTERN: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]|\.(?!\.)){1,61}[a-z0-9]")
-_IPV4_PATTERN: Final = re.compile(r"[0-9]+\.[0-9]+\.[0-9]+\.[0-9]+")
 _BUCKETS_MAX: Final = 10_000
-_OWNERSHIP_MODES: Final = ("BucketOwnerPreferred", "ObjectWriter", public_access.OWNER_ENFORCED)
+_OWNERSHIP_MODES: Final[tuple[ObjectOwnership, ...]] = ("BucketOwnerPreferred", "ObjectWriter", "BucketOwnerEnforced")
 """The object ownership settings, starting with the default. The last one disables ACLs."""
 
 
@@ -63,7 +62,7 @@ async def _visible_buckets(call: S3Call) -> list[Entry]:
 
 async def create_bucket(call: S3Call) -> Response:
     """Create a bucket. As on AWS, creating a bucket that the client already owns succeeds only in us-east-1."""
-    if _NEW_NAME_PATTERN.fullmatch(call.bucket) is None or _IPV4_PATTERN.fullmatch(call.bucket):
+    if not is_new_bucket_name(call.bucket):
         raise S3Error("InvalidBucketName", BucketName=call.bucket)
     ownership = _validate_object_ownership(call.request.header("x-amz-object-ownership"))
     if (ownership, call.request.header("x-amz-acl")) == (public_access.OWNER_ENFORCED, PUBLIC_READ):
@@ -73,19 +72,17 @@ async def create_bucket(call: S3Call) -> Response:
         document = await call.read_xml_body("CreateBucketConfiguration")
         if (found := document.find("Tags")) is not None:
             tags = parse_tag_set(found, limits.S3_BUCKET_TAGS_MAX)
-    metadata = {bucket_settings.TAGS_KEY: json.dumps(tags, ensure_ascii=False)} if tags else {}
-    metadata |= {bucket_settings.OWNERSHIP_KEY: ownership} if ownership else {}
-    changes, wants_lock = Transaction(), lock_headers.wants_bucket_lock(call.request)
-    changes.mkdir(call.bucket_path)
-    if metadata:
-        changes.set_metadata(call.bucket_path, metadata)
-    if wants_lock:
-        changes.set_object_lock_config(call.bucket_path)  # also enables versioning
+    settings = BucketChanges()
+    if tags:
+        settings["tags"] = tags
+    if ownership is not None:
+        settings["ownership"] = ownership
+    wants_lock = lock_headers.wants_bucket_lock(call.request)
     # First, or a failure in between would leave a bucket with the public access of an earlier one of this name.
     if not await call.store.exists(call.bucket_path):
         await policies.remove_public_access(call)
     try:
-        await call.store.commit(changes)
+        await _create_directory(call, settings, wants_lock=wants_lock)
     except (errors.AlreadyExists, errors.PreconditionFailed):
         entry = await call.store.stat(call.bucket_path)
         if entry.type != "directory":
@@ -95,26 +92,42 @@ async def create_bucket(call: S3Call) -> Response:
                 "BucketAlreadyOwnedByYou", "The bucket exists without object lock. Enable versioning for it, then use "
                 "PutObjectLockConfiguration", BucketName=call.bucket,
             ) from None  # fmt: skip
-        if call.settings.region != "us-east-1" or (metadata and metadata.items() - entry.metadata.items()):
+        differs = any(read_setting(entry.metadata, name) != value for name, value in settings.items())
+        if call.settings.region != "us-east-1" or differs:
             raise S3Error("BucketAlreadyOwnedByYou", BucketName=call.bucket) from None
-    else:
-        call.bucket_cache.invalidate(call.bucket_path)
     if call.request.header("x-amz-acl") == PUBLIC_READ:
         await public_access.make_bucket_public(call)
     return Response(headers={"Location": f"/{call.bucket}"})
 
 
-def _validate_object_ownership(ownership: str) -> str:
-    """Return ``ownership`` if it is empty or supported; otherwise raise NotImplemented."""
-    if ownership not in ("", *_OWNERSHIP_MODES):
-        raise not_implemented_error(f"the object ownership {ownership}")
+async def _create_directory(call: S3Call, settings: BucketChanges, *, wants_lock: bool) -> None:
+    changes = Transaction()
+    changes.mkdir(call.bucket_path)
+    if settings and await call.store.supports_public_versions():  # the same data format has typed settings
+        changes.configure_bucket(call.bucket, **settings)
+    elif settings:
+        changes.set_metadata(call.bucket_path, encode_settings(_to_configuration(settings), settings.keys()))
+    if wants_lock:
+        changes.set_object_lock_config(call.bucket_path)  # also enables versioning
+    await call.store.commit(changes)
+
+
+def _to_configuration(settings: BucketChanges) -> BucketConfiguration:
+    return msgspec.convert(settings, BucketConfiguration)
+
+
+def _validate_object_ownership(text: str) -> ObjectOwnership | None:
+    """Return the ownership named ``text``, or None for "". Raise NotImplemented if it is not supported."""
+    ownership = next((mode for mode in _OWNERSHIP_MODES if mode == text), None)
+    if text and ownership is None:
+        raise not_implemented_error(f"the object ownership {text}")
     return ownership
 
 
 async def delete_bucket(call: S3Call) -> Response:
-    settings = await call.current_bucket_settings_for(call.bucket_path)
+    settings = await call.bucket_settings_for(call.bucket_path)
     try:
-        if settings.versioning and await bucket_has_versions(call, settings):
+        if settings.is_versioned and await bucket_has_versions(call, settings):
             raise S3Error(
                 "BucketNotEmpty", "The bucket you tried to delete is not empty. You must delete all versions in the "
                 "bucket.", BucketName=call.bucket,
@@ -127,7 +140,6 @@ async def delete_bucket(call: S3Call) -> Response:
     except (errors.NotFound, errors.NotADirectory):
         raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
     await policies.remove_public_access(call)
-    call.bucket_cache.invalidate(call.bucket_path)
     return Response(status=204)
 
 
@@ -157,8 +169,29 @@ def location_response(region: str) -> Response:
     return xml_response("LocationConstraint", None if region == "us-east-1" else region)
 
 
+async def _read_setting(call: S3Call, name: str) -> Any:
+    return read_setting((await stat_bucket(call)).metadata, name)
+
+
+async def _configure(call: S3Call, **setting: Unpack[BucketChanges]) -> None:
+    """Change one setting of the bucket."""
+    directory = await stat_bucket(call)
+    try:
+        try:
+            await call.store.set_bucket(call.bucket, **setting)
+        except errors.UpgradeUnfinished:
+            (name,) = setting
+            await format5_versions.configure_bucket(call, directory, name, _to_configuration(setting))
+    except errors.NotFound:
+        raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
+    except errors.PreconditionFailed:
+        raise S3Error("OperationAborted") from None
+    except errors.ObjectLocked:
+        raise S3Error("InvalidBucketState", "Versioning cannot be suspended in a bucket with object lock") from None
+
+
 async def get_versioning(call: S3Call) -> Response:
-    status = (await stat_bucket(call)).metadata.get(VERSIONING_KEY)
+    status = await _read_setting(call, "versioning")
     return xml_response("VersioningConfiguration", {"Status": status})
 
 
@@ -169,49 +202,30 @@ async def put_versioning(call: S3Call) -> Response:
     status = document.stripped_text("Status")
     if status not in ("Enabled", "Suspended"):
         raise S3Error("MalformedXML", "Status must be Enabled or Suspended")
-    entry = await stat_bucket(call)
-    current = bucket_settings.settings_from_metadata(entry.metadata)
-    if status == current.versioning:
-        return Response()
-    now = (await call.store.list_keys_page(call.bucket_path, limit=1)).revision
-    return await _set_metadata_and_respond(call, current.versioning_changes(status, now), 200, if_match=entry.revision)
-
-
-async def _set_metadata_and_respond(
-    call: S3Call, metadata: Mapping[str, str | None], status: int, *, if_match: FileRevision | None = None
-) -> Response:
-    await stat_bucket(call)
-    try:
-        await call.store.set_metadata(call.bucket_path, metadata, if_match=if_match)
-    except errors.PreconditionFailed:
-        raise S3Error("OperationAborted") from None
-    except errors.ObjectLocked:
-        raise S3Error("InvalidBucketState", "Versioning cannot be suspended in a bucket with object lock") from None
-    except RaftfsError as error:
-        raise to_s3_error(error) from None
-    call.bucket_cache.invalidate(call.bucket_path)
-    return Response(status=status)
+    await _configure(call, versioning="Enabled" if status == "Enabled" else "Suspended")
+    return Response()
 
 
 async def get_cors(call: S3Call) -> Response:
-    text = (await stat_bucket(call)).metadata.get(bucket_settings.CORS_KEY)
-    if text is None:
+    rules = await _read_setting(call, "cors")
+    if rules is None:
         raise S3Error("NoSuchCORSConfiguration", BucketName=call.bucket)
-    return xml_response("CORSConfiguration", {"CORSRule": cors.rules_to_xml(cors.rules_from_json(text))})
+    return xml_response("CORSConfiguration", {"CORSRule": cors.rules_to_xml(rules)})
 
 
 async def put_cors(call: S3Call) -> Response:
-    rules = cors.parse_rules(await call.read_xml_body("CORSConfiguration"))
-    return await _set_metadata_and_respond(call, {bucket_settings.CORS_KEY: cors.to_json(rules)}, 200)
+    await _configure(call, cors=cors.parse_rules(await call.read_xml_body("CORSConfiguration")))
+    return Response()
 
 
 async def delete_cors(call: S3Call) -> Response:
-    return await _set_metadata_and_respond(call, {bucket_settings.CORS_KEY: None}, 204)
+    await _configure(call, cors=None)
+    return Response(status=204)
 
 
 async def get_notification_config(call: S3Call) -> Response:
-    text = (await stat_bucket(call)).metadata.get(bucket_settings.NOTIFICATION_KEY, "")
-    return xml_response("NotificationConfiguration", notifications.rules_to_xml(notifications.rules_from_json(text)))
+    rules = await _read_setting(call, "notifications") or []
+    return xml_response("NotificationConfiguration", notifications.rules_to_xml(rules))
 
 
 async def put_notification_config(call: S3Call) -> Response:
@@ -219,31 +233,31 @@ async def put_notification_config(call: S3Call) -> Response:
     await stat_bucket(call)
     # Store the position before the rules, so that no later change is missed, however late a gateway gets the lease.
     for name, position in call.receivers.items():
-        if any(rule.receiver == name for rule in rules):
+        if any(notifications.receiver_of(rule) == name for rule in rules):
             await position.load_or_create()
-    return await _set_metadata_and_respond(
-        call, {bucket_settings.NOTIFICATION_KEY: notifications.to_json(rules) if rules else None}, 200
-    )
+    await _configure(call, notifications=rules or None)
+    return Response()
 
 
 async def get_tagging(call: S3Call) -> Response:
-    text = (await stat_bucket(call)).metadata.get(bucket_settings.TAGS_KEY)
-    if text is None:
+    tags = await _read_setting(call, "tags")
+    if tags is None:
         raise S3Error("NoSuchTagSet", BucketName=call.bucket)
-    return xml_response("Tagging", tag_set_xml(json.loads(text)))
+    return xml_response("Tagging", tag_set_xml(tags))
 
 
 async def put_tagging(call: S3Call) -> Response:
-    tags = parse_tagging(await call.read_xml_body("Tagging"), limits.S3_BUCKET_TAGS_MAX)
-    return await _set_metadata_and_respond(call, {bucket_settings.TAGS_KEY: json.dumps(tags, ensure_ascii=False)}, 204)
+    await _configure(call, tags=parse_tagging(await call.read_xml_body("Tagging"), limits.S3_BUCKET_TAGS_MAX))
+    return Response(status=204)
 
 
 async def delete_tagging(call: S3Call) -> Response:
-    return await _set_metadata_and_respond(call, {bucket_settings.TAGS_KEY: None}, 204)
+    await _configure(call, tags=None)
+    return Response(status=204)
 
 
 async def get_ownership_controls(call: S3Call) -> Response:
-    ownership = (await stat_bucket(call)).metadata.get(bucket_settings.OWNERSHIP_KEY, _OWNERSHIP_MODES[0])
+    ownership = await _read_setting(call, "ownership") or _OWNERSHIP_MODES[0]
     return xml_response("OwnershipControls", {"Rule": {"ObjectOwnership": ownership}})
 
 
@@ -263,4 +277,5 @@ async def put_ownership_controls(call: S3Call) -> Response:
                 and paths.is_inside(each.path, call.bucket_path)
             ):
                 await public_access.remove_public_share(call, each.path)
-    return await _set_metadata_and_respond(call, {bucket_settings.OWNERSHIP_KEY: ownership}, 200)
+    await _configure(call, ownership=ownership)
+    return Response()

@@ -109,7 +109,7 @@ async def copy_object(call: S3Call) -> Response:
     if call.is_directory_key:
         if entry.size:
             raise writing.directory_with_content_error(call)
-        revision = await writing.create_directory_key(
+        written = await writing.create_directory_key(
             call, content_type or attributes.DEFAULT_CONTENT_TYPE, metadata, condition
         )
     else:
@@ -117,15 +117,16 @@ async def copy_object(call: S3Call) -> Response:
             path=call.path, parts=[source.byte_range_reference(found)] if entry.size else [], content_type=content_type,
             metadata=metadata, parents=True, object_lock=lock,
         )  # fmt: skip
-        revision = await writing.compose(call, operation, condition)
+        written = await writing.compose(call, operation, condition)
         if needs_share:
-            await format5_acls.share_version(call, revision)
-    created = await _stat_copy(call, revision)
+            await format5_acls.share_version(call, written.revision)
+    created = await _stat_copy(call, written.revision)
     content: Value = {
         "LastModified": time_from_ms(created.modified_ms), "ETag": f'"{attributes.stored_checksums(created).etag}"',
         **attributes.stored_checksums(created).xml_elements,
     }  # fmt: skip
-    headers = await call.headers_after_write(revision, entry.size, metadata) | await source.version_header(call, entry)
+    headers = await call.headers_after_write(written.revision, written.version_id, entry.size, metadata)
+    headers |= await source.version_header(call, entry)
     return xml_response("CopyObjectResult", content, headers=headers)
 
 

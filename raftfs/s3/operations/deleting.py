@@ -10,19 +10,18 @@ from contextlib import asynccontextmanager, suppress
 from typing import Final, NamedTuple
 
 from raftfs import errors, limits, paths
+from raftfs.buckets import NULL_ID
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.http.pending_write import PendingWrite
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
-from raftfs.limits import REVISIONS_MAX, TRANSACTION_OPERATIONS_MAX
 from raftfs.models.transactions import RemoveOperation, TransactionRequest, WriteOperation
 from raftfs.revisions import FileRevision
-from raftfs.s3.bucket_settings import NULL_ID, BucketSettings
 from raftfs.s3.call import S3Call, object_path, translate_write_errors, xml_response
 from raftfs.s3.conditions import DeleteCondition, write_conditionally
 from raftfs.s3.operations import writing
-from raftfs.s3.operations.object_versions import delete_marker_headers, iter_key_history, parse_version_id, stat_version
-from raftfs.s3.protocol import lock_headers
+from raftfs.s3.operations.object_versions import can_exist, delete_marker_headers, reject_if_malformed, stat_version
+from raftfs.s3.operations.version_deletion import purge_versions
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.s3.protocol.xml import Value
 
@@ -53,14 +52,14 @@ async def delete_object(call: S3Call) -> Response:
 
 async def _has_versioning(call: S3Call) -> bool:
     """Return True if versioning was ever configured. Otherwise the id "null" names the current object."""
-    return bool((await call.current_bucket_settings_for(call.bucket_path)).versioning)
+    return (await call.bucket_settings_for(call.bucket_path)).is_versioned
 
 
 async def finish_pending_delete(call: S3Call, pending: PendingWrite) -> Response:
-    """Complete a DeleteObject in an unversioned bucket that the fast path has sent to the leader."""
+    """Complete a DeleteObject that the fast path has sent to the leader."""
     result = _DeletionResult()
     async with _ignoring_missing_object(call, call.key):
-        result = _DeletionResult(may_be_empty=await call.store.remove_file(call.path, pending=pending))
+        result = await _delete_file(call, call.path, pending=pending)
     return await _clean_up_and_respond(call, result)
 
 
@@ -82,7 +81,9 @@ async def _delete_version(call: S3Call, version: str) -> Response:
     if (condition := _condition_from_headers(call)) != DeleteCondition():
         condition.check(await stat_version(call))
     await call.require_bucket()  # an older version that becomes current would recreate the directory
-    is_marker = (await _purge_versions(call, [_DeleteItem(call.key, version, condition)])).get(version, False)
+    is_marker = (await _purge_versions(call, [_DeleteItem(call.key, version, condition)])).get(version)
+    if is_marker is None:
+        reject_if_malformed(version)
     if isinstance(is_marker, S3Error):
         raise is_marker
     await writing.remove_empty_directories(call.store, call.bucket_path, [_parent_directory(call, call.key)])
@@ -103,81 +104,9 @@ async def _purge_versions(call: S3Call, items: Sequence[_DeleteItem]) -> dict[st
         with translate_write_errors(key), suppress(errors.NotFound, errors.NotADirectory):
             await _delete_directory_key(call, path)
         return {NULL_ID: False}
-    found: dict[str, bool | S3Error] = {}
-    while True:
-        ids, current = await _find_revisions_to_purge(call, path, items)
-        # If a newer version or a metadata change has appeared meanwhile, look up the revisions again.
-        with translate_write_errors(key), suppress(errors.PreconditionFailed):
-            await _forget_unless_locked(call, path, ids, current, found)
-            return found
-
-
-async def _forget_unless_locked(
-    call: S3Call, path: str, ids: dict[int, str], current: FileRevision | None, outcomes: dict[str, bool | S3Error]
-) -> None:
-    """Delete the revisions in ``ids``, and add the outcome for each version id to ``outcomes``."""
-    revisions = sorted(ids)  # newest last, so that no other version briefly becomes current
-    bypass = lock_headers.wants_bypass(call.request)
-    try:
-        for start in range(0, len(revisions), TRANSACTION_OPERATIONS_MAX):
-            batch = revisions[start : start + TRANSACTION_OPERATIONS_MAX]
-            done = await call.store.forget(path, batch, if_match=current, bypass_governance=bypass)
-            outcomes |= {ids[revision]: False for revision in done.versions}
-            outcomes |= {ids[revision]: True for revision in done.removals}
-    except (errors.ObjectLocked, errors.Forbidden) as error:  # Forbidden: the caller may not bypass a retention
-        by_version = defaultdict[str, dict[int, str]](dict)
-        for revision in revisions:
-            by_version[ids[revision] or NULL_ID][revision] = ids[revision]
-        if len(by_version) == 1:
-            outcomes |= dict.fromkeys(by_version, to_s3_error(error))
-            return
-        for one in sorted(by_version.values(), key=max):  # one locked version fails the whole command
-            await _forget_unless_locked(call, path, one, current, outcomes)
-
-
-async def _find_revisions_to_purge(
-    call: S3Call, path: str, items: Sequence[_DeleteItem]
-) -> tuple[dict[int, str], FileRevision | None]:
-    """Like ``_find_revisions_of_versions``. The id "null" names every version that was written while versioning was
-    not enabled, so with outdated settings it would also name versions that have ids of their own."""
-    if not any(item.version == NULL_ID for item in items):
-        return await _find_revisions_of_versions(call, path, items, await call.bucket_settings_for(path))
-    settings = await call.current_bucket_settings_for(path)
-    found = await _find_revisions_of_versions(call, path, items, settings)
-    afterwards = await call.current_bucket_settings_for(path)
-    if not settings.versioning or afterwards.versioning_toggles != settings.versioning_toggles:
-        raise S3Error("OperationAborted", "The bucket's versioning changed during the request. Please try again.")
-    return found
-
-
-async def _find_revisions_of_versions(
-    call: S3Call, path: str, items: Sequence[_DeleteItem], settings: BucketSettings
-) -> tuple[dict[int, str], FileRevision | None]:
-    """Return a map from each store revision of ``items`` to its version id (a metadata change adds a revision), and
-    the revision of the current version if that is among them, otherwise None."""
-    versions = [item.version for item in items if item.version is not None]
-    ids = {parse_version_id(version): version for version in versions if version != NULL_ID}
-    ids.pop(0, None)
-    oldest = 0 if NULL_ID in versions else min(ids, default=REVISIONS_MAX)
-    found, current, numbered = dict[int, str](), None, set[int]()
-    async for one in iter_key_history(call, path, settings):
-        if one.start_revision < oldest:
-            break
-        if one.id == NULL_ID:  # a write may have replaced the null version since its conditions were checked
-            for item in items:
-                if item.version == NULL_ID:
-                    item.condition.check(one.entry)
-        if one.id.isdigit():
-            numbered.add(one.origin_revision)
-        if one.is_null and NULL_ID in versions and one.origin_revision not in numbered:
-            found[one.revision] = one.id  # delete all, or an older null version would become visible
-        elif one.origin_revision in ids:
-            found[one.revision] = ids[one.origin_revision]
-        else:
-            continue
-        if one.is_current:
-            current = FileRevision(one.revision)
-    return found, current
+    versions = {item.version: item.condition for item in items if item.version and can_exist(item.version)}
+    with translate_write_errors(key):
+        return await purge_versions(call, path, versions)
 
 
 async def _delete_conditionally(call: S3Call, key: str, condition: DeleteCondition) -> _DeletionResult:
@@ -201,15 +130,46 @@ async def _delete_key(call: S3Call, key: str, if_match: FileRevision | None = No
             raise
         await call.require_bucket()
         return _DeletionResult()  # no object can have such a key
-    settings = await call.bucket_settings_for(call.bucket_path)
     async with _ignoring_missing_object(call, key):
-        if key.endswith("/"):
-            await _delete_directory_key(call, path, if_match)
-        elif not settings.versioning:
-            return _DeletionResult(may_be_empty=await call.store.remove_file(path, if_match=if_match))
-        elif (revision := await _create_delete_marker(call, path, if_match)) is not None:
-            return _DeletionResult(settings.version_id_at(revision))
+        if not key.endswith("/"):
+            return await _delete_file(call, path, if_match)
+        await _delete_directory_key(call, path, if_match)
     return _DeletionResult()
+
+
+async def _delete_file(
+    call: S3Call, path: str, if_match: FileRevision | None = None, pending: PendingWrite | None = None
+) -> _DeletionResult:
+    """Remove a file, which leaves a delete marker in a bucket with versioning. S3 creates one for every DELETE, so
+    there, a missing file is created and removed in one transaction. ``pending``: the removal, if it was sent."""
+    while True:
+        try:
+            removal = await call.store.remove_file(path, if_match=if_match, pending=pending)
+        except errors.NotFound:
+            pending = None
+            await call.require_bucket()
+            if if_match is not None or not await _has_versioning(call):
+                return _DeletionResult()
+        else:
+            marker_id = await _marker_id(call, removal.marker_id, removal.revision)
+            return _DeletionResult(marker_id, removal.may_parent_be_empty)
+        write = WriteOperation(path=path, data=b"", if_absent=True, parents=True)
+        try:
+            done = await writing.commit_operations(call, [write, RemoveOperation(path=path, type="file")])
+        except S3Error as error:
+            if error.code in ("InvalidRequest", "QuotaExceeded", "StorageFull"):
+                return _DeletionResult()
+            if error.code != "PreconditionFailed":  # the file was created meanwhile, so retry the removal
+                raise
+        else:
+            return _DeletionResult(await _marker_id(call, done.results[-1].version_id, done.revision))
+
+
+async def _marker_id(call: S3Call, stored_id: str | None, revision: int) -> str | None:
+    """Return the ID of the delete marker that a removal has left, if any. Before data format 6, none is stored."""
+    if stored_id:
+        return stored_id
+    return (await call.bucket_settings_for(call.bucket_path)).versioning.marker_id("", revision) or None
 
 
 @asynccontextmanager
@@ -222,26 +182,6 @@ async def _ignoring_missing_object(call: S3Call, key: str) -> AsyncIterator[None
             await call.require_bucket()
         except errors.IsADirectory:
             pass
-
-
-async def _create_delete_marker(call: S3Call, path: str, if_match: FileRevision | None) -> int | None:
-    """Remove a file and return the revision of the removal, or None if no delete marker can be created. S3 creates one
-    for every DELETE, so a missing file is created and removed in one transaction."""
-    remove = RemoveOperation(path=path, type="file", if_match=if_match)
-    write = WriteOperation(path=path, data=b"", if_absent=True, parents=True)
-    while True:
-        try:
-            return (await call.store.commit(Transaction(TransactionRequest(operations=[remove])))).revision
-        except errors.NotFound:
-            if if_match is not None:
-                return None
-        try:
-            return (await writing.commit_operations(call, [write, remove])).revision
-        except S3Error as error:
-            if error.code in ("InvalidRequest", "QuotaExceeded", "StorageFull"):
-                return None
-            if error.code != "PreconditionFailed":  # the file was created meanwhile, so retry the removal
-                raise
 
 
 async def _delete_directory_key(call: S3Call, path: str, if_match: FileRevision | None = None) -> None:
@@ -317,20 +257,26 @@ async def _delete_items_of_key(
             markers = await _purge_versions(call, [objects[number] for number in versions])
             for number, version in versions.items():
                 found = markers.get(version)
-                outcomes[number] = found if isinstance(found, S3Error) else version if found else None
+                if found is None:
+                    outcomes[number] = _error_for_missing_version(version)
+                elif isinstance(found, S3Error):
+                    outcomes[number] = found
+                else:
+                    outcomes[number] = version if found else None
         except S3Error as error:
             outcomes |= dict.fromkeys(versions, error)
     return [(one, outcomes[number]) for number, one in enumerate(objects)]
 
 
-async def _check_version_preconditions(call: S3Call, item: _DeleteItem) -> None:
-    """Raise S3Error if the version id is invalid or the version fails the item's preconditions."""
-    assert item.version is not None
+def _error_for_missing_version(version: str) -> S3Error | None:
     try:
-        if item.version != NULL_ID:
-            parse_version_id(item.version)
+        reject_if_malformed(version)
     except S3Error:
-        raise S3Error("NoSuchVersion") from None
+        return S3Error("NoSuchVersion")
+    return None
+
+
+async def _check_version_preconditions(call: S3Call, item: _DeleteItem) -> None:
     if item.condition != DeleteCondition():
         item.condition.check(await stat_version(call, object_path(call.bucket, item.key), item.version))
 

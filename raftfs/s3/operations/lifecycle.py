@@ -44,7 +44,6 @@ async def _load_rules(call: S3Call) -> list[LifecycleRule]:
 async def _store_rules(call: S3Call, rules: Sequence[LifecycleRule]) -> None:
     with _translate_missing_bucket(call):
         await call.store.set_lifecycle(call.bucket_path, rules)
-    call.bucket_cache.invalidate(call.bucket_path)
 
 
 @contextmanager

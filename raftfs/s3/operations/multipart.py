@@ -397,12 +397,13 @@ async def complete_upload(call: S3Call) -> Response:
         path=call.path, parts=[each.source for each in parts], content_type=upload.content_type, metadata=stored,
         parents=True, object_lock=_without_ended_retention(upload.lock),
     )  # fmt: skip
-    revision = await compose(call, operation, condition)
+    written = await compose(call, operation, condition)
     if needs_share:
-        await format5_acls.share_version(call, revision)
+        await format5_acls.share_version(call, written.revision)
     await call.store.discard_upload(f"s3u-{upload.id}")
     call.defer(_discard_upload_parts(call, upload.id))
-    return _completion_response(call, sums, await call.headers_after_write(revision, size, stored))
+    headers = await call.headers_after_write(written.revision, written.version_id, size, stored)
+    return _completion_response(call, sums, headers)
 
 
 def _without_ended_retention(lock: ObjectLockRequest | None) -> ObjectLockRequest | None:
@@ -426,7 +427,7 @@ async def _handle_retried_completion(call: S3Call, error: S3Error) -> Response:
         raise error from None
     if attributes.multipart_upload_id_of(entry) != call.request.query.get_text("uploadId"):
         raise error
-    headers = await call.headers_after_write(entry.contents_revision, entry.size, entry.metadata)
+    headers = await call.headers_after_write(entry.contents_revision, entry.version_id, entry.size, entry.metadata)
     return _completion_response(call, attributes.stored_checksums(entry), headers)
 
 

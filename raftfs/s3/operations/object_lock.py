@@ -10,7 +10,7 @@ from typing import Final
 
 from raftfs.http import Response
 from raftfs.models import Entry, ObjectLock, RetentionMode
-from raftfs.s3.bucket_settings import settings_from_metadata
+from raftfs.s3.bucket_settings import read_setting
 from raftfs.s3.call import S3Call, xml_response
 from raftfs.s3.operations.buckets import stat_bucket
 from raftfs.s3.operations.objects import stat_object
@@ -39,7 +39,7 @@ async def put_configuration(call: S3Call) -> Response:
         raise S3Error("MalformedXML", "ObjectLockEnabled must be Enabled: object lock cannot be disabled")
     rule = document.find("Rule")
     mode, period = (None, {}) if rule is None else _parse_rule(rule)
-    if not settings_from_metadata((await stat_bucket(call)).metadata).is_versioning_enabled:
+    if read_setting((await stat_bucket(call)).metadata, "versioning") != "Enabled":
         raise S3Error("InvalidBucketState", "Object lock requires versioning. Enable versioning for the bucket first")
     await call.store.set_object_lock_config(call.bucket_path, mode, days=period.get("Days"), years=period.get("Years"))
     return Response()

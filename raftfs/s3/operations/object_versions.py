@@ -1,151 +1,52 @@
-"""Object versions, derived from the store's history, whose retention is a cluster setting.
-
-A version's id is the revision at which its data was written; a delete marker's id is the revision of the removal. The
-history also has an entry for each metadata change; S3 clients see only the newest entry with the same data. Objects
-written while versioning was not enabled have the id "null", and only the newest of them is visible.
-"""
+"""Finds and reads the version of an object that a request names."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncIterator, Iterable, Iterator
 from email.utils import formatdate
-from typing import Final, NamedTuple
+from typing import Final
 
 from raftfs import errors
+from raftfs.buckets import NULL_ID
 from raftfs.client.gateway_client import RangeDownload
 from raftfs.errors import RaftfsError
 from raftfs.http.conditions import ByteRange, if_range_matches
-from raftfs.limits import PAGE_ENTRIES_MAX, REVISIONS_MAX
-from raftfs.models import Entry, Removal, Version, VersionList
-from raftfs.revisions import StoreRevision
-from raftfs.s3.bucket_settings import NULL_ID, BucketSettings
+from raftfs.limits import VERSION_ID_CHARACTERS_MAX
+from raftfs.models import Entry, Version
+from raftfs.s3.bucket_settings import BucketSettings
 from raftfs.s3.call import S3Call
+from raftfs.s3.operations import format5_versions
+from raftfs.s3.operations.key_history import KeyHistoryEntry, is_revision, iter_key_history, select_visible_entries
 from raftfs.s3.protocol import attributes
 from raftfs.s3.protocol.errors import S3Error, invalid_range_error, to_s3_error
 
-_AWS_VERSION_ID_PATTERN: Final = re.compile(r"[A-Za-z0-9._-]{32}")
-"""Some clients request a version id in the AWS format to probe how unknown versions are handled."""
+_POSSIBLE_ID_PATTERN: Final = re.compile(rf"[!-~]{{1,{VERSION_ID_CHARACTERS_MAX}}}")
+_USUAL_ID_PATTERN: Final = re.compile(r"[A-Za-z0-9._+/=-]{32,64}")  # as raftfs, AWS and MinIO generate them
 
 
-class KeyHistoryEntry(NamedTuple):
-    """An entry in the history of a key: a version, or a delete marker if ``entry`` is None."""
-
-    id: str
-    """The S3 version id. Empty if the entry is hidden: it is superseded by a newer "null" version or by newer metadata
-    for the same data, or it was removed and restored."""
-    revision: int
-    """The revision that identifies the entry: the file revision of a version, or the store revision of a removal."""
-    origin_revision: int
-    """The revision at which the data was written, or that of the removal."""
-    start_revision: StoreRevision
-    """The revision at which the entry appeared at this key."""
-    is_null: bool
-    """Whether the entry was created while versioning was not enabled."""
-    entry: Entry | None = None
-    removed_ms: int = 0
-
-    @property
-    def is_current(self) -> bool:
-        return isinstance(self.entry, Version) and self.entry.until is None
+def can_exist(version: str) -> bool:
+    """Return True if a version can have this ID. An import keeps the IDs of other stores, whatever their form."""
+    return _POSSIBLE_ID_PATTERN.fullmatch(version) is not None
 
 
-def parse_version_id(version: str) -> int:
-    """Return the revision in a version id, or 0 (which matches no version) for an id in the AWS format."""
-    if version.isascii() and version.isdigit() and len(version) < 20 and int(version) <= REVISIONS_MAX:
-        return int(version)
-    if _AWS_VERSION_ID_PATTERN.fullmatch(version):
-        return 0
-    message = "Invalid version id specified" if version else "Version id cannot be the empty string"
-    raise S3Error("InvalidArgument", message, ArgumentName="versionId", ArgumentValue=version)
+def reject_if_malformed(version: str) -> None:
+    """For an ID that names no version: raise InvalidArgument, as S3 does, unless it looks like a version ID."""
+    if version != NULL_ID and not is_revision(version) and _USUAL_ID_PATTERN.fullmatch(version) is None:
+        message = "Invalid version id specified" if version else "Version id cannot be the empty string"
+        raise S3Error("InvalidArgument", message, ArgumentName="versionId", ArgumentValue=version)
 
 
-def merge_versions_and_removals(page: VersionList) -> list[Version | Removal]:
-    """Return the versions and removals of ``page`` in one list, sorted by key and then from newest to oldest."""
-    return sorted(
-        [*page.versions, *page.removals], key=lambda one: (_object_key_bytes(one), -_first_visible_revision(one))
-    )
-
-
-def _object_key_bytes(item: Version | Removal) -> bytes:
-    return (f"{item.path}/" if isinstance(item, Version) and item.type == "directory" else item.path).encode()
-
-
-def _first_visible_revision(item: Version | Removal) -> StoreRevision:
-    return item.since if isinstance(item, Version) else item.revision
-
-
-def assign_version_ids(
-    settings: BucketSettings, items: Iterable[Version | Removal], seen: set[int], *, had_null: bool = False
-) -> Iterator[KeyHistoryEntry]:
-    """Yield a key's history with S3 version ids, newest first. ``seen`` holds the data revisions of newer versions and
-    is updated. ``had_null`` is True if a newer version had the id "null"."""
-    for item in items:
-        is_directory = isinstance(item, Version) and item.type == "directory"  # directories have no versions
-        origin = item.revision if isinstance(item, Removal) else item.contents_revision
-        version = NULL_ID if is_directory else settings.version_id_at(origin)
-        is_null, since = version == NULL_ID, _first_visible_revision(item)
-        if is_null:
-            # A removal that predates versioning is not a delete marker.
-            is_hidden = isinstance(item, Removal) and settings.predates_versioning(item.revision)
-            if had_null and isinstance(item, Version) and item.object_lock is not None:
-                version = str(origin)  # an old file was renamed over it, which must not hide a locked version
-            elif had_null or is_hidden:
-                version = ""
-            had_null = True
-        if isinstance(item, Removal):
-            yield KeyHistoryEntry(version, item.revision, origin, since, is_null, removed_ms=item.removed_ms)
-        else:
-            yield KeyHistoryEntry("" if origin in seen else version, item.revision, origin, since, is_null, item)
-            seen.add(origin)
-
-
-async def iter_key_history(call: S3Call, path: str, settings: BucketSettings) -> AsyncIterator[KeyHistoryEntry]:
-    """Yield the whole history of the file at ``path``, newest first, including hidden entries."""
-    before = None
-    had_null = False
-    seen = set[int]()
-    while True:
-        try:
-            page = await call.store.history(path, limit=PAGE_ENTRIES_MAX, before=before)
-        except RaftfsError as error:
-            raise to_s3_error(error) from None
-        files = VersionList(
-            versions=[one for one in page.versions if one.type == "file"], removals=page.removals, next=None, revision=0
-        )
-        for one in assign_version_ids(settings, merge_versions_and_removals(files), seen, had_null=had_null):
-            had_null = had_null or one.is_null
-            yield one
-        if page.next is None:
-            return
-        before = page.next
-
-
-async def _find_version(call: S3Call, path: str, version: str, settings: BucketSettings) -> KeyHistoryEntry | None:
-    """Return the version or delete marker with this id, if any."""
-    revision = 0 if version == NULL_ID else parse_version_id(version)
-    if version != NULL_ID and not revision:
+async def find_version(call: S3Call, path: str, version: str, settings: BucketSettings) -> KeyHistoryEntry | None:
+    """Return the version or delete marker with this ID, if any."""
+    if not can_exist(version):
         return None
-    if revision and (found := await _version_at(call, path, revision)) is not None and found.revision == revision:
-        # Avoid reading the whole history in the common case that the version's metadata never changed.
-        if found.contents_revision != revision:
-            return None
-        following = None if found.until is None else await _version_at(call, path, found.until)
-        if following is None or following.revision == revision or following.contents_revision != revision:
-            return KeyHistoryEntry(version, revision, revision, found.since, False, found)
-    async for one in iter_key_history(call, path, settings):
-        if one.id == version or (revision and one.origin_revision == revision):
-            return one
-    return None
-
-
-async def _version_at(call: S3Call, path: str, revision: int) -> Version | None:
-    """Return the newest version of ``path`` up to ``revision``, if it is a file."""
+    if not settings.stores_version_ids:
+        return await format5_versions.find_version(call, path, version, settings)
     try:
-        newest = (await call.store.history(path, limit=1, before=StoreRevision(revision + 1))).versions
+        found = await call.store.find_version(path, version)
     except RaftfsError as error:
         raise to_s3_error(error) from None
-    return newest[0] if newest and newest[0].type == "file" else None
+    return None if found is None else next(select_visible_entries(settings, [found], set()))
 
 
 async def stat_version(call: S3Call, path: str | None = None, version: str | None = None) -> Entry:
@@ -155,14 +56,12 @@ async def stat_version(call: S3Call, path: str | None = None, version: str | Non
     bucket = path.split("/")[1]
     if version is None:
         return await _stat_current_version(call, path, bucket)
-    if version == NULL_ID:
-        settings = await call.current_bucket_settings_for(path)
-        if not settings.versioning:
-            return await _stat_current_version(call, path, bucket)
-    else:
-        settings = await call.bucket_settings_for(path)
-    found = await _find_version(call, path, version, settings)
+    settings = await call.bucket_settings_for(path)
+    if version == NULL_ID and not settings.is_versioned:
+        return await _stat_current_version(call, path, bucket)
+    found = await find_version(call, path, version, settings)
     if found is None:
+        reject_if_malformed(version)
         unknown = await call.not_found_error("NoSuchVersion", bucket)
         unknown.fields["VersionId"] = version
         raise unknown
@@ -195,8 +94,8 @@ async def _missing_key_error(call: S3Call, path: str, bucket: str) -> S3Error:
         return error
     error.headers = {"x-amz-delete-marker": "false"}
     settings = await call.bucket_settings_for(path)
-    if settings.versioning:
-        async for one in iter_key_history(call, path, settings):
+    if settings.is_versioned:
+        async for one in iter_key_history(call, path, settings, page_size=1):
             if one.entry is None and one.id:
                 error.headers = delete_marker_headers(one.id)
             break
@@ -238,4 +137,5 @@ async def start_version_download(
     if version is not None and opened.entry.contents_revision != version.contents_revision:  # deleted since the lookup
         await opened.download.aclose()
         raise S3Error("NoSuchVersion", Key=call.key)
-    return opened
+    # A read at an earlier revision shows the tags that the version had then.
+    return opened if version is None else opened._replace(entry=version)

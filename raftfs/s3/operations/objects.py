@@ -6,6 +6,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from raftfs import errors, limits
+from raftfs.buckets import NULL_ID
 from raftfs.client.gateway_client import RangeDownload
 from raftfs.client.http.pending_write import PendingWrite
 from raftfs.errors import RaftfsError
@@ -15,7 +16,7 @@ from raftfs.http.request import is_digits
 from raftfs.http.response import http_date
 from raftfs.models import Entry, Version
 from raftfs.s3.body import VerifiedBody
-from raftfs.s3.bucket_settings import NULL_ID, BucketSettings
+from raftfs.s3.bucket_settings import BucketSettings
 from raftfs.s3.call import S3Call, object_path, xml_response
 from raftfs.s3.conditions import WriteCondition, evaluate_read_conditions, write_condition
 from raftfs.s3.operations import format5_acls, public_access, writing
@@ -75,7 +76,7 @@ async def finish_pending_put(call: S3Call, new: writing.BufferedObject, pending:
 
 
 async def _put_response(call: S3Call, written: writing.WriteResult) -> Response:
-    headers = await call.headers_after_write(written.revision, written.size, written.metadata)
+    headers = await call.headers_after_write(written.revision, written.version_id, written.size, written.metadata)
     return Response(headers=checksum_headers(written.sums) | headers)
 
 
@@ -366,20 +367,28 @@ async def delete_tagging(call: S3Call) -> Response:
     return await _set_tags_and_respond(call, {}, 204)
 
 
+async def _tag_noncurrent_version(call: S3Call, tags: dict[str, str]) -> None:
+    if not (await call.bucket_settings_for(call.bucket_path)).stores_version_ids:
+        raise not_implemented_error("changing tags of an old version before data format 6")
+    await call.store.tag_version(call.path, call.request.query.get_text("versionId"), tags)
+
+
 async def _set_tags_and_respond(call: S3Call, tags: dict[str, str], status: int) -> Response:
     changes = {**attributes.changes_to_remove_tags(), **attributes.tags_to_metadata(tags)}
     while True:
         entry = await stat_object(call)
-        if isinstance(entry, Version) and entry.until is not None:
-            raise not_implemented_error("changing tags of an old version")
         try:
-            await call.store.set_metadata(
-                call.path, attributes.drop_part_checksums_if_too_big(entry.metadata, changes), if_match=entry.revision
-            )
-        except errors.PreconditionFailed:  # the object has changed, so this version may no longer be current
+            if isinstance(entry, Version) and entry.until is not None:
+                await _tag_noncurrent_version(call, tags)
+            else:
+                fitting = attributes.drop_part_checksums_if_too_big(entry.metadata, changes)
+                await call.store.set_metadata(call.path, fitting, if_match=entry.revision)
+        except errors.PreconditionFailed:  # the object has changed, so another version may be current
             continue
         except errors.NotFound:
-            raise await call.not_found_error() from None
+            raise await call.not_found_error(
+                "NoSuchVersion" if "versionId" in call.request.query else "NoSuchKey"
+            ) from None
         except RaftfsError as error:
             raise to_s3_error(error) from None
         return Response(status=status, headers=await call.version_header(entry))

@@ -7,33 +7,36 @@ from itertools import groupby
 from typing import Final, NamedTuple
 
 from raftfs import errors, paths
+from raftfs.buckets import NULL_ID
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
+from raftfs.limits import REVISIONS_MAX
 from raftfs.models import Entry, Removal, Version, VersionList
 from raftfs.net.key_listing import KeyListingEntry
 from raftfs.revisions import StoreRevision
-from raftfs.s3.bucket_settings import NULL_ID, BucketSettings
+from raftfs.s3.bucket_settings import BucketSettings
 from raftfs.s3.call import OWNER_ELEMENT, S3Call, directory_for_key_prefix, xml_response
-from raftfs.s3.operations.listing import KEYS_MAX, MAX_CHAR, KeyEncoder, list_page, object_listing_xml
-from raftfs.s3.operations.object_versions import (
+from raftfs.s3.operations.key_history import (
     KeyHistoryEntry,
-    assign_version_ids,
-    iter_key_history,
+    is_revision,
     merge_versions_and_removals,
-    parse_version_id,
+    select_visible_entries,
 )
+from raftfs.s3.operations.listing import KEYS_MAX, MAX_CHAR, KeyEncoder, list_page, object_listing_xml
+from raftfs.s3.operations.object_versions import find_version, reject_if_malformed
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.s3.protocol.xml import IN_SEQUENCE, RawXml, Value, escape, render_children, time_from_ms
 
 _MARKER_PATTERN: Final = re.compile(r"([0-9]{1,19})(-null)?((?:-[0-9]{1,16})*)")
+_GENERATED_ID_PATTERN: Final = re.compile(r"0[0-9a-f]{31}")
 _REPEATED_VERSIONS_MAX: Final = 50  # in a marker; further ones are listed twice
 _HISTORY_PAGES_MAX: Final = 20
 
 
 class _Cursor(NamedTuple):
     """The point after which a page starts: the version of ``key`` created at ``start_revision``, or the whole key if
-    that is None. ``had_null`` is True if the key's "null" version was already listed. ``repeated`` has the ids of
-    listed versions that occur again in the key's older history, because they left the key and came back."""
+    that is None. ``had_null`` is True if the key's "null" version was already listed. ``repeated`` has the data
+    revisions of listed versions that occur again in the key's older history."""
 
     key: str
     start_revision: StoreRevision | None = None
@@ -45,7 +48,8 @@ class _Cursor(NamedTuple):
         if self.start_revision is None:
             return NULL_ID
         null = [NULL_ID] if self.had_null else []
-        return "-".join(map(str, [self.start_revision, *null, *self.repeated]))
+        # A bare number could also be the ID of an imported version. No version has the data revision 0.
+        return "-".join(map(str, [self.start_revision, *null, *(self.repeated or [0])]))
 
 
 class _ListedVersion(NamedTuple):
@@ -73,8 +77,8 @@ async def list_versions(call: S3Call) -> Response:
     limit = query.get_int("max-keys", KEYS_MAX, KEYS_MAX)
     if query.get_text("version-id-marker") and not marker:
         raise S3Error("InvalidArgument", "A version-id marker cannot be specified without a key marker.")
-    settings = await call.current_bucket_settings_for(call.bucket_path)  # clients delete the ids that are listed
-    if settings.versioning:
+    settings = await call.bucket_settings_for(call.bucket_path)
+    if settings.is_versioned:
         cursor = await _parse_cursor(call, settings, marker)
         page = await _list_version_page(call, settings, prefix, delimiter, cursor, limit)
     else:
@@ -120,18 +124,20 @@ async def _parse_cursor(call: S3Call, settings: BucketSettings, key: str) -> _Cu
     marker = call.request.query.get_text("version-id-marker")
     if not marker or (marker == NULL_ID and key.endswith("/")):
         return _Cursor(key)
-    if (match := _MARKER_PATTERN.fullmatch(marker)) is not None:
+    match = _MARKER_PATTERN.fullmatch(marker)
+    is_cursor = match is not None and not is_revision(marker)
+    directory = directory_for_key_prefix(call.bucket, key)
+    name = key.rpartition("/")[2]
+    if not is_cursor and directory is not None and name not in ("", ".", ".."):
+        found = await find_version(call, paths.join(directory, name), marker, settings)
+        if found is not None:
+            return _Cursor(key, found.start_revision, found.is_null, (found.origin_revision,))
+    if match is not None and is_revision(match[1]):
         repeated = tuple(map(int, match[3].split("-")[1:]))
-        return _Cursor(key, StoreRevision(parse_version_id(match[1])), match[2] is not None, repeated)
-    if marker != NULL_ID:
-        parse_version_id(marker)
-        return _Cursor(key)
-    directory, name = directory_for_key_prefix(call.bucket, key), key.rpartition("/")[2]
-    if directory is None or name in (".", ".."):
-        return _Cursor(key)
-    async for one in iter_key_history(call, paths.join(directory, name), settings):
-        if one.id == NULL_ID:
-            return _Cursor(key, one.start_revision, True)
+        return _Cursor(key, StoreRevision(int(match[1])), match[2] is not None, repeated)
+    reject_if_malformed(marker)
+    if _GENERATED_ID_PATTERN.fullmatch(marker):  # it was deleted since it was listed, but starts with its revision
+        return _Cursor(key, StoreRevision(min(int(marker[:16], 16), REVISIONS_MAX)))
     return _Cursor(key)
 
 
@@ -154,7 +160,7 @@ async def _list_version_page(
     after, before = last.key, last.start_revision
     if delimiter and after.startswith(prefix) and delimiter in after[len(prefix) :]:
         after, before = prefix + after[len(prefix) :].partition(delimiter)[0] + delimiter + MAX_CHAR, None
-    seen, seen_key = set[int](), ""
+    seen, seen_key = set[int | str](), ""
     while pages < _HISTORY_PAGES_MAX:
         page, pages = await _read_history_page(call, prefix, after, before), pages + 1
         for key, found in groupby(merge_versions_and_removals(page), lambda one: object_key_of(call, one)):
@@ -163,7 +169,7 @@ async def _list_version_page(
             if key != seen_key:
                 seen = set(last.repeated if is_continued else ())
                 seen_key = key
-            entries = list(assign_version_ids(settings, found, seen, had_null=had_null))
+            entries = list(select_visible_entries(settings, found, seen, had_null=had_null))
             head, is_common, _ = key[len(prefix) :].partition(delimiter) if delimiter else (key, "", "")
             if is_common:
                 if not any(one.id for one in entries):

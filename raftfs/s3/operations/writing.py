@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from raftfs import errors, paths
 from raftfs.client.api.transactions import Transaction
@@ -13,11 +13,13 @@ from raftfs.client.http.pending_write import PendingWrite
 from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.errors import RaftfsError
 from raftfs.limits import BUFFERED_BODIES_BYTES_MAX, BUFFERED_BODY_BYTES_MAX, CHUNK_BYTES, PLAIN_BODY_BYTES_MAX
+from raftfs.models import Entry
 from raftfs.models.transactions import (
     ComposeOperation,
     MetadataOperation,
     MkdirOperation,
     Operation,
+    OperationResult,
     Precondition,
     PublicOperation,
     RemoveOperation,
@@ -35,6 +37,8 @@ from raftfs.s3.protocol import attributes
 from raftfs.s3.protocol.attributes import Checksums
 from raftfs.s3.protocol.errors import S3Error
 
+NewVersion: TypeAlias = Entry | OperationResult
+
 _body_memory: Final = MemoryBudget(BUFFERED_BODIES_BYTES_MAX)
 
 
@@ -47,6 +51,7 @@ class BufferedObject(NamedTuple):
 
 class WriteResult(NamedTuple):
     revision: FileRevision
+    version_id: str | None
     sums: Checksums
     size: int
     metadata: Mapping[str, str]
@@ -83,17 +88,17 @@ async def put_buffered(
     """Store an object. ``pending`` is its unconditional write, if the fast path has already sent it."""
     data, content_type, metadata, sums = new
 
-    async def write(condition: WriteCondition) -> FileRevision:
+    async def write(condition: WriteCondition) -> NewVersion:
         with translate_write_errors(call.key):
             try:
                 if pending is not None:
-                    return (await call.store.await_pending_write(pending)).revision
+                    return await call.store.await_pending_write(pending)
                 # The parent directory usually exists. Creating it here could also create a missing bucket.
                 entry = await call.store.write(
                     call.path, data, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
                     if_match=condition.if_match, object_lock=call.requested_lock, public=call.writes_public,
                 )  # fmt: skip
-                return entry.revision
+                return entry
             except errors.ObjectLockNotEnabled:
                 await call.require_bucket()
                 raise
@@ -105,10 +110,10 @@ async def put_buffered(
             call.path, data, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
             if_match=condition.if_match, parents=True, object_lock=call.requested_lock, public=call.writes_public,
         )  # fmt: skip
-        return (await _commit_if_bucket_exists(call, changes)).results[-1].revision
+        return (await _commit_if_bucket_exists(call, changes)).results[-1]
 
-    revision = await write_conditionally(condition, lambda: write_condition(call), write)
-    return WriteResult(revision, sums, len(data), metadata)
+    written = await write_conditionally(condition, lambda: write_condition(call), write)
+    return WriteResult(written.revision, written.version_id, sums, len(data), metadata)
 
 
 async def write_object_from_stream(
@@ -124,28 +129,28 @@ async def write_object_from_stream(
         content = {"upload": name, "size": size} if size else {"data": b""}
         metadata = {**metadata, **attributes.checksums_to_metadata(sums, size)}
 
-        async def write(condition: WriteCondition) -> FileRevision:
+        async def write(condition: WriteCondition) -> NewVersion:
             operation = WriteOperation(
                 path=call.path, content_type=content_type, metadata=metadata, if_absent=condition.if_absent,
                 if_match=condition.if_match, parents=True, object_lock=call.requested_lock,
                 public=call.writes_public or None, **content,
             )  # fmt: skip
-            return (await commit_operations(call, [operation])).results[-1].revision
+            return (await commit_operations(call, [operation])).results[-1]
 
-        revision = await write_conditionally(condition, lambda: write_condition(call), write)
-        return WriteResult(revision, sums, size, metadata)
+        written = await write_conditionally(condition, lambda: write_condition(call), write)
+        return WriteResult(written.revision, written.version_id, sums, size, metadata)
     except S3Error as error:
         if error.status < 500:
             await call.store.discard_upload(name)
         raise
 
 
-async def compose(call: S3Call, operation: ComposeOperation, condition: WriteCondition) -> FileRevision:
-    """Create an object from parts of other files and uploads, and return its revision."""
+async def compose(call: S3Call, operation: ComposeOperation, condition: WriteCondition) -> NewVersion:
+    """Create an object from parts of other files and uploads."""
 
-    async def write(condition: WriteCondition) -> FileRevision:
+    async def write(condition: WriteCondition) -> NewVersion:
         guarded = operation.model_copy(update={**condition._asdict(), "public": call.writes_public or None})
-        return (await commit_operations(call, [guarded])).results[-1].revision
+        return (await commit_operations(call, [guarded])).results[-1]
 
     return await write_conditionally(condition, lambda: write_condition(call), write)
 
@@ -158,8 +163,8 @@ def directory_with_content_error(call: S3Call) -> S3Error:
 
 async def create_directory_key(
     call: S3Call, content_type: str, metadata: Mapping[str, str], condition: WriteCondition
-) -> FileRevision:
-    """Create the directory for a key that ends with a slash, and return its revision. The directory gets metadata so
+) -> NewVersion:
+    """Create the directory for a key that ends with a slash. The directory gets metadata so
     that ``remove_empty_directories`` leaves it alone."""
     new = {**metadata, attributes.DIRECTORY_FLAG: "true", attributes.CONTENT_TYPE_KEY: content_type}
     try:
@@ -173,7 +178,7 @@ async def create_directory_key(
     ]
     if call.writes_public or (present is not None and present.public):
         operations.append(PublicOperation(path=call.path, public=call.writes_public))
-    return (await commit_operations(call, operations)).results[-1].revision
+    return (await commit_operations(call, operations)).results[-1]
 
 
 async def commit_operations(call: S3Call, operations: Sequence[Operation]) -> TransactionResult:

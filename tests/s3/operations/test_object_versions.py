@@ -235,7 +235,8 @@ def check_workload(s3: Any, bucket: str, done: Iterable[dict[str, bool]], *, all
         assert not {one for one, is_there in ids.items() if not is_there} & existing
     if all_known:
         assert len(found) == sum(is_there for ids in done for is_there in ids.values())
-    newest = max(found, key=lambda one: int(one.removeprefix("-")))
+    (newest,) = [version for _, version, is_latest in list_history(s3, bucket) if is_latest]
+    assert newest == max(found, key=lambda one: one.removeprefix("-"))  # an ID starts with its revision
     if newest.startswith("-"):
         assert error_code(s3.get_object, Bucket=bucket, Key="k") == "NoSuchKey"
     else:
@@ -319,4 +320,4 @@ def test_versions_and_delete_markers_are_listed_in_one_sequence(s3: Any, version
         "after-call.s3.ListObjectVersions", lambda http_response, **_: bodies.append(http_response.text)
     )
     list(s3.get_paginator("list_object_versions").paginate(Bucket=versioned, PaginationConfig={"PageSize": size}))
-    assert re.findall(r"<(Version|DeleteMarker)><Key>(\w)</Key>.*?<VersionId>(\d+)<", "".join(bodies)) == expected
+    assert re.findall(r"<(Version|DeleteMarker)><Key>(\w)</Key>.*?<VersionId>(\w+)<", "".join(bodies)) == expected

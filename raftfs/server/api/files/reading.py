@@ -8,6 +8,8 @@ from contextlib import aclosing, suppress
 from functools import partial
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from raftfs import errors, models
 from raftfs.http import Request, Response, header_names, json_response, problem_response
 from raftfs.http.conditions import if_range_matches, parse_range
@@ -15,6 +17,7 @@ from raftfs.http.request import QueryParameters
 from raftfs.limits import FILE_BYTES_MAX, PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX
 from raftfs.net import key_listing
 from raftfs.net.file_parts import LocalPart
+from raftfs.net.headers import BUCKET_STAMP
 from raftfs.net.key_listing import KeyListingEntry, KeyListingPage
 from raftfs.paths import ROOT, normalize
 from raftfs.revisions import StoreRevision
@@ -53,10 +56,10 @@ from raftfs.server.service.authorization import (
     require_history_access,
     require_role,
 )
+from raftfs.server.service.bucket_cache import describe_directory, with_version_ids
 from raftfs.server.service.files.reads import OpenFile
 from raftfs.server.service.options import ReadInfo
 from raftfs.server.state import Page, Reader, Stat, UploadState
-from raftfs.server.state.lifecycle.table import lifecycle_version
 from raftfs.server.state.queries.listing import ListingQuery as ListQuery
 from raftfs.server.state.queries.listing import decode_listing_cursor, encode_listing_cursor
 from raftfs.server.state.storage.namespace import PRUNED_INODE, PRUNED_REVISION
@@ -133,8 +136,11 @@ class ReadRoutes(RouteGroup):
         if not stat.is_directory:
             raise errors.NotADirectory(f"{stat.path} is a file, not a directory; use /v1/files to read it")
         headers = _read_response_headers(stat, info) | author_headers(request, self.service.reader, stat)
-        if version := self.service.reader.run_query(lifecycle_version, stat.path):
-            headers[header_names.LIFECYCLE_VERSION] = str(version)
+        # A gateway caches this response under its stamp, so the stamp must describe exactly this entry.
+        bucket = describe_directory(self.service.reader, stat)
+        headers[BUCKET_STAMP] = bucket.stamp
+        if bucket.lifecycle_version:
+            headers[header_names.LIFECYCLE_VERSION] = str(bucket.lifecycle_version)
         return Response(headers=headers)
 
     @operation(
@@ -171,11 +177,14 @@ class ReadRoutes(RouteGroup):
     async def get_directory(self, request: Request) -> Response:
         path, read, query = normalize(request.path), parse_read_options(request), request.query
         tops = readable_subtrees(path)
+        list_page = _build_listing_reader(path, query, read.revision, tops)
+        is_compact = request.headers.get("Accept") == key_listing.MEDIA_TYPE and not query.get("skip_pruned")
         page, info = await self.service.files.query(
-            None if tops else path, read, _build_listing_reader(path, query, read.revision, tops),
+            None if tops else path, read, list_page if is_compact else partial(_list_with_version_ids, list_page),
             cursor=None if is_share_visitor() else query.get("cursor"), prefix=query.get("prefix") or "",
         )  # fmt: skip
-        if request.headers.get("Accept") == key_listing.MEDIA_TYPE and not query.get("skip_pruned"):
+        info = replace(info, bucket_stamp=self.service.bucket_cache.state_of(path).stamp)
+        if is_compact:
             respond = partial(_compact_listing_response, page, info)
         else:
             authors = VisibleAuthors(is_wanted=wants_authors(request))
@@ -250,6 +259,8 @@ class ReadRoutes(RouteGroup):
     async def _respond_with_export(self, page: state.ExportPage, info: ReadInfo) -> Response:
         authors = VisibleAuthors()
         authors.load(self.service.reader, (one.stat.revision for one in page.entries))
+        stats = await self.service.list_thread.call(partial(with_version_ids, stats=[one.stat for one in page.entries]))
+        page = replace(page, entries=[replace(one, stat=stat) for one, stat in zip(page.entries, stats, strict=True)])
         return await asyncio.to_thread(_export_response, page, info, authors)
 
 
@@ -354,6 +365,11 @@ def _build_listing_reader(
     )
 
 
+def _list_with_version_ids(list_page: Callable[[Reader], Page], reader: Reader) -> Page:
+    page = list_page(reader)
+    return replace(page, entries=with_version_ids(reader, page.entries))
+
+
 def _list_page_at_current_revision(query: ListQuery, cursor: str, limit: int, reader: Reader) -> Page:
     """Return the listing page after ``cursor`` from the current revision, not the one encoded in the cursor. A visitor
     could forge the encoded revision to see deleted files through a share."""
@@ -438,6 +454,8 @@ def _read_response_headers(stat: Stat, info: ReadInfo) -> dict[str, str]:
 
 def add_freshness_headers(headers: MutableMapping[str, str], info: ReadInfo) -> None:
     headers[header_names.REVISION] = str(info.revision)
+    if info.bucket_stamp:
+        headers[BUCKET_STAMP] = info.bucket_stamp
     if info.stale:
         headers[header_names.STALE] = "true"
         if info.age_ms is not None:
