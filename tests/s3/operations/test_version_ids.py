@@ -12,7 +12,7 @@ from tests.s3.conftest import Endpoint
 from tests.s3.operations.test_object_versions import list_history, put, read, set_versioning
 from tests.s3.operations.test_object_versions import versioned as versioned
 from tests.s3.operations.test_objects import error_code
-from tests.support.waiting import wait_until
+from tests.support.clusters import wait_until
 
 
 def page_through(s3: Any, bucket: str) -> list[str]:
@@ -81,10 +81,10 @@ def test_versions_survive_pruning_and_the_removal_of_their_directory(
     unversioned = fs.write(f"/{versioned}.canary", b"old")
     fs.remove(unversioned.path)
     try:
-        fs.set_cluster_settings(history_age_s=0)
-        wait_until(lambda: not fs.history(unversioned.path).versions)
+        fs.cluster_settings(history_age_s=0)
+        wait_until("the history is pruned", lambda: not fs.history(unversioned.path).versions)
     finally:
-        fs.set_cluster_settings(history_age_s=None)
+        fs.cluster_settings(history_age_s=None)
     assert page_through(s3, versioned) == [marker, *reversed(ids)]
     assert [read(s3, versioned, key, VersionId=one) for one in ids] == bodies
     oldest = fs.find_version(f"/{versioned}/{key}", ids[0])
