@@ -81,10 +81,10 @@ def test_versions_survive_pruning_and_the_removal_of_their_directory(
     unversioned = fs.write(f"/{versioned}.canary", b"old")
     fs.remove(unversioned.path)
     try:
-        fs.cluster_settings(history_age_s=0)
+        fs.cluster_configure(history_age_s=0)
         wait_until("the history is pruned", lambda: not fs.history(unversioned.path).versions)
     finally:
-        fs.cluster_settings(history_age_s=None)
+        fs.cluster_configure(history_age_s=None)
     assert page_through(s3, versioned) == [marker, *reversed(ids)]
     assert [read(s3, versioned, key, VersionId=one) for one in ids] == bodies
     oldest = fs.find_version(f"/{versioned}/{key}", ids[0])
