@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import builtins
+import dataclasses
 from collections.abc import Iterable, Mapping
 from urllib.parse import quote
 
@@ -70,7 +71,8 @@ class HistoryMixin(ListingMixin):
         """Replace the S3 tags of a noncurrent version. Raises NotFound, and PreconditionFailed for the current version,
         whose tags are its metadata key ``s3:tags``."""
         body = build_model(VersionTagsRequest, path=paths.normalize(path), version_id=version_id, tags=dict(tags))
-        await self._transport.send(json_request("POST", "/v1/version-tags", body, timeout), read_response)
+        request = json_request("POST", "/v1/version-tags", body, timeout)
+        await self._transport.send(dataclasses.replace(request, ok_statuses=frozenset({204})), read_response)
 
     async def removed(
         self,
