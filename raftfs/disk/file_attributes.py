@@ -22,7 +22,7 @@ ATIME: Final = "atime"
 CTIME: Final = "ctime"
 DEVICE: Final = "rdev"
 MOUNT_IDENTITY: Final = "inode"
-"""Before data format 6, a random value that mounts keep while they modify a file in place."""
+"""A random value that mounts keep while they modify a file in place; see ``mount.cache.identity_marks``."""
 
 SYMLINK_TYPE: Final = "inode/symlink"
 """The content type of a file whose content is the target of a symbolic link."""

@@ -596,7 +596,7 @@ def _entry_to_info(entry: Entry) -> dict[str, Any]:
         "revision": entry.revision,
         "contents_revision": entry.contents_revision,
         "created": entry.created_ms / 1000 or _IMPORT_TIME_S,
-        "mtime": entry.modified_ms / 1000 or _IMPORT_TIME_S,
+        "mtime": entry.last_modified_ms / 1000 or _IMPORT_TIME_S,
         "content_type": entry.content_type,
         "metadata": entry.metadata,
     }

@@ -28,7 +28,8 @@ from raftfs.client.api.leases import HeldLease
 from raftfs.disk.file_attributes import CTIME, MTIME, time_text
 from raftfs.errors import AlreadyExists, LeaseLost, NotADirectory, NotFound, PreconditionFailed, RaftfsError
 from raftfs.models import Entry, EntryType
-from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode
+from raftfs.mount.cache.identity_marks import have_same_mark
+from raftfs.mount.cache.inodes import Inode
 from raftfs.mount.cache.view import CachedView
 from raftfs.mount.content.file_content import UNSAVED_AGE_S_MAX
 from raftfs.mount.content.unsaved_files import LocalCopy, UnsavedCopyStore
@@ -42,7 +43,7 @@ log = logging.getLogger(__name__)
 BATCHED_FILE_BYTES_MAX: Final = 1024 * 1024
 
 _BATCH_DELAY_S: Final = 0.05  # files created within this time are saved together
-_BATCH_FILES_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 2  # a directory takes two operations
+_BATCH_FILES_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 3  # each may also set its own and its parent's metadata
 _BATCH_BYTES_MAX: Final = 16 * BATCHED_FILE_BYTES_MAX
 _QUEUED_FILES_MAX: Final = 4 * _BATCH_FILES_MAX  # beyond this, creating a file blocks until the queue is saved
 _REJECTED_BYTES_MAX: Final = 64 * BATCHED_FILE_BYTES_MAX  # beyond this, new files are saved one by one
@@ -94,6 +95,9 @@ class Writeback:
         self._discarded_in: dict[str, int] = {}
         # Inodes that were rejected during the current ``_save_inodes`` call, which does not retry them.
         self._just_rejected: set[Inode] = set()
+        # Directories whose mtime a program has set after it created the unsaved names in them, as `tar -x` does. The
+        # transactions that save those names set the mtime again.
+        self._with_explicit_mtime: set[Inode] = set()
 
     def __repr__(self) -> str:
         return f"<Writeback, {len(self._queued)} new files and directories, {len(self._rejections)} refused>"
@@ -140,7 +144,7 @@ class Writeback:
             created_ms=now_ms, modified_ms=now_ms, metadata=metadata, content_type=content_type,
         )  # fmt: skip
         node = self._tree.add_unsaved(parent, name, EntryAtRevision(entry, StoreRevision(0)))
-        self._view.touch_directory(parent)
+        self._touch_directory(parent)
         self._queued[node] = asyncio.get_running_loop().time()
         if lease is not None:
             self._journals[node] = lease
@@ -192,14 +196,33 @@ class Writeback:
         if not self._is_unsent(node) or not self.can_defer_create(parent, name):
             return False
         self._record_removal_in_parent(node)
-        self._view.touch_directory(parent)
+        self._touch_directory(parent)
         self._tree.set_location(node, parent, name, StoreRevision(0))
         return True
 
     def _record_removal_in_parent(self, node: Inode) -> None:
         assert node.parent is not None, "a program has just named it"
-        self._view.touch_directory(node.parent)
+        self._touch_directory(node.parent)
         node.parent.drop_possible_child_name(node.name)
+
+    # Directory times
+
+    def _touch_directory(self, directory: Inode) -> None:
+        self._with_explicit_mtime.discard(directory)
+        self._view.touch_directory(directory)
+
+    async def prepare_to_change_directory(self, directory: Inode, *, sets_mtime: bool) -> None:
+        """Keep the names that are still unsaved from replacing an mtime that a program is about to set."""
+        if sets_mtime and not directory.is_new and _has_new_children(directory):
+            await self.save_due_and_log_errors()
+        elif sets_mtime and directory.is_new:
+            self._with_explicit_mtime.add(directory)
+
+    def _add_explicit_mtimes(self, transaction: Transaction, batch: list[_BatchItem]) -> None:
+        parents = {item.node.parent: paths.split(item.path)[0] for item in batch}
+        for parent, path in parents.items():
+            if parent is not None and parent in self._with_explicit_mtime:
+                transaction.set_metadata(path, {name: parent.metadata.get(name) for name in (MTIME, CTIME)})
 
     # Saving
 
@@ -288,6 +311,9 @@ class Writeback:
             await self._commit_or_bisect_batch(batch)
         finally:
             self._in_flight = set()
+            self._with_explicit_mtime = {
+                directory for directory in self._with_explicit_mtime if directory.is_new or _has_new_children(directory)
+            }
 
     async def _commit_or_bisect_batch(self, batch: list[_BatchItem]) -> None:
         """Save a batch in one transaction. If the store rejects it, bisect it to find the offending file."""
@@ -297,6 +323,7 @@ class Writeback:
         try:
             for item in batch:
                 _add_create_operations(transaction, item)
+            self._add_explicit_mtimes(transaction, batch)
             oldest_lease = min(leases, key=lambda lease: lease.token, default=None)
             committed = await self._store.commit(transaction, lease=oldest_lease)
         except TRANSIENT_ERRORS:
@@ -322,7 +349,7 @@ class Writeback:
                 result = next(results)
             entry = item.node.entry.model_copy(update={
                 "path": item.path, "size": result.size, "revision": result.revision,
-                "contents_revision": result.revision,
+                "contents_revision": result.revision, "file_id": None if item.node.is_directory else result.revision,
                 "metadata": apply_metadata_changes(item.node.entry.metadata, item.changes),
             })  # fmt: skip
             self._mark_saved(item, EntryAtRevision(entry, committed.revision))
@@ -347,7 +374,7 @@ class Writeback:
         if node.is_directory and observed.entry.type == "directory":
             node.possible_names = None
             self._mark_saved(item, observed)
-        elif not node.is_directory and observed.entry.metadata.get(IDENTITY_KEY) == node.entry.metadata[IDENTITY_KEY]:
+        elif not node.is_directory and have_same_mark(node.entry.metadata, observed.entry.metadata):
             self._mark_saved(item, observed)  # an earlier transaction whose response was lost saved it
         elif node.is_directory or observed.entry.type == "directory" or node in self._journals:
             self._discard_to_local_copy(
@@ -363,8 +390,12 @@ class Writeback:
 
     def _mark_saved(self, item: _BatchItem, observed: EntryAtRevision) -> None:
         node = item.node
-        if node.parent is not None:
-            node.parent.names_revision = max(node.parent.names_revision, observed.revision)
+        if (parent := node.parent) is not None:
+            if self._tree.has_format_6:  # the store's time of this change replaces the local one
+                self._tree.note_name_change(parent, observed.revision, None)
+                parent.is_current = False  # its entry lacks that time even if it is from the same transaction
+            else:
+                parent.names_revision = max(parent.names_revision, observed.revision)
         if node.content is None:
             node.mark_saved(observed, item.changes, self._tree.applied_revision)
         else:
@@ -414,6 +445,7 @@ class Writeback:
             return
         node, now_s = item.node, asyncio.get_running_loop().time()
         self._just_rejected.add(node)
+        self._with_explicit_mtime -= {node.parent}  # by the time of a retry, other machines must see a change
         before = self._rejections.get(node)
         backoff_s = _BACKOFF_S_MIN if before is None else min(2 * before.backoff_s, _BACKOFF_S_MAX)
         content_hash, directory = self._back_up_rejected_file(item, error)
@@ -452,6 +484,10 @@ def _ancestors_upward(node: Inode) -> Iterator[Inode]:
     while node.parent is not None:
         node = node.parent
         yield node
+
+
+def _has_new_children(directory: Inode) -> bool:
+    return any(child.is_new for child in directory.children.values())
 
 
 def _add_create_operations(transaction: Transaction, item: _BatchItem) -> None:

@@ -16,8 +16,6 @@ import pytest
 EXCEPTIONS = {
     # An alias for users, which is imported on first use.
     ("raftfs.testing", "raftfs.fault_injection.simulation"),
-    # For one annotation: an inode and its content refer to each other, and a protocol would repeat the whole class.
-    ("raftfs.mount.cache.inodes", "raftfs.mount.content.file_content"),
 }
 
 

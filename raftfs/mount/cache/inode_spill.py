@@ -34,6 +34,7 @@ class SpilledInode(NamedTuple):
     names_revision: StoreRevision
     page_cache_revision: FileRevision
     names_changed_ns: int
+    has_local_mtime: bool
     kernel_cached_s: float
 
     @classmethod
@@ -41,7 +42,8 @@ class SpilledInode(NamedTuple):
         return cls(
             node.node_id, 0 if node.parent is None else node.parent.node_id, node.name, node.entry.model_dump_json(),
             node.observed.revision, node.st_ino, node.is_current, node.lookup_count, node.moved_revision,
-            node.names_revision, node.page_cache_revision, node.names_changed_ns, node.kernel_cached_s,
+            node.names_revision, node.page_cache_revision, node.names_changed_ns, node.has_local_mtime,
+            node.kernel_cached_s,
         )  # fmt: skip
 
     def to_inode(self, parent: Inode | None) -> Inode:
@@ -50,6 +52,7 @@ class SpilledInode(NamedTuple):
         node.st_ino, node.is_current, node.lookup_count = self.st_ino, bool(self.is_current), self.lookup_count
         node.moved_revision, node.names_revision = self.moved_revision, self.names_revision
         node.page_cache_revision, node.names_changed_ns = self.page_cache_revision, self.names_changed_ns
+        node.has_local_mtime = bool(self.has_local_mtime)
         node.kernel_cached_s, node.kernel_has_attributes = self.kernel_cached_s, True
         return node
 

@@ -9,13 +9,16 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import time
 from collections import OrderedDict
 from collections.abc import Container, Iterator
 from itertools import islice
 from typing import Final
 
 from raftfs import limits, paths
+from raftfs.compatibility.formats import Since
 from raftfs.models import Entry
+from raftfs.mount.cache.identity_marks import have_same_mark
 from raftfs.mount.cache.inode_spill import InodeSpillStore, SpilledInode
 from raftfs.mount.cache.inodes import PATH_ONLY_REVISION, Inode
 from raftfs.mount.kernel import abi
@@ -37,6 +40,7 @@ def _resolve_merged_inode(node: Inode) -> Inode:
 class InodeTable:
     def __init__(self, root_path: str, observed: EntryAtRevision) -> None:
         self.root_path = root_path  # the path of the mounted directory in the store
+        self.store_format = 0  # the cluster's data format is at least this
         self._root_depth = len(paths.components(root_path))
         self._last_node_id = abi.ROOT_NODE_ID
         self.root = Inode(abi.ROOT_NODE_ID, None, "", observed)
@@ -54,6 +58,11 @@ class InodeTable:
         return (
             f"<InodeTable of {self.root_path}, {len(self._nodes)} numbers, changes known up to {self.applied_revision}>"
         )
+
+    @property
+    def has_format_6(self) -> bool:
+        """True if the store is known to keep the identity of files and the times of name changes."""
+        return self.store_format >= max(Since.FILE_IDENTITY, Since.DIRECTORY_TIMES)
 
     def __getitem__(self, node_id: int) -> Inode:
         """Return the inode with this node ID, or raise FuseError (ESTALE)."""
@@ -103,19 +112,54 @@ class InodeTable:
             node = None if node is None else self.child(node, name)
         return node
 
+    def is_same_file(self, node: Inode, entry: Entry) -> bool:
+        """Return True if ``entry``, now at the inode's path, is the same file, possibly with new contents. Otherwise it
+        counts as another file that was renamed over the old one, and open descriptors keep the old contents."""
+        old = node.entry
+        if node.observed.revision == PATH_ONLY_REVISION:
+            return entry.type == "directory"
+        if old.type != entry.type or (old.inode != entry.inode and old.inode is not None):
+            return False
+        if node.is_directory or old.file_id == entry.file_id or old.contents_revision == entry.contents_revision:
+            return True
+        if node.writers or node.is_dirty:  # or their writes would go to an unlinked file, and be lost
+            return True
+        return not self.has_format_6 and have_same_mark(old.metadata, entry.metadata)
+
+    def note_name_change(self, directory: Inode, revision: StoreRevision, time_ms: int | None) -> None:
+        """Record that a directory has gained or lost a name at ``revision``. ``time_ms``: the store's time of that
+        change. If it is unknown, the directory is refetched before its attributes are shown again."""
+        if self.has_format_6 and directory.parent is not None:
+            directory.parent.note_child_changed(revision)  # older listings have an outdated mtime for it
+        if revision <= directory.names_revision:
+            return
+        directory.names_revision = revision
+        time_ns = time.time_ns() if time_ms is None else time_ms * 10**6
+        if not self.has_format_6:
+            if directory.entry.revision < revision:  # otherwise its metadata already has the time
+                directory.set_local_mtime(max(directory.names_changed_ns, time_ns))
+            return
+        directory.has_local_mtime = False
+        if directory.observed.revision >= revision:
+            directory.names_changed_ns = 0
+            return
+        directory.names_changed_ns = time_ns
+        if time_ms is None:
+            directory.is_current = False
+
     def get_add_or_replace(self, parent: Inode, name: str, observed: EntryAtRevision) -> Inode:
         """Return the known inode under this name if it is the observed file; otherwise replace it with a new inode."""
         parent = _resolve_merged_inode(parent)
         old, applied_revision = self.child(parent, name), min(self.applied_revision, parent.children_revision)
-        if old is not None and old.is_same_file(observed.entry):
+        if old is not None and self.is_same_file(old, observed.entry):
             old.update_entry(observed, applied_revision)
             return old
         node = self._create_inode(parent, name, observed)
         node.is_current = observed.revision >= applied_revision
         parent.note_possible_child_name(name)
         if old is not None:
-            # A PUT over HTTP or S3 keeps the inode number, but counts as another file (``IDENTITY_KEY``). Programs that
-            # have the old file open must not see the same number for both.
+            # A PUT over HTTP or S3 keeps the inode number, but counts as another file. Programs that have the
+            # old file open must not see the same number for both.
             if old.ref_count and old.st_ino == node.st_ino:
                 node.st_ino = _LOCAL_INO_BIT | node.node_id
             self.detach(old)
@@ -127,7 +171,7 @@ class InodeTable:
         known = self.child(parent, entry.name)
         if known is not None and known.is_new:
             return known
-        if revision < parent.names_revision or (known is not None and not known.is_same_file(entry)):
+        if revision < parent.names_revision or (known is not None and not self.is_same_file(known, entry)):
             return None
         return self.get_add_or_replace(parent, entry.name, EntryAtRevision(entry, revision))
 

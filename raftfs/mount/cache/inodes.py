@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import errno
-import secrets
 import stat
 import time
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
 from raftfs import limits
 from raftfs.disk.file_attributes import CTIME, MTIME, SYMLINK_TYPE, FileAttributes, read_attributes, time_text
@@ -15,20 +14,8 @@ from raftfs.mount.kernel.channel import FuseError
 from raftfs.mount.store_client import EntryAtRevision, MetadataChanges, apply_metadata_changes
 from raftfs.revisions import FileRevision, StoreRevision
 
-if TYPE_CHECKING:
-    from raftfs.mount.content.file_content import FileContent
-
-IDENTITY_KEY: Final = "inode"
-"""The metadata key that a mount sets on files that it creates or modifies in place. While the value stays the same, new
-contents are a new version of the same file, and open descriptors see them. Otherwise new contents count as another file
-that was renamed over the old one, and open descriptors keep the old contents."""
-
 PATH_ONLY_REVISION: Final = StoreRevision(-1)
 """The ``EntryAtRevision.revision`` of a directory of which only the path is known."""
-
-
-def new_random_file_id() -> str:
-    return str(secrets.randbits(52))
 
 
 def decode_file_name(name: bytes) -> str:
@@ -58,6 +45,26 @@ class LinkStatOverride(NamedTuple):
     until_s: float
 
 
+class InodeContent(Protocol):
+    """The part of ``FileContent`` that is used through an inode. ``OpenFiles`` owns the object and uses the rest."""
+
+    @property
+    def size(self) -> int: ...
+
+    @property
+    def is_dirty(self) -> bool: ...
+
+    def refresh(self) -> None: ...
+
+    def new_file_data(self) -> bytes: ...
+
+    def mark_saved(self, observed: EntryAtRevision, changes: MetadataChanges) -> None: ...
+
+    async def wait_for_save(self) -> None: ...
+
+    async def prepare_for_unlink(self) -> None: ...
+
+
 class Inode:
     """A file or directory as the kernel and the mount know it.
 
@@ -73,6 +80,7 @@ class Inode:
         "content",
         "estale_thread",
         "former_path",
+        "has_local_mtime",
         "is_current",
         "is_moved_out",
         "is_new",
@@ -147,11 +155,13 @@ class Inode:
         # ``writers`` counts the writable handles: 0 <= writers <= ref_count.
         self.ref_count = self.writers = 0
         # Set only while the file is open or has unsaved changes.
-        self.content: FileContent | None = None
+        self.content: InodeContent | None = None
         # Metadata changes that will be saved with the next data.
         self.pending_metadata: MetadataChanges = {}
-        # For directories: when a name last changed, if that is later than the metadata says; otherwise 0.
+        # For directories: when a name last changed, if that is later than ``entry`` says; otherwise 0.
         self.names_changed_ns = 0
+        # True if the store has not recorded that change: the name is not saved yet, or the format is older than 6.
+        self.has_local_mtime = False
         # For directories: the revision of the last known name change. Older responses about a name may be outdated.
         self.names_revision = StoreRevision(0)
         # For directories: no child is known to have changed after this revision.
@@ -224,17 +234,10 @@ class Inode:
         """Set mtime and ctime to now; they are saved with the next data."""
         self.pending_metadata[MTIME] = self.pending_metadata[CTIME] = time_text(time.time_ns())
 
-    def is_same_file(self, entry: Entry) -> bool:
-        """Return True if ``entry``, now at this inode's path, is the same file, possibly with new contents."""
-        old = self.entry
-        if self.observed.revision == PATH_ONLY_REVISION:
-            return entry.type == "directory"
-        if old.type != entry.type or (old.inode != entry.inode and old.inode is not None):
-            return False
-        if old.contents_revision == entry.contents_revision or self.is_directory or self.writers or self.is_dirty:
-            return True
-        identity = old.metadata.get(IDENTITY_KEY)
-        return identity is not None and identity == entry.metadata.get(IDENTITY_KEY)
+    def set_local_mtime(self, time_ns: int) -> None:
+        """Show the time of a name change that the store has not recorded, until the directory gets a new version."""
+        self.names_changed_ns = time_ns
+        self.has_local_mtime = True
 
     def update_entry(self, observed: EntryAtRevision, applied_revision: StoreRevision) -> None:
         """Update the inode from a store entry of the same file, unless a newer entry is known. An entry from before
@@ -246,7 +249,11 @@ class Inode:
             self.st_ino = observed.entry.inode
         has_changed = observed.entry.revision != self.entry.revision
         self.observed, self.is_current = observed, observed.revision >= applied_revision
-        if has_changed and observed.entry.revision > self.names_revision:
+        if self.has_local_mtime:
+            has_latest_mtime = has_changed and observed.entry.revision > self.names_revision
+        else:
+            has_latest_mtime = observed.revision >= self.names_revision
+        if has_latest_mtime:
             self.names_changed_ns = 0
         if has_changed and self.content is not None:
             self.content.refresh()
@@ -257,7 +264,8 @@ class Inode:
             name: value for name, value in self.pending_metadata.items() if changes.get(name) != value
         }
         self.update_entry(observed, applied_revision)
-        self.names_changed_ns = 0
+        if self.names_revision <= observed.revision:
+            self.names_changed_ns = 0
         if self.parent is not None:
             self.parent.note_child_changed(observed.revision)
 

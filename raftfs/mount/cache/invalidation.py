@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from raftfs import paths
+from raftfs import limits, paths
 from raftfs.errors import RaftfsError
 from raftfs.models import Change, WatchEvent
 from raftfs.mount.cache.inodes import Inode
@@ -26,6 +26,8 @@ class CacheInvalidator:
     def __init__(self, view: CachedView) -> None:
         self._view, self._tree, self._validator = view, view.tree, view.validator
         self._refresh_tasks: dict[Inode, asyncio.Task[None]] = {}  # for stale open files
+        # The paths of some directories that existed after the last reported change, whether or not they have an inode.
+        self._existing_directories: set[str] = set()
 
     async def watch_and_invalidate(self) -> None:
         """Apply the store's changes until cancelled. Raise Pruned if the store no longer has all unreported changes.
@@ -33,6 +35,7 @@ class CacheInvalidator:
         Changes from before the watch starts are not reported, so everything cached is first marked as stale.
         """
         top = self._tree.root_path
+        self._existing_directories.clear()
         since = (await self._view.store.read_entry(top, is_directory=True)).revision
         self._mark_subtree_stale(self._tree.root, since)
         self._validator.note_watch_progress(since)
@@ -63,10 +66,12 @@ class CacheInvalidator:
                 if node is self._tree.root:
                     self._view.invalidate_root_attributes()
             elif change.path == self._tree.root_path:
+                self._existing_directories.clear()
                 self._mark_subtree_stale(self._tree.root, event.revision)
                 self._view.invalidate_root_attributes()
             else:
                 self._apply_namespace_change(change, event)
+                self._note_implied_directories(change, event)
 
     def _apply_namespace_change(self, change: Change, event: WatchEvent) -> None:
         moved = None
@@ -95,16 +100,44 @@ class CacheInvalidator:
         """Record that the parent directory of ``path`` has gained or lost that name."""
         parent_path, name = paths.split(path)
         parent = self._tree.find(parent_path)
+        self._outdate_listings_that_show(parent_path, event)
         if parent is None:
             return
         parent.note_possible_child_name(name)
         parent.note_child_changed(event.revision)
         if parent is self._tree.root:
             self._view.invalidate_root_attributes()
-        if parent.names_revision < event.revision:
-            parent.names_revision = event.revision
-            if parent.entry.revision < event.revision:  # otherwise its metadata already has the time
-                parent.names_changed_ns = max(parent.names_changed_ns, event.time_ms * 10**6)
+        self._tree.note_name_change(parent, event.revision, event.time_ms)
+
+    def _note_implied_directories(self, change: Change, event: WatchEvent) -> None:
+        """Mark each directory as stale that may have gained a subdirectory. A change can create the missing parents of
+        its path, which the watch does not report."""
+        existing = self._existing_directories
+        may_remove_directories = change.path in existing or (change.type != "file" and change.change != "created")
+        if may_remove_directories or len(existing) > limits.MOUNT_NODES_MAX:
+            existing.clear()
+        if change.change == "removed":
+            return
+        if change.type == "directory":
+            existing.add(change.path)
+        path = paths.split(change.path)[0]
+        while path != self._tree.root_path and path not in existing:
+            existing.add(path)
+            path, name = paths.split(path)
+            self._outdate_listings_that_show(path, event)
+            directory = self._tree.find(path)
+            if directory is None:
+                continue
+            directory.note_possible_child_name(name)
+            if directory.observed.revision < event.revision:
+                self._mark_stale_and_refresh_if_open(directory)
+                if directory is self._tree.root:
+                    self._view.invalidate_root_attributes()
+
+    def _outdate_listings_that_show(self, directory: str, event: WatchEvent) -> None:
+        """Keep an earlier listing of a directory's parent from caching the directory with its old mtime."""
+        if directory != self._tree.root_path and (parent := self._tree.find(paths.split(directory)[0])) is not None:
+            parent.note_child_changed(event.revision)
 
     def _mark_stale_and_refresh_if_open(self, node: Inode) -> None:
         """Mark an inode as stale. Refresh an open file immediately, so that programs read the new version."""

@@ -25,6 +25,7 @@ from raftfs.mount.store_client import MountClient
 log = logging.getLogger(__name__)
 
 _CACHE_TTL_S: Final = 1.0
+_MODIFYING_OPEN_FLAGS: Final = os.O_WRONLY | os.O_RDWR | os.O_TRUNC  # O_RDONLY with O_TRUNC truncates too
 
 _NAME_OFFSETS: Final[Mapping[int, int]] = {
     Opcode.CREATE: abi.CREATE.size, Opcode.MKNOD: abi.MAKE_NODE.size, Opcode.MKDIR: abi.MAKE_DIRECTORY.size,
@@ -101,7 +102,7 @@ class WritePermissions:
         """Wrap a handler in a permission check, which runs synchronously if recent permissions allow all writes."""
 
         def handle(request: FuseRequest) -> Reply | Coroutine[Any, Any, Reply]:
-            if request.opcode == Opcode.OPEN and abi.OPEN.unpack_from(request.body)[0] & os.O_ACCMODE == os.O_RDONLY:
+            if request.opcode == Opcode.OPEN and not abi.OPEN.unpack_from(request.body)[0] & _MODIFYING_OPEN_FLAGS:
                 return handler(request)
             if self.is_whole_mount_writable and asyncio.get_running_loop().time() < self._fetched_s + _CACHE_TTL_S:
                 return handler(request)

@@ -35,8 +35,8 @@ def file_times(node: Inode) -> FileTimes:
     modified_ns, atime_ns = entry.modified_ms * 10**6 or _STARTED_NS, stored.atime_ns
     if atime_ns is None:
         atime_ns = entry.created_ms * 10**6 or _STARTED_NS
-    if node.names_changed_ns:
-        return FileTimes(atime_ns, node.names_changed_ns, node.names_changed_ns)
+    if names_changed_ns := node.names_changed_ns or entry.names_changed_ms * 10**6:
+        return FileTimes(atime_ns, names_changed_ns, names_changed_ns)
     mtime_ns = modified_ns if stored.mtime_ns is None else stored.mtime_ns
     ctime_ns = modified_ns if stored.ctime_ns is None else stored.ctime_ns
     return FileTimes(atime_ns, mtime_ns, ctime_ns)

@@ -157,7 +157,7 @@ class CacheValidator:
             with suppress(NotFound, NotADirectory):
                 observed = await self._store.read_entry(path, is_directory=True)
                 self.note_store_revision(observed.revision, observed.sent_s)
-                is_known = directory.is_same_file(observed.entry)
+                is_known = self._tree.is_same_file(directory, observed.entry)
             if not is_known:
                 await self.wait_for_watch_to_catch_up()
         return self._tree.path(directory) != path

@@ -65,9 +65,8 @@ class CachedView:
         # The kernel may cache the mounted directory's attributes only while the watch is running.
         self.is_watching = False
         self.name_guard, self._prefetcher = StaleNameGuard(), LookupPrefetcher(store, tree, validator)
-        # Directories with local name changes whose new mtime is not saved yet, and the time of the first such change
-        # (event loop time). Each counts in ``Inode.ref_count``.
-        self.changed_directories: dict[Inode, float] = {}
+        # Called with a directory after a local name change, if the store's format does not record its time.
+        self.on_unrecorded_name_change: Callable[[Inode], None] = lambda directory: None
 
     def path(self, node: Inode) -> str:
         """Return the inode's path in the store. Raise FuseError (ESTALE) if the file was deleted or replaced."""
@@ -188,7 +187,7 @@ class CachedView:
                     await self.detach_unless_moved(known, path)
                 raise FuseError(errno.ENOENT) from None
             self.validator.note_store_revision(observed.revision, observed.sent_s)
-            is_known = known is not None and known.is_same_file(observed.entry)
+            is_known = known is not None and self.tree.is_same_file(known, observed.entry)
             if not is_known and await self.validator.was_directory_moved_or_removed(
                 parent, parent_path, observed.revision
             ):
@@ -199,7 +198,7 @@ class CachedView:
     async def get_or_add(self, parent: Inode, name: str, observed: EntryAtRevision) -> Inode:
         """Return the inode for an entry that was fetched or created, detaching any other file known under its name."""
         known = self.tree.child(parent, name)
-        if known is not None and not known.is_same_file(observed.entry):
+        if known is not None and not self.tree.is_same_file(known, observed.entry):
             await self.detach_unless_moved(known, self.tree.path(known))
         return self.tree.get_add_or_replace(parent, name, observed)
 
@@ -220,22 +219,20 @@ class CachedView:
         await self.validator.wait_for_watch_to_catch_up()
         return self.tree.path(parent) not in (path, None)
 
-    def note_local_namespace_change(self, first: int, last: int, *parents: Inode) -> None:
-        """Record that a local transaction (revisions ``first`` to ``last``) added or removed names in ``parents``."""
+    def note_local_namespace_change(self, first: int, last: int, *parents: Inode, time_ms: int | None = None) -> None:
+        """Record that a local transaction (revisions ``first`` to ``last``) added or removed names in ``parents``.
+        ``time_ms``: the store's time of the transaction, if the response has it."""
         self.validator.note_local_change_revisions(first, last)
         for parent in parents:
-            parent.names_revision = max(parent.names_revision, StoreRevision(last))
-            self.touch_directory(parent)
+            self.tree.note_name_change(parent, StoreRevision(last), time_ms)
+            if not self.tree.has_format_6:
+                self.touch_directory(parent)
 
     def touch_directory(self, directory: Inode) -> None:
-        """Set a directory's mtime to now. ``MetadataHandlers.save_directory_mtimes`` saves it later."""
-        directory.names_changed_ns = time.time_ns()
-        self.queue_directory_mtime(directory)
-
-    def queue_directory_mtime(self, directory: Inode) -> None:
-        if directory not in self.changed_directories:
-            self.changed_directories[directory] = asyncio.get_running_loop().time()
-            directory.ref_count += 1
+        """Set a directory's mtime to now, after a local name change that the store has not recorded."""
+        directory.set_local_mtime(time.time_ns())
+        if not self.tree.has_format_6:
+            self.on_unrecorded_name_change(directory)
 
     # Attributes
 
@@ -295,7 +292,7 @@ class CachedView:
             return None
         observed, data = found
         self.validator.note_store_revision(observed.revision, observed.sent_s)
-        if self.tree.path(node) != path or not node.is_same_file(observed.entry):
+        if self.tree.path(node) != path or not self.tree.is_same_file(node, observed.entry):
             return None
         node.update_entry(observed, self.tree.applied_revision)
         return data if node.observed is observed else None
@@ -309,7 +306,7 @@ class CachedView:
                 await self.detach_unless_moved(node, path)
                 continue
             self.validator.note_store_revision(observed.revision, observed.sent_s)
-            if not node.is_same_file(observed.entry):
+            if not self.tree.is_same_file(node, observed.entry):
                 await self.detach_unless_moved(node, path)
                 continue
             node.update_entry(observed, self.tree.applied_revision)
@@ -338,8 +335,9 @@ class CachedView:
             await self._invalidate_pages(node)
 
     def invalidate_attributes_on_open(self, node: Inode) -> None:
-        """Invalidate a file's cached attributes on ``open``, or the kernel would read only up to the old size."""
-        if node.kernel_has_attributes:
+        """Invalidate a file's cached attributes on ``open``, or the kernel would read only up to the old size. With
+        ``-o writeback``, it may also have a directory's mtime from before the new files in it were saved."""
+        if node.kernel_has_attributes or node.is_directory:
             node.kernel_has_attributes = False
             for node_id in (node.node_id, *node.alias_ids):
                 self._invalidate_on_open(node_id)

@@ -98,6 +98,11 @@ class DirtyExtents:
         return self.has_in_place_changes or bool(self.appended)
 
     @property
+    def discards_stored_data(self) -> bool:
+        """True after a truncation to length 0, which makes the result independent of the stored version."""
+        return self._truncated_at == 0
+
+    @property
     def extent_count(self) -> int:
         return len(self._extents)
 

@@ -36,8 +36,9 @@ from raftfs.errors import (
 )
 from raftfs.models import Entry
 from raftfs.models.transactions import AppendOperation, TransactionResult
+from raftfs.mount.cache.identity_marks import existing_or_new_mark
 from raftfs.mount.cache.inode_table import InodeTable
-from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode, new_random_file_id
+from raftfs.mount.cache.inodes import Inode
 from raftfs.mount.cache.validation import CacheValidator
 from raftfs.mount.content.dirty_extents import (
     EXTENT_BYTES_MAX,
@@ -371,7 +372,9 @@ class FileContent:
         """Make one attempt to save the in-place changes, or if there are none, the appended data. If the store has a
         different version by now, rebase the changes onto it so that the caller can retry. Raise other errors."""
         node, is_in_place = self._node, self._dirty.has_in_place_changes and self._pending_append is None
-        changes = {IDENTITY_KEY: node.metadata.get(IDENTITY_KEY) or new_random_file_id()} | node.pending_metadata
+        if is_in_place and self._dirty.discards_stored_data:  # the end is known, so one version can have everything
+            self._dirty.convert_appends_to_writes(self._version.entry.size)
+        changes: MetadataChanges = {**existing_or_new_mark(node.metadata), **node.pending_metadata}
         if (node.attributes.mode or 0) & (stat.S_ISUID | stat.S_ISGID):  # the kernel decides which writes clear these
             changes[MODE] = node.metadata[MODE]
         try:
@@ -459,7 +462,7 @@ class FileContent:
         """
         with suppress(*_NO_FILE_ERRORS):
             observed = await self._store.read_entry(path)
-            if self._node.is_same_file(observed.entry):
+            if self._tree.is_same_file(self._node, observed.entry):
                 self._node.update_entry(observed, self._tree.applied_revision)
                 self._rebase_onto_inode_version()
                 return
@@ -535,7 +538,7 @@ class FileContent:
         options: dict[str, Any] = {
             "if_match": entry.revision, "content_type": entry.content_type or guess_content_type(path),
             "metadata": apply_metadata_changes(for_new_contents(entry.metadata), changes),
-            "lease": self._locks.lease_for_paths(path),
+            "lease": self._locks.lease_for_paths(path), "in_place": True,
         }  # fmt: skip
         extents = list(self._dirty.extents_in_range(entry.size))
         try:

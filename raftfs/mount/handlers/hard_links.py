@@ -12,9 +12,9 @@ from raftfs.disk.file_attributes import CTIME, MTIME, time_text
 from raftfs.errors import NotADirectory, NotFound, PreconditionFailed
 from raftfs.models.transactions import TransactionResult
 from raftfs.mount.cache import replies
-from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode, decode_file_name, new_random_file_id
+from raftfs.mount.cache.identity_marks import new_mark
+from raftfs.mount.cache.inodes import Inode, InodeContent, decode_file_name
 from raftfs.mount.cache.view import CachedView
-from raftfs.mount.content.file_content import FileContent
 from raftfs.mount.handlers.open_files import OpenFiles
 from raftfs.mount.kernel import abi
 from raftfs.mount.kernel.abi import FuseRequest
@@ -36,7 +36,7 @@ class HardLinkHandler:
         self._view, self._store, self._tree = view, view.store, view.tree
         self._files, self._writeback, self._locks = files, writeback, locks
         # The latest copy of each file that is open for writing, until the file is closed.
-        self._copies: WeakKeyDictionary[FileContent, _LinkedCopy] = WeakKeyDictionary()
+        self._copies: WeakKeyDictionary[InodeContent, _LinkedCopy] = WeakKeyDictionary()
 
     async def link(self, request: FuseRequest) -> Reply:
         """Handle LINK with a copy. Without ``-o link=copy``, return EPERM, for which many programs have a fallback."""
@@ -69,7 +69,7 @@ class HardLinkHandler:
             transaction = Transaction()
             transaction.copy(origin, path, if_match=source.entry.revision)
             mtime, ctime = time_text(replies.file_times(source).mtime_ns), time_text(time.time_ns())
-            transaction.set_metadata(path, {IDENTITY_KEY: new_random_file_id(), MTIME: mtime, CTIME: ctime})
+            transaction.set_metadata(path, {**new_mark(), MTIME: mtime, CTIME: ctime})
             try:
                 return await self._store.commit(transaction, lease=self._locks.lease_for_paths(path))
             except (PreconditionFailed, NotFound, NotADirectory) as error:

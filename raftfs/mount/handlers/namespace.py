@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import secrets
 import stat
 import time
 from collections.abc import Awaitable, Callable, Mapping
@@ -20,7 +21,8 @@ from raftfs.errors import AlreadyExists, InvalidRequest, IsADirectory, NotADirec
 from raftfs.models import Entry
 from raftfs.models.transactions import TransactionResult
 from raftfs.mount.cache import replies
-from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode, decode_file_name, new_random_file_id
+from raftfs.mount.cache.identity_marks import new_mark
+from raftfs.mount.cache.inodes import Inode, decode_file_name
 from raftfs.mount.cache.view import CachedView
 from raftfs.mount.handlers.hard_links import HardLinkHandler
 from raftfs.mount.handlers.open_files import OpenFiles
@@ -64,11 +66,7 @@ class NamespaceHandlers:
             parent = self._tree[request.node_id]
         else:
             parent = self._get_directory_unless_stale(request.node_id, request)
-        new_metadata = {
-            **(metadata or {}),
-            IDENTITY_KEY: new_random_file_id(),
-            **self._new_metadata(request, parent, mode),
-        }
+        new_metadata = {**(metadata or {}), **new_mark(), **self._new_metadata(request, parent, mode)}
         is_free = not is_exclusive and self._tree.child(parent, name) is None
         lease = self._locks.lease_for_deferred_journal(self._view.child_path(parent, name)) if is_free else None
         if lease is not None or (
@@ -87,7 +85,7 @@ class NamespaceHandlers:
             )
 
         entry = await self._run_retrying_if_parent_moved(parent, name, write)
-        self._view.note_local_namespace_change(entry.revision, entry.revision, parent)
+        self._view.note_local_namespace_change(entry.revision, entry.revision, parent, time_ms=entry.created_ms)
         return await self._view.get_or_add(parent, name, EntryAtRevision.after_write(entry))
 
     def _is_name_covered_by_lock(self, parent: Inode, name: str) -> bool:
@@ -157,7 +155,7 @@ class NamespaceHandlers:
         node.ref_count += 1  # keeps the inode in the table until the kernel has a reference
         try:
             if flags & os.O_TRUNC:
-                await self._files.resize(node, 0, abi.SetattrFlag.KILL_PRIVILEGES)
+                await self._files.truncate_on_open(node, clears_set_id_bits=True)
             return self._view.reference_and_encode_lookup(node) + self._files.open_inode(node, flags)
         finally:
             self._tree.release(node)
@@ -364,7 +362,7 @@ def _rename_transaction(source: str, target: str, moved: Inode, existing: Inode 
     if flags & _NO_REPLACE and existing is not None:
         raise FuseError(errno.EEXIST)
     if flags & _EXCHANGE:
-        temporary = f"{target[: target.rindex('/')]}/.exchange-{new_random_file_id()}"
+        temporary = f"{target[: target.rindex('/')]}/.exchange-{secrets.token_hex(8)}"
         transaction.rename(target, temporary)
         transaction.rename(source, target)
         transaction.rename(temporary, source)

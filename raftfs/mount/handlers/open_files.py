@@ -27,6 +27,7 @@ from raftfs.mount.kernel import abi, errnos
 from raftfs.mount.kernel.abi import FuseRequest, SetattrFlag
 from raftfs.mount.kernel.channel import FuseError, Reply
 from raftfs.mount.kernel.mapped_pages import PAGE_WRITEBACK_INTERVAL_S
+from raftfs.mount.kernel.thread_status import has_output_redirected_to
 from raftfs.mount.locking import sqlite_files
 from raftfs.mount.locking.file_locks import LockManager, is_unlock_request
 from raftfs.mount.store_client import TRANSIENT_ERRORS, MetadataChanges
@@ -62,12 +63,16 @@ class OpenFiles:
         metadata: MetadataHandlers,
         writeback: Writeback,
         unsaved: UnsavedCopyStore,
+        mount_point: Path,
     ) -> None:
         self._view, self._store, self._tree = view, view.store, view.tree
         self._locks, self._metadata, self._writeback = locks, metadata, writeback
         self._unsaved = unsaved
-        # All inodes that have a ``content``, which counts as one reference in ``Inode.ref_count``.
-        self._with_content: set[Inode] = set()
+        self._mount_point = mount_point
+        # The ``content`` of every inode that has one, which counts as one reference in ``Inode.ref_count``.
+        self._contents: dict[Inode, FileContent] = {}
+        # Handles that were opened with O_TRUNC, until the first of their descriptors is closed.
+        self._truncating_handles: set[int] = set()
         # An upper bound on the unsaved bytes in memory: the last count, plus everything written since.
         self._buffered_bytes = 0
         self._next_handles = count(1)
@@ -80,12 +85,13 @@ class OpenFiles:
         self._background_slots = asyncio.Semaphore(_BACKGROUND_SAVES_MAX)
 
     def __repr__(self) -> str:
-        return f"<OpenFiles, {len(self._with_content)} with content, at most {self._buffered_bytes} unsaved bytes>"
+        return f"<OpenFiles, {len(self._contents)} with content, at most {self._buffered_bytes} unsaved bytes>"
 
     # Opening and closing
 
     async def open(self, request: FuseRequest) -> Reply:
-        node, flags = self._tree[request.node_id], abi.OPEN.unpack_from(request.body)[0]
+        node = self._tree[request.node_id]
+        flags, open_flags = abi.OPEN.unpack_from(request.body)
         call, fetched = self._view.name_guard.inspect_open_syscall(node, request.pid), None
         if not node.is_dirty:
             should_fetch = not (
@@ -98,7 +104,21 @@ class OpenFiles:
             self._view.name_guard.reject_open_if_stale(node, call, has_name=has_name)
         if fetched is not None:
             self._ensure_content(node).cache_version_data(*fetched)
-        return self.open_inode(node, flags)
+        if not flags & os.O_TRUNC:
+            return self.open_inode(node, flags)
+        node.ref_count += 1  # an unlinked file keeps its truncation only while it counts as open
+        try:
+            await self.truncate_on_open(node, clears_set_id_bits=bool(open_flags & abi.OPEN_KILL_SUIDGID))
+            return self.open_inode(node, flags)
+        finally:
+            self._tree.release(node)
+
+    async def truncate_on_open(self, node: Inode, *, clears_set_id_bits: bool) -> None:
+        """Empty a file for O_TRUNC. This is saved like a write, so that an overwrite makes a single version."""
+        flags = SetattrFlag.HANDLE
+        if clears_set_id_bits:
+            flags |= SetattrFlag.KILL_PRIVILEGES
+        await self.resize(node, 0, flags)
 
     def open_inode(self, node: Inode, flags: int) -> bytes:
         """Open a file, and return the OPEN reply with its new handle."""
@@ -113,23 +133,25 @@ class OpenFiles:
         handle = next(self._next_handles)
         if _is_writable_open(flags):
             self._errors.add_writer(node, handle)
+        if flags & os.O_TRUNC:
+            self._truncating_handles.add(handle)
         if flags & os.O_ACCMODE == os.O_RDWR:
             self._mappable_handles[handle] = _MappableHandle(node, asyncio.get_running_loop().time())
         return abi.OPEN_OUT.pack(handle, abi.KEEP_CACHE if is_cached else 0, 0)
 
     def _ensure_content(self, node: Inode) -> FileContent:
-        if node.content is None:
-            node.content = FileContent(self._store, self._tree, self._view.validator, self._locks, node)
+        content = self._contents.get(node)
+        if content is None:
+            content = FileContent(self._store, self._tree, self._view.validator, self._locks, node)
+            node.content = self._contents[node] = content
             node.ref_count += 1
-            self._with_content.add(node)
-        return node.content
+        return content
 
     def _drop_content_if_unused(self, node: Inode) -> None:
         """Drop the ``content`` of a closed file, unless it has changes that can still be saved."""
-        if node.content is not None and not _is_open(node) and not (node.is_dirty and self._tree.path(node)):
-            node.content.close()
+        if node in self._contents and not _is_open(node) and not (node.is_dirty and self._tree.path(node)):
+            self._contents.pop(node).close()
             node.content = None
-            self._with_content.discard(node)
             self._wal_commits.pop(node, None)
             self._deleted.discard(node)
             self._tree.release(node)
@@ -139,6 +161,7 @@ class OpenFiles:
         handle, flags, _, _ = abi.RELEASE.unpack_from(request.body)
         node = self._tree[request.node_id]
         self._mappable_handles.pop(handle, None)
+        self._truncating_handles.discard(handle)
         try:
             if self._locks.handle_holds_lock(node, handle):
                 await self._save_before_unlock(node)
@@ -211,11 +234,7 @@ class OpenFiles:
         """Free half of the write buffer from files that cannot be saved, largest first, so that they do not block other
         writers. Deleted files spill to disk; rejected changes are discarded and reported."""
         excess = self._recount_buffered_bytes() - _WRITE_BUFFER_BYTES_MAX // 2
-        held = [
-            (node.content.buffered_bytes, node, node.content)
-            for node in self._with_content
-            if node.content and not node.is_new
-        ]
+        held = [(content.buffered_bytes, node, content) for node, content in self._contents.items() if not node.is_new]
         for size, node, content in sorted(held, key=lambda one: one[0], reverse=True):
             if excess <= 0:
                 return
@@ -234,9 +253,7 @@ class OpenFiles:
 
     def _recount_buffered_bytes(self) -> int:
         self._buffered_bytes = sum(
-            node.content.buffered_bytes
-            for node in self._with_content
-            if node.content and not self._writeback.is_rejected(node)
+            content.buffered_bytes for node, content in self._contents.items() if not self._writeback.is_rejected(node)
         )
         return self._buffered_bytes
 
@@ -306,11 +323,15 @@ class OpenFiles:
         """Handle FLUSH, which is sent whenever a program closes a descriptor."""
         handle, _, _, owner = abi.FLUSH.unpack_from(request.body)
         node = self._tree[request.node_id]
-        if node.content is not None:
-            node.content.mark_append_complete(request.pid)
+        if node in self._contents:
+            self._contents[node].mark_append_complete(request.pid)
+        is_redirection = handle in self._truncating_handles and self._is_shell_redirection(node, request.pid)
+        self._truncating_handles.discard(handle)
         try:
             if self._locks.process_holds_lock(node, owner):
                 await self._save_before_unlock(node)
+            elif is_redirection:
+                pass  # closing the duplicate saves the truncation together with the data
             elif not node.is_new or self._writeback.is_deferred_sqlite_journal(node):
                 await self.save(node)
         finally:
@@ -318,10 +339,19 @@ class OpenFiles:
         self._errors.raise_if_failed(handle)
         return b""
 
+    def _is_shell_redirection(self, node: Inode, thread: int) -> bool:
+        """Return True if a thread has duplicated the descriptor of an emptied file to its standard output or error. For
+        `command > file`, a shell does that and closes the original before anything is written."""
+        path = self._tree.path(node)
+        if node.size or path is None or not node.is_dirty:
+            return False
+        local_path = self._mount_point.joinpath(*self._tree.components_below_mount_root(path))
+        return has_output_redirected_to(thread, local_path)
+
     async def fsync(self, request: FuseRequest) -> Reply:
         node = self._tree[request.node_id]
-        if node.content is not None:
-            node.content.mark_append_complete()  # the kernel blocks all writes to the file during this request
+        if node in self._contents:
+            self._contents[node].mark_append_complete()  # the kernel blocks all writes to the file during this request
         handle = int.from_bytes(request.body[:8], "little")
         try:
             await self.save(node)
@@ -346,7 +376,7 @@ class OpenFiles:
         the error if a file cannot be saved, or is still open and has lost a write."""
         if top.is_directory:
             await self._writeback.save_subtree(top)
-            changing = [node for node in self._with_content if node.writers or node.is_dirty]
+            changing = [node for node in self._contents if node.writers or node.is_dirty]
             nodes = [node for node in changing if self._is_below(node, top)]
         else:
             nodes = [top, *top.open_duplicates]
@@ -395,12 +425,13 @@ class OpenFiles:
 
     async def _discard_changes_to_local_copy(self, node: Inode, error: Exception) -> None:
         """Discard a file's rejected changes, write a local copy, and make its writable handles report an error."""
-        if node.content is not None and node.is_dirty:
+        if (content := self._contents.get(node)) is not None and node.is_dirty:
             self._errors.record_file_error(
                 node, error.code if isinstance(error, FuseError) else errnos.errno_for(error)
             )
             path = self._tree.path(node) or node.entry.path
-            has_bytes, copy = node.content.is_dirty, await node.content.discard_changes()
+            has_bytes = content.is_dirty
+            copy = await content.discard_changes()
             if has_bytes and not node.save_errno:  # otherwise ``Writeback`` has written a copy
                 self._unsaved.write_copy(path, copy, str(error))
 
@@ -417,25 +448,24 @@ class OpenFiles:
         except (RaftfsError, FuseError) as error:
             if not isinstance(error, TRANSIENT_ERRORS) and (is_final or not _is_open(node)):
                 await self._discard_changes_to_local_copy(node, error)
-            elif node.content is not None and node.content.logged_error != str(error):
-                node.content.logged_error = str(error)
+            elif (content := self._contents.get(node)) is not None and content.logged_error != str(error):
+                content.logged_error = str(error)
                 log.warning("%s cannot be saved yet: %s", node.entry.path, error)
 
     async def save_all(self, *, is_final: bool = False) -> None:
-        await asyncio.gather(*(self._try_to_save(node, is_final=is_final) for node in list(self._with_content)))
+        await asyncio.gather(*(self._try_to_save(node, is_final=is_final) for node in list(self._contents)))
 
     def has_saveable_changes(self) -> bool:
         """Return True if any file has unsaved data that can still be saved. New files are left to ``Writeback``."""
         return any(
-            node.content is not None and node.content.is_dirty and not node.is_new and self._tree.path(node)
-            for node in self._with_content
+            content.is_dirty and not node.is_new and self._tree.path(node) for node, content in self._contents.items()
         )
 
     async def write_local_copies(self, reason: str) -> list[Path | None]:
         """Write a local copy of each unsaved file that ``Writeback`` does not own; return the copies' directories."""
         changed = [
-            (node.content, path) for node in self._with_content
-            if node.content and not node.is_new and (path := self._tree.path(node))
+            (content, path) for node, content in self._contents.items()
+            if not node.is_new and (path := self._tree.path(node))
         ]  # fmt: skip
         return [
             self._unsaved.write_copy(path, await content.to_local_copy(may_fetch=False), reason)
@@ -454,10 +484,10 @@ class OpenFiles:
         """Start saving the open files that are due (``FileContent.should_save``), and retry failed saves of closed
         files. Each file has its own task, so that a slow save does not delay the others."""
         now_s = asyncio.get_running_loop().time()
-        for node in list(self._with_content):
+        for node, content in list(self._contents.items()):
             self._drop_content_if_unused(node)
-            has_bytes = node.content is not None and node.content.is_dirty
-            if has_bytes and node.content is not None and _is_open(node) and not node.content.should_save(now_s):
+            has_bytes = node in self._contents and content.is_dirty
+            if has_bytes and _is_open(node) and not content.should_save(now_s):
                 continue
             if (has_bytes or node.pending_metadata) and node not in self._background_saves:
                 self._background_saves[node] = asyncio.create_task(self._save_in_background(node), name="mount-save")

@@ -94,6 +94,7 @@ class InitFlag(IntFlag):
 
     ASYNC_READ = 1 << 0
     POSIX_LOCKS = 1 << 1
+    ATOMIC_O_TRUNC = 1 << 3
     BIG_WRITES = 1 << 5
     FLOCK_LOCKS = 1 << 10
     DO_READDIRPLUS = 1 << 13
@@ -117,6 +118,7 @@ class SetattrFlag(IntFlag):
 
 
 WRITE_FROM_CACHE: Final = 1 << 0
+OPEN_KILL_SUIDGID: Final = 1 << 0
 WRITE_KILL_SUIDGID: Final = 1 << 2
 """Flags of WRITE. The first marks pages of a mapped file, which keep their offset even with O_APPEND. The second
 requests clearing the set-user-ID and set-group-ID bits, because another user is writing."""

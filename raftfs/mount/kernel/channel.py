@@ -34,7 +34,7 @@ _NO_REPLY_OPCODES: Final = frozenset({Opcode.FORGET, Opcode.BATCH_FORGET, Opcode
 _SUPPORTED_FEATURES: Final = (
     abi.InitFlag.ASYNC_READ | abi.InitFlag.BIG_WRITES | abi.InitFlag.DO_READDIRPLUS | abi.InitFlag.PARALLEL_DIROPS
     | abi.InitFlag.MAX_PAGES | abi.InitFlag.CACHE_SYMLINKS | abi.InitFlag.POSIX_LOCKS | abi.InitFlag.FLOCK_LOCKS
-    | abi.InitFlag.KILL_PRIVILEGES
+    | abi.InitFlag.KILL_PRIVILEGES | abi.InitFlag.ATOMIC_O_TRUNC
 )  # fmt: skip
 
 Reply: TypeAlias = bytes | memoryview

@@ -1,9 +1,12 @@
-"""Reads from /proc whether a calling thread was killed, which system call it is in, and if it is in a container."""
+"""Reads the state of a calling thread from /proc: its signals, system call, PID namespace and standard output."""
 
 from __future__ import annotations
 
 import os
 import signal
+import stat
+from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 _SIGKILL_MASK: Final = 1 << (signal.SIGKILL - 1)  # the kernel sends SIGKILL to every thread after any fatal signal
@@ -31,6 +34,16 @@ def shares_pid_namespace(thread: int) -> bool:
         return os.readlink(f"/proc/{thread}/ns/pid") == os.readlink("/proc/self/ns/pid")
     except OSError:
         return False
+
+
+def has_output_redirected_to(thread: int, file: Path) -> bool:
+    """Return True if a thread's standard output or error is known to be ``file``. This sends no request to a mount."""
+    for descriptor in (1, 2):
+        link = f"/proc/{thread}/fd/{descriptor}"
+        with suppress(OSError):
+            if os.readlink(link) == str(file) and os.lstat(link).st_mode & stat.S_IWUSR:
+                return True
+    return False
 
 
 def is_dying(thread: int) -> bool:

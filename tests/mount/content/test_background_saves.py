@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 import mmap
 import os
 import random
@@ -49,14 +48,13 @@ def start_steady_changes(place: SharedDirectory, stack: ExitStack) -> dict[str, 
 
     overwritten = create("overwritten", synced=b"old")
     truncated = create("truncated", synced=b"long")
+    create("emptied", synced=b"old")
+    emptied = os.open(place.here / "emptied", os.O_WRONLY | os.O_TRUNC)
+    stack.callback(os.close, emptied)
     private = create("private", synced=b"old")
     os.fchmod(private, 0o600)
     os.setxattr(private, "user.state", b"recording")
     mapping = stack.enter_context(mmap.mmap(create("mapped", os.O_RDWR, synced=b"old"), 3))
-    (place.here / "spool").mkdir()
-    create("spool/first", synced=b"first")
-    first_mtime = metadata("spool")["mtime"]
-    numbers = itertools.count()
     log = create("log")
     appended = create("appended", os.O_WRONLY | os.O_APPEND)
 
@@ -71,12 +69,9 @@ def start_steady_changes(place: SharedDirectory, stack: ExitStack) -> dict[str, 
         "append": SteadyChange(lambda: os.write(appended, b"line\n"), lambda: stored("appended").startswith(b"line\n")),
         "overwrite": SteadyChange(lambda: os.pwrite(overwritten, b"new", 0), lambda: stored("overwritten") == b"new"),
         "truncation": SteadyChange(lambda: os.ftruncate(truncated, 2), lambda: stored("truncated") == b"lo"),
+        "O_TRUNC": SteadyChange(lambda: None, lambda: stored("emptied") == b""),
         "attributes": SteadyChange(lambda: os.write(private, b"more"), has_new_attributes),
         "mapping": SteadyChange(write_to_mapping, lambda: stored("mapped") == b"new"),
-        "directory mtime": SteadyChange(
-            lambda: (place.here / "spool" / str(next(numbers))).mkdir(),
-            lambda: metadata("spool")["mtime"] != first_mtime,
-        ),
     }
 
 

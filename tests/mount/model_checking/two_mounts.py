@@ -7,6 +7,8 @@
 - a program reads its own writes;
 - a program that acquires a lock reads what was written under the lock before, and holds it exclusively, even if the
   file is renamed;
+- a file stays the same file for its readers while other machines write, append to or overwrite it;
+- all machines show the same mtime for the directory;
 - remote changes to the mode, times or name do not affect the data.
 """
 
@@ -22,6 +24,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final
 
+from tests.mount.conftest import wait_for_kernel_cache_expiry
 from tests.mount.model_checking.single_mount import fallocate, write_mapped
 from tests.mount.model_checking.trace import OperationTrace, read_path, result_or_errno
 
@@ -48,9 +51,11 @@ class TwoMountCheck:
         self._expected = bytearray(rng.randbytes(rng.choice([10, 5000, 50_000, 50_000, 9_000_000])))
         with open(f"{self._folders[0]}/{self._name}", "wb") as file:
             file.write(self._expected)
+        frequent = [self._write_disjoint_blocks, self._append]
         with self._pool:
             for _ in range(_ROUNDS):
-                rng.choice([*[self._write_disjoint_blocks, self._append] * 2, self._resize, self._write_under_lock])()
+                rng.choice([*frequent * 2, self._resize, self._write_under_lock, self._overwrite])()
+        self._compare_directory_times()
 
     def _open(self, flags: int = 0) -> list[int]:
         return [os.open(f"{folder}/{self._name}", os.O_RDWR | flags) for folder in self._folders]
@@ -66,6 +71,28 @@ class TwoMountCheck:
             found = read_path(f"{folder}/{self._name}")
             self._trace.assert_equal(f"what {machine} reads of {self._name}", found, bytes(self._expected))
             os.stat(f"{folder}/{self._name}")  # fills the kernel's attribute cache
+
+    def _compare_directory_times(self) -> None:
+        wait_for_kernel_cache_expiry()
+        first, *others = (os.stat(folder).st_mtime_ns for folder in self._folders)
+        for machine, mtime_ns in enumerate(others, 1):
+            self._trace.assert_equal(f"the directory's mtime on {machine}", mtime_ns, first)
+
+    def _overwrite(self) -> None:
+        """Overwrite the file with O_TRUNC on one machine, while all machines have it open for reading."""
+        readers = [os.open(f"{folder}/{self._name}", os.O_RDONLY) for folder in self._folders]
+        machine, path = self._choose_machine()
+        self._expected = bytearray(self._rng.randbytes(self._rng.choice([10, 5000, 50_000])))
+        self._trace.record(f"{machine}: overwrites with {len(self._expected)}")
+        file = os.open(path, os.O_WRONLY | os.O_TRUNC | self._rng.choice([0, os.O_APPEND]))
+        self._change_metadata_or_name()
+        os.write(file, self._expected)
+        self._close(file)
+        self._compare_contents()
+        for machine, reader in enumerate(readers):
+            found = os.pread(reader, 100_000, 0)
+            self._trace.assert_equal(f"what {machine} reads through an older descriptor", found, bytes(self._expected))
+        self._close(*readers)
 
     def _change_metadata_or_name(self) -> None:
         """Randomly change the mode, the times or the name, but no data."""
