@@ -9,11 +9,11 @@ from typing import Final
 from raftfs import limits
 from raftfs.buckets import CorsRule
 from raftfs.http.request import is_digits
+from raftfs.models.buckets import CORS_METHODS
 from raftfs.s3.protocol.errors import S3Error
 from raftfs.s3.protocol.request import S3Request
 from raftfs.s3.protocol.xml import Element, Value
 
-_ALLOWED_METHODS: Final = ("GET", "PUT", "POST", "DELETE", "HEAD")
 # Browsers ignore the wildcard for requests with credentials.
 _DEFAULT_EXPOSED: Final = (
     "ETag", "Date", "Accept-Ranges", "Content-Range", "Content-Encoding", "Content-Disposition", "Location",
@@ -25,7 +25,7 @@ _VARY: Final = "Origin, Access-Control-Request-Headers, Access-Control-Request-M
 def default_rule(origins: list[str]) -> CorsRule:
     """Return the rule for buckets without rules. Like MinIO's, it allows all methods and headers."""
     return CorsRule(
-        id=None, origins=origins, methods=list(_ALLOWED_METHODS), headers=["*"], exposed=list(_DEFAULT_EXPOSED),
+        id=None, origins=origins, methods=list(CORS_METHODS), headers=["*"], exposed=list(_DEFAULT_EXPOSED),
         max_age_s=None,
     )  # fmt: skip
 
@@ -45,7 +45,7 @@ def _parse_rule(element: Element) -> CorsRule:
     if not origins or not methods or (age is not None and not is_digits(age)):
         raise S3Error("MalformedXML")
     for method in methods:
-        if method not in _ALLOWED_METHODS:
+        if method not in CORS_METHODS:
             raise S3Error(
                 "InvalidRequest", f"Found unsupported HTTP method in CORS config. Unsupported method is {method}"
             )

@@ -78,8 +78,8 @@ def run(
 
 def _parse_webhooks(pairs: list[str], secret: Path | None) -> dict[str, Webhook]:
     """Return the ``--notify`` webhooks by name. Raises BadParameter and ConfigError."""
+    from raftfs.models.buckets import RECEIVER_NAME_PATTERN
     from raftfs.outgoing.webhook import Webhook
-    from raftfs.s3.notify.rules import RECEIVER_NAME_PATTERN
 
     if bool(pairs) != (secret is not None):
         raise typer.BadParameter(

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import re
 import uuid
 from collections.abc import Collection, Sequence
 from typing import Final
 
 from raftfs.buckets import NotificationRule
+from raftfs.models.buckets import NOTIFICATION_EVENTS, NOTIFICATION_KINDS, RECEIVER_ARN_PATTERN
 from raftfs.s3.protocol.errors import S3Error, not_implemented_error
 from raftfs.s3.protocol.xml import Element, Value
 
@@ -15,17 +15,11 @@ PUT_EVENT: Final = "ObjectCreated:Put"
 """The event for every new object. A watch cannot distinguish a PUT from a POST, a copy or a multipart upload."""
 DELETE_EVENT: Final = "ObjectRemoved:Delete"
 DELETE_MARKER_EVENT: Final = "ObjectRemoved:DeleteMarkerCreated"
-RECEIVER_NAME_PATTERN: Final = re.compile(r"[A-Za-z0-9_-]{1,64}")
-_SUPPORTED_EVENTS: Final = tuple(
-    f"s3:{name}" for name in ("ObjectCreated:*", PUT_EVENT, "ObjectRemoved:*", DELETE_EVENT, DELETE_MARKER_EVENT)
-)
-_ARN_PATTERN: Final = re.compile(rf"arn:(?:raftfs|minio):(?:sqs|sns):[^:]*:({RECEIVER_NAME_PATTERN.pattern}):webhook")
-_DESTINATION_KINDS: Final = ("Queue", "Topic")
 
 
 def receiver_of(rule: NotificationRule) -> str | None:
     """Return the receiver named in the rule's ARN, or None if the ARN has another form."""
-    found = _ARN_PATTERN.fullmatch(rule.arn)
+    found = RECEIVER_ARN_PATTERN.fullmatch(rule.arn)
     return None if found is None else found[1]
 
 
@@ -45,7 +39,7 @@ def matches_event(rule: NotificationRule, event: str) -> bool:
 def parse_rules(document: Element, receivers: Collection[str]) -> list[NotificationRule]:
     """Parse a NotificationConfiguration document, whose rules may name only the given ``receivers``."""
     rules = [
-        _parse_rule(kind, found) for kind in _DESTINATION_KINDS for found in document.find_all(f"{kind}Configuration")
+        _parse_rule(kind, found) for kind in NOTIFICATION_KINDS for found in document.find_all(f"{kind}Configuration")
     ]
     ids = set[str]()
     for rule in rules:
@@ -66,8 +60,8 @@ def _parse_rule(kind: str, element: Element) -> NotificationRule:
     if not events:
         raise S3Error("MalformedXML", f"{element.name} requires an Event element")
     for event in events:
-        if event not in _SUPPORTED_EVENTS:
-            raise not_implemented_error(f"the event {event} (supported events: {', '.join(_SUPPORTED_EVENTS)})")
+        if event not in NOTIFICATION_EVENTS:
+            raise not_implemented_error(f"the event {event} (supported events: {', '.join(NOTIFICATION_EVENTS)})")
     filters = dict[str, str]()
     for each in (
         each
@@ -93,7 +87,7 @@ def _invalid_argument_error(message: str, value: str) -> S3Error:
 def rules_to_xml(rules: Sequence[NotificationRule]) -> Value:
     return {
         f"{kind}Configuration": [_rule_to_xml(rule) for rule in rules if rule.kind == kind]
-        for kind in _DESTINATION_KINDS
+        for kind in NOTIFICATION_KINDS
     }
 
 

@@ -18,6 +18,7 @@ from raftfs import limits
 from raftfs.client.checksums import CHECKSUMS_KEY, PART_CHECKSUMS_KEY, PARTS_KEY, UPLOAD_KEY, without_checksums
 from raftfs.limits import METADATA_BYTES_MAX
 from raftfs.models import Entry
+from raftfs.models.buckets import TAG_PATTERN
 from raftfs.net.key_listing import KeyListingEntry
 from raftfs.net.multiplexing_protocol import FramedEntry
 from raftfs.s3.protocol import checksums
@@ -43,7 +44,6 @@ _AWS_CHUNKED_PATTERN: Final = re.compile(
 _USER_META_PREFIX: Final = "x-amz-meta-"
 _USER_META_BYTES_MAX: Final = 2048
 _HEADER_NAME_PATTERN: Final = re.compile(r"[a-z0-9!#$&'*+.^_`|~-]+")
-_TAG_PATTERN: Final = re.compile(r"[\w\s+\-=._:/@]*")
 _STORED_HEADERS: Final = (
     "Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Expires",
     "x-amz-website-redirect-location",
@@ -245,9 +245,9 @@ def validate_tags(tags: dict[str, str], limit: int = limits.S3_TAGS_MAX) -> dict
     if len(tags) > limit:
         raise S3Error("InvalidTag", f"Object tags cannot be greater than {limit}")
     for key, value in tags.items():
-        if not 1 <= len(key) <= 128 or _TAG_PATTERN.fullmatch(key) is None:
+        if not 1 <= len(key) <= 128 or TAG_PATTERN.fullmatch(key) is None:
             raise S3Error("InvalidTag", "The TagKey you have provided is invalid")
-        if len(value) > 256 or _TAG_PATTERN.fullmatch(value) is None:
+        if len(value) > 256 or TAG_PATTERN.fullmatch(value) is None:
             raise S3Error("InvalidTag", "The TagValue you have provided is invalid")
     return tags
 
