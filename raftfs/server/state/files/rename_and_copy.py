@@ -10,6 +10,7 @@ revisions, so that no reader sees a partial copy.
 from __future__ import annotations
 
 from raftfs import paths
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, Copy, Rename, Result
 from raftfs.server.state.files.bucket_replacement import moved_over_bucket, with_configuration_of
 from raftfs.server.state.files.quotas import NO_USAGE, Usage
@@ -100,7 +101,9 @@ class RenameAndCopyHandler:
         self, path: str, original: VersionRow, target: ResolvedPath, at: int | None, amount: Usage
     ) -> VersionRow:
         next_file = self._meta.revision + 1
-        revision = self._meta.revision = self._meta.revision + max(1, amount.files)
+        # The deletion of the replaced files needs its own revision, which identifies their delete markers.
+        deletions = int(target.present is not None and self._meta.format >= Since.VERSION_IDS)
+        revision = self._meta.revision = self._meta.revision + max(1, amount.files + deletions)
         if target.present is not None:
             self._tree.unlink_entry(target, revision)
         chain = self._tree.create_parents(target, revision)

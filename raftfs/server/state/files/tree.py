@@ -221,26 +221,17 @@ class FileTree:
         revision, inode, content_type = meta.allocate_revision(), meta.allocate_inode(), command.content_type
         attributes = command.metadata and self.inherit_metadata(command.metadata, content_type, None)
         content = self.create_content_from_command(command)
-        record = self.new_record(command.path, revision, attributes, public=command.public)
-        self._rows.add(
-            "version", (inode, revision, size, now, now, content, content_type, namespace.encode_record(record))
-        )
+        version_id = self.version_ids.next_id(command.path, revision)
+        public_at = namespace.path_digest(command.path) if command.public else b""
+        record = namespace.encode_record(VersionRecord(0, attributes, version_id, 0, public_at))
+        self._rows.add("version", (inode, revision, size, now, now, content, content_type, record))
         self._rows.add("dirent", (chain[-1], name, inode, revision))
         self._rows.names.add((chain[-1], name))
         self.quotas.add_usage_to_directories(chain, Usage(1, size))
         self.record_name_change(chain[-1])
+        written = FileRevision(revision)
         stat = Stat(
-            command.path,
-            False,
-            inode,
-            size,
-            FileRevision(revision),
-            now,
-            now,
-            content_type,
-            attributes,
-            version_id=record.version_id,
-            is_public=command.public,
+            command.path, False, inode, size, written, now, now, content_type, attributes, 0, version_id, command.public
         )
         return Result(Code.CREATED, revision, stat)
 

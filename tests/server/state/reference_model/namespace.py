@@ -396,7 +396,8 @@ class Model:
         code = Code.REPLACED if target in self.tree else Code.CREATED
         originals = {path: entry for path, entry in tree.items() if path[: len(source)] == source}
         files = entries.files_in_copying_order(originals, source)
-        count = max(1, len(files))
+        replaces_directory = target in self.tree and self.tree[target].is_directory
+        count = max(1, len(files) + replaces_directory)
         last = self.revision + count
         old = self.tree.get(target)
         self.drop(target)
