@@ -6,6 +6,8 @@ so the writes of older S3 gateways are translated in the other direction.
 
 from __future__ import annotations
 
+from typing import Final
+
 import msgspec
 
 from raftfs import buckets
@@ -14,6 +16,9 @@ from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidRequest, NotADirectory, NotFound
 from raftfs.server.service.authorization import current_caller
 from raftfs.server.state import ConfigureBucket, MakeDirectory, Reader, SetMetadata, Transaction
+
+_SETTINGS_OF_OLDER_APPLY: Final = ("versioning", "cors")
+"""``raftfs apply`` of earlier releases changes these as a gateway does, but with an ordinary token."""
 
 # Older formats
 
@@ -79,7 +84,9 @@ def _encode(command: ConfigureBucket, metadata: dict[str, str], revision: int) -
 def from_older_gateway(command: SetMetadata, reader: Reader) -> ConfigureBucket | SetMetadata:
     """Return the equivalent ``ConfigureBucket`` if this is how an older gateway changes a setting, else the command."""
     name = _setting_changed_by_gateway(command)
-    if name is None or reader.applied_position().format < Since.BUCKETS or not _may_be_gateway(reader):
+    if name is None or reader.applied_position().format < Since.BUCKETS:
+        return command
+    if name not in _SETTINGS_OF_OLDER_APPLY and not _may_be_gateway(reader):
         return command
     stat = reader.stat(command.path)
     if stat is not None and not stat.is_directory:
