@@ -83,9 +83,10 @@ class ProtectionReplicator:
         """Return the source's directories with history policies; None if the standby cannot have any."""
         if not self._target.has_format_6:
             return None
+        policies = []
         with self._tolerating_old_frontend():
-            return [one.path for one in await self._source.history_policies()]
-        return []
+            policies = await self._source.history_policies()
+        return [one.path for one in policies]
 
     async def remove_outdated_defaults(self) -> None:
         """Remove the standby's default retentions that the source has reduced. Call this before copying files, which

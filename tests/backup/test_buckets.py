@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
+import io
 from contextlib import closing
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from raftfs import backup, limits
+from raftfs.backup.manifest import FileLine, ManifestReader, ManifestWriter
 from raftfs.client import AsyncClient
 from raftfs.models.buckets import HistoryPolicy
 from tests.follow.conftest import sites
@@ -82,3 +87,28 @@ async def test_restore_in_place_leaves_the_configuration_and_uses_kept_versions(
     assert await site.read("/docs/plan") == b"first"
     assert not (await site.stat("/docs/secret")).public
     assert (await site.bucket("docs")).tags == {"team": "b"}
+
+
+async def test_version_ids_are_derived_for_an_older_backup(sites: tuple[AsyncClient, AsyncClient], tmp_path: Path):
+    old, new = sites
+    await old.write("/docs/before", b"0", parents=True)
+    await old.set_bucket("docs", versioning="Enabled")
+    written = await old.write("/docs/plan", b"1")
+    name = (await backup.create(old, tmp_path / "backup")).backup.name
+    with closing(backup.open_source(tmp_path / "backup")) as source:
+        with source.open_manifest(name) as file:
+            reader = ManifestReader(file, name)
+            lines = list(reader.entries())
+        with io.BytesIO() as rewritten:  # as release 0.2.0 writes it
+            writer = ManifestWriter(rewritten, reader.header)
+            for line in lines:
+                if isinstance(line, FileLine):
+                    writer.add_file(replace(line, version_id=None))
+                else:
+                    writer.add_directory(replace(line, history_policy=None))
+            writer.finish()
+            await asyncio.to_thread(Path(file.name).write_bytes, rewritten.getvalue())
+        await backup.restore(new, source)
+    assert (await new.stat("/docs/before")).version_id == "null"
+    assert (await new.stat("/docs/plan")).version_id == str(written.revision)
+    assert (await new.bucket("docs")).history_policy == HistoryPolicy()
