@@ -37,9 +37,10 @@ from raftfs.server.state.commands import (
     SetPublic,
     Undelete,
 )
+from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.authorship import load_authors
 from raftfs.server.state.storage.batch_insert import InsertBuffer
-from raftfs.server.state.storage.schema import StateMeta
+from raftfs.server.state.storage.schema import ROOT_INODE, StateMeta
 from raftfs.server.state.storage.time_index import record_minute_start_revision
 
 
@@ -206,6 +207,10 @@ class EventLog:
 
     def add(self, since: int, changes: Sequence[Change]) -> None:
         """Store the changes of a command that advanced the tree from revision ``since`` to the current one."""
+        if not changes and self._meta.format >= Since.VERSION_IDS and self._meta.revision > since + 1:
+            # The command has only raised the revision. Watches omit empty events, but a replicator must reach it.
+            root = namespace.current_version(self._db, ROOT_INODE)
+            changes = [Change("metadata", paths.ROOT, is_directory=True, size=0, revision=root.rev_from)]
         stored: Sequence[object] = changes
         if self._meta.format < Since.VERSION_IDS:
             first_unknown = "version_id" if self._meta.format >= Since.AUTHORS else "author"
