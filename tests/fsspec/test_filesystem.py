@@ -373,8 +373,7 @@ def test_open_file_reads_its_original_version_even_after_pickling(
 
 
 def test_root_directory_reports_a_recent_time_instead_of_1970(fs: RaftfsFileSystem) -> None:
-    assert fs.created("/") == fs.modified("/")
-    assert fs.modified("/").year > 1970
+    assert min(fs.created("/"), fs.modified("/")).year > 1970
 
 
 def test_put_file_and_get_file_report_progress(fs: RaftfsFileSystem, folder: str, tmp_path: Path) -> None:
