@@ -15,6 +15,7 @@ from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.options import Options
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.config import AuthConfig, MemberConfig, RaftTimes
+from raftfs.limits import COLLECT_PERIOD_S_DEFAULT
 from raftfs.net.tokens import digest_of, make_token
 from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.server import S3Config, S3Server
@@ -46,7 +47,9 @@ def endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
     yield from run_endpoint(tmp_path_factory)
 
 
-def run_endpoint(tmp_path_factory: pytest.TempPathFactory, **auth: Any) -> Iterator[Endpoint]:
+def run_endpoint(
+    tmp_path_factory: pytest.TempPathFactory, collect_period_s: float = COLLECT_PERIOD_S_DEFAULT, **auth: Any
+) -> Iterator[Endpoint]:
     http, peer = free_ports(2)
     root = make_token()
     digest = digest_of(root)
@@ -57,6 +60,7 @@ def run_endpoint(tmp_path_factory: pytest.TempPathFactory, **auth: Any) -> Itera
         data_dir=tmp_path_factory.mktemp("node") / "n1",
         members=[MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=f"http://127.0.0.1:{http}")],
         times=RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200),
+        collect_period_s=collect_period_s,
         reserve_bytes=SMALL_RESERVE_BYTES,
         auth=AuthConfig(root_tokens=[digest.hex()], **auth),
     )

@@ -176,7 +176,8 @@ class Transaction:
         """Give this ID to the version or delete marker that the last operation creates, in order to import it from
         another store. None lets the cluster choose the ID. Requires ``admin:/``."""
         last = self.operations[-1]
-        self.operations[-1] = build_model(type(last), **{**dict(last), "version_id": version_id})
+        kind: Callable[..., Operation] = type(last)
+        self.operations[-1] = build_model(kind, **{**dict(last), "version_id": version_id})
 
     def remove(self, path: str, *, recursive: bool = False, if_match: FileRevision | None = None) -> None:
         """Delete a file or, with ``recursive``, a directory and its contents."""

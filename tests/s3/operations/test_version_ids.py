@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
 from raftfs import Client, errors
 from raftfs.models import Removal, Version
-from tests.s3.conftest import Endpoint
+from tests.s3.conftest import Endpoint, run_endpoint
 from tests.s3.operations.test_object_versions import list_history, put, read, set_versioning
 from tests.s3.operations.test_object_versions import versioned as versioned
 from tests.s3.operations.test_objects import error_code
@@ -70,21 +71,24 @@ def test_the_decimal_id_of_an_older_gateway_names_the_version(s3: Any, versioned
     assert list_history(s3, versioned) == [("k", second, True)]
 
 
-def test_versions_survive_pruning_and_the_removal_of_their_directory(
-    s3: Any, versioned: str, endpoint: Endpoint
-) -> None:
-    fs, key = endpoint.fs, "d/k"
+@pytest.fixture
+def eager_endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
+    yield from run_endpoint(tmp_path_factory, collect_period_s=0.1)
+
+
+def test_versions_survive_pruning_and_the_removal_of_their_directory(eager_endpoint: Endpoint) -> None:
+    s3, fs = eager_endpoint.client(), eager_endpoint.fs
+    versioned, key = "kept", "d/k"
+    s3.create_bucket(Bucket=versioned)
+    set_versioning(s3, versioned, "Enabled")
     bodies = [str(number) for number in range(25)]
     ids = put(s3, versioned, *bodies, key=key)
     marker = s3.delete_object(Bucket=versioned, Key=key)["VersionId"]
     assert not fs.exists(f"/{versioned}/d")
     unversioned = fs.write(f"/{versioned}.canary", b"old")
     fs.remove(unversioned.path)
-    try:
-        fs.cluster_configure(history_age_s=0)
-        wait_until("the history is pruned", lambda: not fs.history(unversioned.path).versions)
-    finally:
-        fs.cluster_configure(history_age_s=None)
+    fs.cluster_configure({"history_age_s": 0})
+    wait_until("the history is pruned", lambda: not fs.history(unversioned.path).versions)
     assert page_through(s3, versioned) == [marker, *reversed(ids)]
     assert [read(s3, versioned, key, VersionId=one) for one in ids] == bodies
     oldest = fs.find_version(f"/{versioned}/{key}", ids[0])

@@ -143,7 +143,11 @@ class TransactionRoutes(RouteGroup):
 
 
 def _operation_result_json(one: AppliedOperation) -> dict[str, object]:
-    fields = {"type": "directory" if one.is_directory else "file", "size": one.size, "revision": one.revision}
+    fields: dict[str, object] = {
+        "type": "directory" if one.is_directory else "file",
+        "size": one.size,
+        "revision": one.revision,
+    }
     return fields | {"version_id": one.version_id} if one.version_id else fields
 
 
