@@ -21,6 +21,7 @@ from raftfs.client.options import Options
 from raftfs.errors import Forbidden
 from raftfs.http import HttpMetrics, HttpServer, Request, Response, header_names, json_response
 from raftfs.http.http11 import CONTINUE_RESPONSE
+from raftfs.net.headers import BUCKET_STAMP
 from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.server import S3Config
 from tests.s3.conftest import Endpoint
@@ -209,6 +210,9 @@ def test_public_put_takes_the_fast_path(ways: GatewayPair, key: tuple[str, str],
     assert b"AccessControlListNotSupported" in exchange(ways.fast.url, put)
 
 
+STAMP = {BUCKET_STAMP: "6-unchanged"}
+
+
 class ScriptedLeader:
     """A leader that answers writes with the items of ``script``, and then accepts them. None: no response."""
 
@@ -228,11 +232,13 @@ class ScriptedLeader:
             node = {"id": "n1", "url": self.url}
             return json_response({"cluster_id": "c", "leader": node, "term": 1, "node": "n1", "members": [node]})
         if request.is_head:
-            times = {"Raftfs-Created-Ms": "1", "Raftfs-Modified-Ms": "2"}
+            times = {"Raftfs-Created-Ms": "1", "Raftfs-Modified-Ms": "2", **STAMP}
             return Response(headers={"ETag": '"r5"', header_names.ENTRY_TYPE: "directory", **times})
         self.keys.append(request.headers.get("Idempotency-Key") or request.spare_key)
         if not self.script:
-            return json_response(ENTRY) if request.method == "PUT" else Response(status=204)
+            if request.method == "PUT":
+                return json_response(ENTRY, headers=STAMP)
+            return Response(status=204, headers={header_names.REVISION: "6", **STAMP})
         if (step := self.script.pop(0)) is None:
             await asyncio.Event().wait()
         if not isinstance(step, Response):

@@ -253,8 +253,9 @@ def test_a_renamed_file_does_not_hide_a_locked_null_version(endpoint: Endpoint, 
     s3.put_object_tagging(**null, Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
     endpoint.fs.rename(f"/{bucket}/other", f"/{bucket}/k", replace=True)
     listed = s3.list_object_versions(Bucket=bucket, Prefix="k")["Versions"]
-    assert [one["VersionId"] for one in listed] == ["null", str(first.revision)]
-    assert s3.get_object(**null | {"VersionId": str(first.revision)})["Body"].read() == b"k"
+    null, hidden = (one["VersionId"] for one in listed)
+    assert (null, hidden[:16]) == ("null", f"{first.revision:016x}")
+    assert s3.get_object(**null | {"VersionId": hidden})["Body"].read() == b"k"
     s3.delete_object(**null, **BYPASS)
     assert s3.get_object(**null)["Body"].read() == b"k"
     assert failure(s3.delete_object, **null) == DENIED

@@ -265,6 +265,6 @@ async def test_a_bucket_with_unreadable_settings_does_not_get_the_default_cors(e
     token = endpoint.fs.token_create(f"{bucket}-elsewhere", ["reader:/missing"])
     async with GatewayClient(endpoint.fs.options.endpoints, token=token) as store:
         cache = BucketSettingsCache(store, lifecycle_day_s=86_400)
-        assert (await cache.read("/missing")).cors == ""
+        assert (await cache.read("/missing")).metadata == {}
         with pytest.raises(S3Error, match="ServiceUnavailable: The gateway cannot read the bucket's settings"):
             await cache.read(f"/{bucket}")
