@@ -231,7 +231,7 @@ class _RestoreRun:
             self._is_full or await self._client.revision() < self._info.revision
         ):
             tx = Transaction()
-            tx.revision_floor = StoreRevision(self._info.revision + limits.RECOVERY_REVISION_GAP)
+            tx.revision_floor = StoreRevision(self._info.revision + limits.RECOVERY_GAP_REVISIONS)
             await self._client.commit(tx)
 
     # Checking for conflicts

@@ -34,7 +34,7 @@ async def test_a_restored_bucket_keeps_its_versioning_and_ids(sites: tuple[Async
     assert (bucket.versioning, bucket.tags) == ("Enabled", {"team": "a"})
     assert bucket.history_policy == HistoryPolicy(versions=50)
     assert (await new.stat("/docs/before")).version_id == "null"
-    assert (await new.write("/docs/plan", b"3")).revision > limits.RECOVERY_REVISION_GAP
+    assert (await new.write("/docs/plan", b"3")).revision > limits.RECOVERY_GAP_REVISIONS
     assert (await new.history("/docs/plan")).versions[1].version_id == current.version_id
 
 

@@ -13,6 +13,7 @@ from docs import references
 from docs.references.limits import format_limit
 from docs.references.python import attributes
 from raftfs import config, limits
+from raftfs.client.api.buckets import BucketChanges
 from raftfs.client.api.leases import AsyncLease
 from raftfs.client.api.open_files import BinaryMode, Opening, TextMode
 from raftfs.client.http.body import Body, SeekableBody
@@ -69,6 +70,7 @@ UNEXPORTED_TYPES = {
     raftfs.errors.RaftfsError,  # exceptions are in raftfs.errors
     Configured,  # the base of both clients
     AsyncLease, Opening,  # only for `async with`
+    BucketChanges,  # only for keyword arguments
     BinaryMode, TextMode,  # the modes of Python's open
 }  # fmt: skip
 
@@ -157,6 +159,9 @@ MOUNT_FEATURES = {
     "`O_EXCL`": ["handlers/test_files.py::test_o_excl_create_succeeds_on_only_one_mount"],
     "`O_APPEND`": ["content/test_concurrent_writers.py::test_append_is_saved_atomically"],
     "Concurrent writers": ["content/test_concurrent_writers.py::test_concurrent_writes_to_different_pages_are_merged"],
+    "`O_TRUNC`": ["handlers/test_overwrites.py::test_shell_redirection_makes_one_version"],
+    "New files": ["handlers/test_directories.py::test_created_and_deleted_entries_are_visible_on_other_mounts"],
+    "Open readers": ["cache/test_remote_overwrites.py::test_open_reader_of_an_uploaded_file_sees_changes_in_place"],
     "`rename`, `unlink`": [
         "handlers/test_files.py::test_open_file_stays_usable_after_it_is_replaced_or_deleted",
         "handlers/test_files.py::test_open_file_follows_a_remote_rename",
@@ -181,6 +186,7 @@ MOUNT_FEATURES = {
         "handlers/test_files.py::test_symlinks_and_fifos_work_but_hard_links_are_rejected",
     ],
     "Modes, owners, times": ["handlers/test_files.py::test_modes_owners_and_times_are_visible_on_other_mounts"],
+    "Directory mtime": ["handlers/test_directories.py::test_directory_mtime_follows_name_changes_and_utime"],
     "Extended attributes": ["handlers/test_xattrs.py::test_all_xattr_names_survive_a_write_and_a_rename"],
     "File names": ["handlers/test_files.py::test_unusual_names_work_and_overlong_names_are_rejected"],
     "`df`": ["handlers/test_files.py::test_statvfs_reports_free_space_and_the_name_limit"],

@@ -57,7 +57,7 @@ async def test_promotion_skips_the_revisions_that_the_source_may_have_used(sites
     await source.write("/a", b"replicated")
     await catch_up(sites)
     await promote(target)
-    assert (await target.write("/a", b"new")).revision > await source.revision() + limits.RECOVERY_REVISION_GAP
+    assert (await target.write("/a", b"new")).revision > await source.revision() + limits.RECOVERY_GAP_REVISIONS
     async for event in target.watch("/", since=since):  # the gap does not push the events out
         assert [one.path for one in event.changes] == ["/a"]
         break

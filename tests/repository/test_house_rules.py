@@ -172,7 +172,7 @@ EXEMPT_CONSTANTS = {
     "storage/pack_writer": {"PACKED_BYTES_MIN", "PACK_BYTES_MAX", "UNREPAIRED_CONTENTS_MAX"},
     "storage/packs": {"_ALIGNMENT", "_LENGTH_BITS", "_OFFSET_BITS", "_FILES_OPEN_MAX", "_READ_BYTES", "NO_PACK"},
     "queries/key_history": {"PAGE_HISTORIES_MAX"},
-    "versioning/id_source": {"_BUCKETS_CACHED_MAX"},
+    "files/version_id_source": {"_BUCKETS_CACHED_MAX"},
     "queries/moved_versions": {"_LOOKUPS_MAX"},
     "queries/path_history": {"PAGE_SCAN_ENTRIES_MAX", "_ROWS_PER_QUERY"},
     "storage/pieces": {"CHUNK_BYTES"},

@@ -100,6 +100,7 @@ FORMAT_1 = Rules(
     cors_origin_bytes_max=300,
     followed_paths_max=32,
     followed_revision_max=2**62,
+    recovery_revision_gap=0,
     site_name_bytes_max=1024,
     lag_reports_max=32,
     backup_reports_max=32,

@@ -31,8 +31,8 @@ class AuthorshipChecker:
         if result.replayed or result.revision <= self._revision:
             return
         revisions = range(self._revision + 1, result.revision + 1)
-        if len(revisions) >= limits.RECOVERY_REVISION_GAP:  # a promotion skips them after its changes
-            revisions = revisions[: -limits.RECOVERY_REVISION_GAP]
+        if len(revisions) >= limits.RECOVERY_GAP_REVISIONS:  # a promotion skips them after its changes
+            revisions = revisions[: -limits.RECOVERY_GAP_REVISIONS]
         self._revision = result.revision
         command = envelope.command
         if isinstance(command, c.Transaction) and command.authors:

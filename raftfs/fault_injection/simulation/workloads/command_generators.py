@@ -125,8 +125,8 @@ class CommandSource:
     def version_id(self, path: str) -> str:
         """Return the ID of one of a path's versions and delete markers, or its decimal alias."""
         page = self.reader.history(path, limit=30)
-        found = [*(one.stat for one in page.entries), *page.removals]
-        ids = [one.version_id or str(one.revision) for one in found]
+        ids = [one.stat.version_id or str(one.stat.revision) for one in page.entries]
+        ids += [one.version_id or str(one.revision) for one in page.removals]
         if ids and self.often():
             return self.pick(*ids)
         return self.pick(buckets.NULL_ID, str(self.pick(*self.history(path))))

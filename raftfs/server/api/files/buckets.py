@@ -34,7 +34,7 @@ from raftfs.server.state import (
     ShareRevoke,
     Transaction,
 )
-from raftfs.server.state.access.public_access import is_share_suspended
+from raftfs.server.state.public_access import is_share_suspended
 from raftfs.server.state.queries.key_history import KeyHistoryPage
 
 _BUCKET_RESPONSE: Final = ResponseSpec("The bucket.", models.Bucket)

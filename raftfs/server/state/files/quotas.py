@@ -63,12 +63,10 @@ def load_quota(db: sqlite3.Connection, path: str) -> Quota | None:
     if found is None or not found.is_directory:
         return None
     row = db.execute("SELECT * FROM quota WHERE inode = ?", (found.inode,)).fetchone()
-    limits = _Limits() if row is None else _Limits(*row[1:])
+    quota = _Limits() if row is None else _Limits(*row[1:])
     usage = load_directory_usage(db, found.inode)
     kept = Usage(*load_kept_usage(db, path)) if supports_kept_versions(db) else NO_USAGE
-    return Quota(
-        path, limits.files, limits.size, usage.files, usage.size, kept.files, kept.size, bool(limits.counts_kept)
-    )
+    return Quota(path, quota.files, quota.size, usage.files, usage.size, kept.files, kept.size, bool(quota.counts_kept))
 
 
 class Quotas:
@@ -131,15 +129,15 @@ class Quotas:
             return
         assert self._limits is not None
         for depth, inode in enumerate(chain):
-            limits = self._limits.get(inode)
-            if limits is None or inode in exempt:
+            quota = self._limits.get(inode)
+            if quota is None or inode in exempt:
                 continue
             directory = "/" + "/".join(paths.components(path)[:depth])
-            kept_before = Usage(*load_kept_usage(self._db, directory)) if limits.counts_kept else NO_USAGE
+            kept_before = Usage(*load_kept_usage(self._db, directory)) if quota.counts_kept else NO_USAGE
             used = self.directory_usage(inode).plus(kept_before)
-            added = amount.plus(kept) if limits.counts_kept else amount
+            added = amount.plus(kept) if quota.counts_kept else amount
             advice = _ADVICE if (kept_before, added) == (NO_USAGE, amount) else _ADVICE_WITH_KEPT_VERSIONS
-            numbers = zip(("files", "bytes"), (limits.files, limits.size), used, added, strict=True)
+            numbers = zip(("files", "bytes"), (quota.files, quota.size), used, added, strict=True)
             for what, limit, now, more in numbers:
                 if limit is not None and more > 0 and now + more > limit:
                     problem = (

@@ -30,6 +30,7 @@ from raftfs.server.state.commands import (
 )
 from raftfs.server.state.files.attributes import is_modified_by_old_mount, metadata_after_write, without_stale_ctime
 from raftfs.server.state.files.quotas import NO_USAGE, Quotas, Usage
+from raftfs.server.state.files.version_id_source import VersionIdSource
 from raftfs.server.state.queries.deleted_entries import record_removal
 from raftfs.server.state.rejections import Rejected, check_content_type, check_metadata, check_path, check_range
 from raftfs.server.state.storage import namespace
@@ -40,7 +41,6 @@ from raftfs.server.state.storage.history_policies import HistoryPolicies
 from raftfs.server.state.storage.namespace import VersionRecord, VersionRow
 from raftfs.server.state.storage.packs import StateConnection
 from raftfs.server.state.storage.schema import ROOT_INODE, StateMeta
-from raftfs.server.state.versioning.id_source import VersionIdSource
 
 _DIRECTORIES_CACHED_MAX = 4096
 
