@@ -28,6 +28,7 @@ async def back_up_protected_tree(client: AsyncClient, directory: Path) -> backup
     await client.set_lifecycle("/logs", RULES)
     await client.share("/logs", public=True, listing=False)
     assert (await backup.create(client, directory)).notes == (
+        "not included: 1 old version that history policies keep",
         "not included: 1 locked version of overwritten or deleted files",
     )
     return backup.open_source(directory)

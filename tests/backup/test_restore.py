@@ -79,7 +79,7 @@ async def test_interrupted_restore_can_be_resumed(saved: Path, client: AsyncClie
 
         async def commit(self, asked: Transaction, **options: Any) -> TransactionResult:
             self.commits += 1
-            if self.commits > 1:
+            if self.commits > 2:  # the first one raises the revision
                 raise errors.Unavailable("gone")
             return await super().commit(asked, **options)
 

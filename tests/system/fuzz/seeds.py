@@ -13,6 +13,7 @@ from pathlib import Path
 import msgspec
 from blake3 import blake3
 
+from raftfs.buckets import BucketConfiguration
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.consensus import messages as m
@@ -36,6 +37,7 @@ from raftfs.server.state.commands import (
     CompactAppends,
     CompactPatches,
     Condition,
+    ConfigureBucket,
     ContentRange,
     Copy,
     CreatePersonalKey,
@@ -49,6 +51,7 @@ from raftfs.server.state.commands import (
     Expire,
     Forget,
     Grant,
+    HistoryPolicy,
     LeaseAcquire,
     LeaseRelease,
     LeaseRenew,
@@ -72,12 +75,14 @@ from raftfs.server.state.commands import (
     SetBinding,
     SetClock,
     SetCorsOrigins,
+    SetHistoryPolicy,
     SetLegalHold,
     SetLifecycle,
     SetLockConfiguration,
     SetMetadata,
     SetPlacement,
     SetPolicy,
+    SetPublic,
     SetQuota,
     SetRetention,
     SetSettings,
@@ -88,6 +93,7 @@ from raftfs.server.state.commands import (
     SnapshotDelete,
     SourceFile,
     SwitchFormat,
+    TagVersion,
     TokenCreate,
     TokenRevoke,
     Transaction,
@@ -141,6 +147,10 @@ COMMANDS: list[Command] = [
     CommitFile("/d/e/locked", 1, data=b"l", lock=ObjectLock(Retention("governance", 2**45), legal_hold=True)),
     SetRetention("/d/e/locked", None, None, bypass_governance=True),
     SetLegalHold("/d/e/locked", None, False),
+    ConfigureBucket("/d", ["versioning", "tags"], BucketConfiguration(versioning="Enabled", tags={"k": "v"})),
+    SetHistoryPolicy("/d", HistoryPolicy(60, 2)),
+    SetPublic("/d/e/locked", True),
+    TagVersion("/d/e/locked", "null", "k=v"),
     Rename("/d/f", "/h", parents=True, if_match=2),
     SetMetadata("/h", {"a": None, "c": "d"}, "text/html"),
     UploadBegin("/u", 60_000),

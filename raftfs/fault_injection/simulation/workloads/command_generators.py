@@ -134,7 +134,8 @@ class CommandSource:
     def file_with_versions(self) -> str:
         if self.reader.applied_position().format < Since.KEPT_VERSIONS:
             return self.file()
-        return self.pick(self.file(), *(path for (path,) in self.rows("SELECT path FROM kept_version ORDER BY id")))
+        kept = [str(path) for (path,) in self.rows("SELECT path FROM kept_version ORDER BY id")]
+        return self.pick(self.file(), *kept)
 
     def is_new_option_set(self) -> bool:
         """Draw a flag that the previous format would reject."""

@@ -43,10 +43,10 @@ ALLOWED_WHEN_FULL = (
     commands.CreateScheduledSnapshot,
     commands.SetPolicy, commands.SetCorsOrigins, commands.ReportBackup,
     commands.SetLockConfiguration, commands.SetRetention, commands.SetLegalHold,
-    commands.SetLifecycle, commands.Expire, commands.SetHistoryPolicy,
+    commands.SetLifecycle, commands.Expire, commands.SetHistoryPolicy, commands.SetPublic, commands.ConfigureBucket,
     commands.SetBinding, commands.DeleteBinding, commands.SignIn, commands.CreatePersonalKey, commands.RevokePerson,
 )  # fmt: skip
-"""These commands free space, are needed by clients to free space safely, or reference data that is already stored."""
+"""These commands free space, are needed to free space safely or to withdraw access, or reference stored data."""
 
 _COPIES_PER_MEMBER: Final = 2  # an entry's bytes are stored in the log and in the state
 

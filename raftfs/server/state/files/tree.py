@@ -330,7 +330,7 @@ class FileTree:
         merged = {**record.metadata, **command.metadata}
         metadata = {key: value for key, value in merged.items() if value is not None}
         check_metadata(metadata, self.meta.rules)
-        has_stale_mtime = self._has_stale_mtime(present)
+        has_stale_mtime = self.has_stale_mtime(present)
         is_same = (content_type, metadata) == (present.content_type, record.metadata)
         if is_same and not (has_stale_mtime and command.metadata.get(MTIME)):
             return Result(Code.OK, self.meta.revision, namespace.to_stat(command.path, present))
@@ -341,7 +341,7 @@ class FileTree:
         changed = present._replace(content_type=content_type)
         return self.replace_record(command.path, changed, replace(record, metadata=metadata))
 
-    def _has_stale_mtime(self, entry: VersionRow) -> bool:
+    def has_stale_mtime(self, entry: VersionRow) -> bool:
         """Return True if a directory's names have changed since its mtime attribute, if any, was set."""
         if not entry.is_directory or self.meta.format < Since.DIRECTORY_TIMES or self.is_replicating:
             return False

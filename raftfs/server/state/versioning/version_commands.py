@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from raftfs.buckets import MalformedSetting
 from raftfs.compatibility.formats import Since
+from raftfs.disk.file_attributes import MTIME
 from raftfs.lifecycle_rules import TAGS_KEY
 from raftfs.server.state.commands import AppliedOperation, Code, Forget, Result, SetPublic, TagVersion
 from raftfs.server.state.erasure.batches import enqueue_unless_in_history
@@ -107,6 +108,8 @@ class VersionCommandHandler:
         public_at = namespace.path_digest(path) if command.public else b""
         if public_at == record.public_at:
             return Result(Code.OK, self._meta.revision, namespace.to_stat(path, present))
+        if self._tree.has_stale_mtime(present):
+            record = replace(record, metadata={key: value for key, value in record.metadata.items() if key != MTIME})
         return self._tree.replace_record(path, present, replace(record, public_at=public_at))
 
     def tag_version(self, command: TagVersion) -> Result:

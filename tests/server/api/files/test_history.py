@@ -117,7 +117,7 @@ INVALID_REQUESTS: list[tuple[str, str, Any, int, str]] = [
     ("POST", "undelete", {"path": "/f"}, 400, "from: is required"),
     ("POST", "undelete", {"from": "/f", "revision": -1}, 400, "revision: must be at least 0"),
     ("POST", "undelete", {"from": "/f"}, 404, "the history contains no deleted file or directory at /f"),
-    ("POST", "forget", {"path": "/f", "revisions": []}, 400, "revisions: must have at least 1 item"),
+    ("POST", "forget", {"path": "/f", "revisions": []}, 400, "specify at least one item in revisions"),
     ("POST", "forget", {"path": "/", "revisions": [1]}, 409, "/ is a directory"),
     ("POST", "snapshots", {"name": "a/b"}, 400, "a snapshot name must not be empty or contain a slash"),
     ("POST", "snapshots", {"name": "a", "revision": 99}, 400, "revision"),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from pathlib import Path
 
+import msgspec
 import pytest
 from blake3 import blake3
 
@@ -52,13 +53,19 @@ def tree(driver: Driver) -> Driver:
     return driver
 
 
+def without_times(entries: list[ExportedEntry]) -> list[ExportedEntry]:
+    """An export has a directory's last change of names only until the next one."""
+    stats = without_directory_times(one.stat for one in entries)
+    return [msgspec.structs.replace(one, stat=stat) for one, stat in zip(entries, stats, strict=True)]
+
+
 def export_all(tree: Driver, path: str = "/", *, limit: int = 1000, **query: object) -> list[ExportedEntry]:
     found: list[ExportedEntry] = []
     cursor = None
     while True:
         page = tree.reader.export(path, limit=limit, cursor=cursor, **query)  # type: ignore[arg-type]
         assert len(page.entries) <= limit
-        found += page.entries
+        found += without_times(page.entries)
         cursor = page.next
         if cursor is None:
             return found
@@ -102,7 +109,7 @@ def test_all_pages_show_the_revision_of_the_first(tree: Driver, limit: int) -> N
         page = tree.reader.export("/", limit=limit, cursor=page.next)
         assert page.revision == revision
         found += page.entries
-    assert found == before == export_all(tree, revision=revision)
+    assert without_times(found) == before == export_all(tree, revision=revision)
 
 
 def test_file_with_many_chunks_spans_several_pages(tree: Driver) -> None:
