@@ -8,7 +8,7 @@ from raftfs.models import Entry
 from tests.system.interfaces.adapters import HTTP_INTERFACES, Interfaces
 from tests.system.interfaces.adapters.http import expect_status
 from tests.system.interfaces.adapters.s3 import ListedVersion
-from tests.system.interfaces.model import NULL_ID, PATHS, Deletion, HistoryEntry, Model, Version
+from tests.system.interfaces.model import NULL_ID, PATHS, BucketSettings, Deletion, HistoryEntry, Model, Version
 from tests.system.interfaces.outcomes import Difference, expect_content
 
 
@@ -25,10 +25,21 @@ def compare(interfaces: Interfaces, model: Model, *, read_all: bool = False) -> 
             expect_content(path, interfaces.library.read(path), version.content)
         if version.origin is None:
             _record_identifiers(interfaces, path, version, entry)
+            if (displaced := model.displaced_null_version(path)) is not None:
+                _record_new_id(interfaces, path, displaced)
         elif entry.contents_revision != version.origin:
             raise Difference("wrong versions", f"{path} was rewritten at revision {entry.contents_revision}")
+        if model.published and entry.public not in model.allowed_public_flags(path):
+            raise Difference("wrong public flag", f"{path} is {'public' if entry.public else 'private'}")
+    if read_all or model.settings != BucketSettings():
+        expect_settings("S3", interfaces.s3.bucket_settings(), model)
     if model.has_versioning and model.knows_versions:
         compare_versions(interfaces.s3.list_versions(), model, check_order=False)
+
+
+def expect_settings(source: str, found: BucketSettings, model: Model) -> None:
+    if found != model.settings:
+        raise Difference("wrong settings", f"{source} reports {found}, expected {model.settings}")
 
 
 def _list_files(interfaces: Interfaces) -> dict[str, Entry]:
@@ -39,12 +50,27 @@ def _list_files(interfaces: Interfaces) -> dict[str, Entry]:
 
 def _record_identifiers(interfaces: Interfaces, path: str, version: Version, entry: Entry) -> None:
     version.origin = entry.contents_revision
+    record_etags(interfaces, path, version)
+
+
+def _record_new_id(interfaces: Interfaces, path: str, version: Version) -> None:
+    library = interfaces.library
+    history = library.fs.history(library.absolute(path)).versions
+    ids = [past.version_id for past in history if past.contents_revision == version.origin]
+    if not ids or ids[0] == NULL_ID:
+        raise Difference("wrong versions", f"the null version of {path} was replaced")
+    version.version_id = ids[0]
+
+
+def record_etags(interfaces: Interfaces, path: str, version: Version) -> None:
+    """Record the ETags of a current version, which a change of its metadata may affect, and first also its ID."""
+    is_new = not version.etags
     for name in HTTP_INTERFACES:
         headers = expect_status(interfaces[name].request("HEAD", path), 200).headers
-        if int(headers["Content-Length"]) != entry.size:
+        if int(headers["Content-Length"]) != len(version.content):
             raise Difference("wrong size", f"{name} reports {headers['Content-Length']} bytes for {path}")
         version.etags[name] = headers["ETag"]
-        if name == "s3":
+        if name == "s3" and is_new:
             version.version_id = headers.get("x-amz-version-id", NULL_ID)
 
 

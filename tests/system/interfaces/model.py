@@ -6,7 +6,9 @@ whether they remove empty directories.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 DIRECTORIES = ("d", "e")
 PATHS = ("a", "b", "d/a", "d/b", "e/a", "e/b")
@@ -33,7 +35,7 @@ class Deletion:
 
 @dataclass(frozen=True)
 class Drafts:
-    """Any number of versions that the model does not predict, such as the empty file that ``O_TRUNC`` leaves."""
+    """Any number of versions that the model does not predict, such as the empty file that a mount creates."""
 
 
 HistoryEntry = Version | Deletion | Drafts
@@ -48,6 +50,12 @@ class Checkpoint:
     files: dict[str, Version]
 
 
+class BucketSettings(NamedTuple):
+    has_versioning: bool = False
+    tags: dict[str, str] | None = None
+    cors_origin: str | None = None
+
+
 @dataclass
 class Model:
     histories: dict[str, tuple[HistoryEntry, ...]] = field(default_factory=lambda: dict.fromkeys(PATHS, ()))
@@ -58,12 +66,22 @@ class Model:
     """The origins of permanently deleted versions."""
     paths_with_forgotten: frozenset[str] = frozenset()
     """The paths at which a version was permanently deleted."""
-    has_versioning: bool = False
+    settings: BucketSettings = field(default_factory=BucketSettings)
+    tags: dict[Version, dict[str, str]] = field(default_factory=dict)
+    """Of the versions that were tagged. Others may have inherited tags."""
+    public_flags: dict[Version, bool] = field(default_factory=dict)
+    """Of the versions that were made public or private."""
+    published: frozenset[tuple[str, bytes]] = frozenset()
+    """Each path and content that was ever public."""
     knows_versions: bool = True
     """If False, only the current files are known, and the episode ends after they are compared."""
 
     def copy(self) -> Model:
-        return replace(self, histories=dict(self.histories))
+        return replace(self, histories=dict(self.histories), tags=dict(self.tags), public_flags=dict(self.public_flags))
+
+    @property
+    def has_versioning(self) -> bool:
+        return self.settings.has_versioning
 
     @property
     def files(self) -> dict[str, Version]:
@@ -74,8 +92,9 @@ class Model:
         return content_of(self.files.get(path))
 
     def checkpoint(self, step: int) -> Checkpoint:
-        """Return the state after a step, or after the one before it if shrinking has removed that step."""
-        return next(checkpoint for checkpoint in self.checkpoints if checkpoint.step <= step)
+        """Return the state after a step, or after the one before it if shrinking has removed that step. If
+        that state was pruned, return the oldest one."""
+        return next((checkpoint for checkpoint in self.checkpoints if checkpoint.step <= step), self.checkpoints[-1])
 
     def may_be_lost(self, version: Version | None) -> bool:
         return version is not None and version.origin in self.forgotten
@@ -102,12 +121,56 @@ class Model:
         for name, content in contents.items():
             self.write(f"{directory}/{name}", content)
 
+    def replace_files(self, files: dict[str, Version]) -> None:
+        """Make the contents of ``files`` the only ones in the bucket."""
+        for path in PATHS:
+            if path in files:
+                self.write(path, files[path].content)
+            elif path in self.files:
+                self.remove(path)
+
+    def enable_versioning(self) -> None:
+        """What a current file has replaced does not become a version."""
+        self.settings = self.settings._replace(has_versioning=True)
+        for path, version in self.files.items():
+            self.histories[path] = (version,)
+
+    def prune(self) -> None:
+        """Drop all of the history that versioning does not keep."""
+        self.checkpoints = ()
+        for path, history in self.histories.items():
+            if Deletion(has_marker=False) in history:
+                self.histories[path] = history[: history.index(Deletion(has_marker=False))]
+
+    def set_public(self, path: str, *, is_public: bool) -> None:
+        version = self.files[path]
+        self.public_flags[version] = is_public
+        if is_public:
+            self.published |= {(path, version.content)}
+
+    def allowed_public_flags(self, path: str) -> tuple[bool, ...]:
+        """A public version that returns to its path is public again. The model knows only that it has that content."""
+        version = self.files[path]
+        if version in self.public_flags:
+            return (self.public_flags[version],)
+        return (False, True) if (path, version.content) in self.published else (False,)
+
+    def displaced_null_version(self, path: str) -> Version | None:
+        """Return the null version over which another one was moved. It stays, and gets an ID of its own."""
+        newest, *older = self.histories[path]
+        if not self.has_versioning or newest.version_id != NULL_ID:
+            return None
+        displaced = (entry for entry in _listed(older) if isinstance(entry, Version) and entry.version_id == NULL_ID)
+        return next((version for version in displaced if version.origin != newest.origin), None)
+
     def forget(self, path: str, version_id: str) -> None:
         """Permanently delete a version. If it was current, the entry before it takes its place."""
         history = self.histories[path]
         deleted = [entry for entry in history if isinstance(entry, Version) and entry.version_id == version_id]
-        self.histories[path] = tuple(entry for entry in history if entry not in deleted)
         origins = {version.origin for version in deleted}
+        self.histories[path] = tuple(
+            entry for entry in history if not (isinstance(entry, Version) and entry.origin in origins)
+        )
         self.forgotten |= origins
         self.paths_with_forgotten |= {path}
         for other in PATHS:
@@ -138,24 +201,28 @@ class Model:
 
     def listed(self, path: str) -> list[HistoryEntry]:
         """Return the entries of a path that S3 lists, newest first."""
-        entries: list[HistoryEntry] = []
-        seen_ids = set()
-        for entry in self.histories[path]:
-            if isinstance(entry, Version):
-                if entry.version_id not in seen_ids:
-                    entries.append(entry)
-                seen_ids.add(entry.version_id)
-            elif entry == Deletion(has_marker=False):
-                seen_ids.add(NULL_ID)
-            else:
-                entries.append(entry)
-        return entries
+        return _listed(self.histories[path])
 
     def listed_versions(self, path: str) -> list[Version]:
         return [entry for entry in self.listed(path) if isinstance(entry, Version)]
 
     def _add(self, path: str, entry: HistoryEntry) -> None:
         self.histories[path] = (entry, *self.histories[path])
+
+
+def _listed(history: Iterable[HistoryEntry]) -> list[HistoryEntry]:
+    """A version that returns to a path is listed only at its new position."""
+    entries: list[HistoryEntry] = []
+    seen_origins = set()
+    for entry in history:
+        if entry == Deletion(has_marker=False):
+            break
+        if not isinstance(entry, Version):
+            entries.append(entry)
+        elif entry.origin not in seen_origins:
+            entries.append(entry)
+            seen_origins.add(entry.origin)
+    return entries
 
 
 def content_of(version: Version | None) -> bytes | None:

@@ -5,8 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 from typing import IO
 
+import raftfs
 from raftfs import Client, Slice
 from raftfs.errors import NotFound
+from tests.system.interfaces.model import BucketSettings
 
 
 class Library:
@@ -36,6 +38,23 @@ class Library:
 
     def write(self, path: str, content: bytes) -> None:
         self.fs.write(self.absolute(path), content)
+
+    def write_public(self, path: str, content: bytes) -> None:
+        self.fs.write(self.absolute(path), content, public=True)
+
+    def set_public(self, path: str, *, is_public: bool) -> None:
+        self.fs.set_public(self.absolute(path), is_public)
+
+    def configure_bucket(self, settings: BucketSettings) -> None:
+        """Set the tags and the CORS rule."""
+        cors = None
+        if settings.cors_origin is not None:  # not imported by name, because the checker also runs with release 0.2.0
+            cors = [raftfs.CorsRule(origins=[settings.cors_origin], methods=["GET"])]
+        self.fs.set_bucket(self.root, tags=settings.tags, cors=cors)
+
+    def bucket_settings(self) -> BucketSettings:
+        bucket = self.fs.bucket(self.root)
+        return BucketSettings(bucket.versioning == "Enabled", bucket.tags, bucket.cors and bucket.cors[0].origins[0])
 
     def put(self, path: str, content: bytes) -> None:
         local = self._scratch / "upload"

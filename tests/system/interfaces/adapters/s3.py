@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any, NamedTuple
 from xml.etree import ElementTree
 
-from urllib3 import PoolManager
+from botocore.exceptions import ClientError
+from urllib3 import BaseHTTPResponse, PoolManager
 
 from tests.system.interfaces.adapters.http import HttpInterface, expect_status
+from tests.system.interfaces.model import BucketSettings
 
 PART_BYTES_MIN = 5 * 1024**2
 _CLIENT_METHODS = {"GET": "get_object", "HEAD": "head_object", "PUT": "put_object"}
@@ -43,6 +46,45 @@ class S3(HttpInterface):
 
     def write(self, path: str, content: bytes) -> None:
         self.client.put_object(**self._object(path), Body=content)
+
+    def write_public(self, path: str, content: bytes) -> None:
+        self.client.put_object(**self._object(path), Body=content, ACL="public-read")
+
+    def set_public(self, path: str, *, is_public: bool) -> None:
+        self.client.put_object_acl(**self._object(path), ACL="public-read" if is_public else "private")
+
+    def get_anonymously(self, path: str) -> BaseHTTPResponse:
+        return self.send("GET", f"{self.client.meta.endpoint_url}/{self.bucket}/{path}")
+
+    def tags(self, path: str, version_id: str) -> dict[str, str]:
+        return _from_tag_set(self.client.get_object_tagging(**self._object(path), VersionId=version_id))
+
+    def set_tags(self, path: str, version_id: str, tags: dict[str, str]) -> None:
+        self.client.put_object_tagging(**self._object(path), VersionId=version_id, Tagging=_to_tag_set(tags))
+
+    def configure_bucket(self, settings: BucketSettings) -> None:
+        """Set the tags and the CORS rule."""
+        self.client.put_bucket_tagging(Bucket=self.bucket, Tagging=_to_tag_set(settings.tags))
+        if settings.cors_origin is None:
+            self.client.delete_bucket_cors(Bucket=self.bucket)
+        else:
+            rule = {"AllowedOrigins": [settings.cors_origin], "AllowedMethods": ["GET"]}
+            self.client.put_bucket_cors(Bucket=self.bucket, CORSConfiguration={"CORSRules": [rule]})
+
+    def bucket_settings(self) -> BucketSettings:
+        status = self.client.get_bucket_versioning(Bucket=self.bucket).get("Status")
+        tagging = self._optional_setting(self.client.get_bucket_tagging, "NoSuchTagSet")
+        cors = self._optional_setting(self.client.get_bucket_cors, "NoSuchCORSConfiguration")
+        origin = cors and cors["CORSRules"][0]["AllowedOrigins"][0]
+        return BucketSettings(status == "Enabled", tagging and _from_tag_set(tagging), origin)
+
+    def _optional_setting(self, get: Callable[..., Any], missing_code: str) -> Any:
+        try:
+            return get(Bucket=self.bucket)
+        except ClientError as error:
+            if error.response["Error"]["Code"] != missing_code:
+                raise
+            return None
 
     def copy(self, source: str, target: str, version_id: str | None = None) -> None:
         copied = self._object(source)
@@ -88,3 +130,11 @@ class S3(HttpInterface):
 
     def _object(self, path: str) -> dict[str, str]:
         return {"Bucket": self.bucket, "Key": path}
+
+
+def _to_tag_set(tags: dict[str, str]) -> dict[str, Any]:
+    return {"TagSet": [{"Key": key, "Value": value} for key, value in tags.items()]}
+
+
+def _from_tag_set(response: dict[str, Any]) -> dict[str, str]:
+    return {tag["Key"]: tag["Value"] for tag in response["TagSet"]}

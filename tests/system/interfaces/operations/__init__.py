@@ -2,10 +2,20 @@
 
 from __future__ import annotations
 
-from tests.system.interfaces.operations import conditions, history, names, open_files, reads, versions, writes
+from tests.system.interfaces.operations import (
+    buckets,
+    conditions,
+    history,
+    names,
+    open_files,
+    public_access,
+    reads,
+    versions,
+    writes,
+)
 from tests.system.interfaces.operations.base import Operation
 
-_MODULES = (writes, names, reads, conditions, history, versions, open_files)
+_MODULES = (writes, names, reads, conditions, history, versions, buckets, public_access, open_files)
 
 OPERATIONS: dict[str, type[Operation]] = {
     name: found

@@ -106,12 +106,7 @@ class Restore(Operation):
         if any(map(model.may_have_removed, DIRECTORIES)):
             # To keep its quota, a directory is first renamed back or undeleted, with the files that it had last.
             model.knows_versions = False
-        files = model.checkpoint(self.step).files
-        for path in PATHS:
-            if path in files:
-                model.write(path, files[path].content)
-            elif path in model.files:
-                model.remove(path)
+        model.replace_files(model.checkpoint(self.step).files)
 
     def run(self, interfaces: Interfaces, model: Model) -> None:
         if not interfaces[self.via].restore(model.checkpoint(self.step).revision):
