@@ -24,6 +24,9 @@ ENTRY = {
     "metadata": {},
     "inode": 3,
     "contents_revision": 7,
+    "file_id": 7,
+    "names_changed_ms": 0,
+    "public": False,
 }
 
 

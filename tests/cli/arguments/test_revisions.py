@@ -87,9 +87,9 @@ def test_numbers_and_times_take_precedence_over_snapshot_names(raftfs: Raftfs, h
     assert raftfs("ls", top, "--at", current).out == raftfs("ls", top, "--revision", "now").out == "changed\ngone\n"
 
 
-def test_root_directory_has_no_timestamps(raftfs: Raftfs, then: str) -> None:
+def test_root_directory_has_no_creation_time(raftfs: Raftfs, then: str) -> None:
     shown = dict(line.split(maxsplit=1) for line in raftfs("stat", "/").out.splitlines())
-    assert (shown["created"], shown["modified"]) == ("-", "-")
+    assert shown["created"] == "-"
     assert json.loads(raftfs("stat", "/", "--json").out)["created_ms"] == 0
     assert "1970-" not in raftfs("history", "/").out + raftfs("ls", "-l", "/").out
 

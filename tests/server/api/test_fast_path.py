@@ -26,7 +26,7 @@ pytestmark = requires_fast_path = pytest.mark.skipif(
     os.environ.get(FAST_PATH_VARIABLE) == "off", reason="the lanes are closed"
 )
 
-_TIME_DEPENDENT_PARTS = re.compile(rb"(Date: |Last-Modified: )[^\r]*|(_ms\":|-Ms: )\d*")
+_TIME_DEPENDENT_PARTS = re.compile(rb"(Date: |Last-Modified: |Raftfs-Bucket-Stamp: )[^\r]*|(_ms\":|-Ms: )\d*")
 
 
 class CountingFastPath:
