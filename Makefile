@@ -21,10 +21,10 @@ DEPLOY ?=
 KUBERNETES ?=
 
 # Options of pytest in the stages of tests, for example `make test PYTEST="-k uploads"`. Tests often wait, so three
-# workers suit two cores, and four for the tests with real processes.
+# workers suit two cores, and five for the tests with real processes.
 PYTEST ?=
 WORKERS := --numprocesses 3
-CLUSTER_WORKERS := --numprocesses 4
+CLUSTER_WORKERS := --numprocesses 5
 # `make test-cluster` runs pytest twice, and a selection may match nothing in one of the runs (exit code 5).
 ALLOW_NO_MATCH := $(if $(PYTEST),|| [ $$? = 5 ])
 
@@ -70,7 +70,7 @@ test-clients:  ## real S3 clients of each SDK family do their everyday job: 2 mi
 	@$(BIN)/python -m pytest tests/system/s3_clients --numprocesses 2 --dist worksteal $(PYTEST)
 
 test-deep:  ## long searches, planted faults, power cuts, machines that boot, other Pythons and libraries: hours, and root
-	@$(ENVIRONMENT) test deploy tox
+	@$(ENVIRONMENT) test conformance deploy tox
 	@scripts/deep.sh $(PARTS)
 
 test-deploy:  ## the playbooks on machines that boot (root; docs/design/fault-injection.md)

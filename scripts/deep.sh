@@ -16,6 +16,8 @@ searches() {  # all tests marked `deep` that need neither network namespaces nor
 
 general() { RAFTFS_LANE=off "$bin/python" -m pytest tests/http tests/server/api tests/server/frontend tests/system/fuzz tests/s3 tests/system/security; } # no lane
 
+api() { "$bin/python" -m tests.system.conformance --fuzz; }
+
 power() {
     [ -c /dev/fuse ] || modprobe fuse
     "$bin/python" -m pytest -m deep tests/system/powercut
@@ -74,7 +76,7 @@ pythons() { # Python 3.14 comes from a newer release of Debian, if this machine 
 scripts/packages.sh && scripts/clients.sh --sign-in || exit 2
 export RAFTFS_TEST_ALL=1 # tests that this machine cannot run fail instead of being skipped
 failed=()
-for part in "${@:-searches general nemesis planted sites providers power mounts interfaces syncs machines kubernetes packages data versions pythons}"; do
+for part in "${@:-searches general api nemesis planted sites providers power mounts interfaces syncs machines kubernetes packages data versions pythons}"; do
     for name in $part; do
         echo "=== $name"
         "$name" || failed+=("$name")

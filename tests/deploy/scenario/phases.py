@@ -326,6 +326,6 @@ def select_steps(names: Sequence[str]) -> list[PhaseSpec]:
         return list(STEPS)
     known = {step.name: step for step in STEPS}
     selected = {word for name in names for word in (name, *known[name].needs)}
-    if not all(known[name].is_standalone for name in names):
+    if not all(name == "deploy" or known[name].is_standalone for name in names):
         selected.update(REQUIRED_STEPS)
     return [step for step in STEPS if step.name in selected]

@@ -57,7 +57,9 @@ def test_old_version_keeps_its_last_tags(s3: Any, versioned: str) -> None:
     assert (tags_of(s3, versioned, VersionId=first), tags_of(s3, versioned, VersionId=second)) == (["c"], ["d"])
     marker = s3.delete_object(Bucket=versioned, Key="k")["VersionId"]
     assert paged_version_ids(s3, versioned) == [marker, second, first]
-    assert error_code(s3.get_object, Bucket=versioned, Key="k", VersionId=str(int(second[:16], 16) + 1)) == "NoSuchVersion"
+    assert (
+        error_code(s3.get_object, Bucket=versioned, Key="k", VersionId=str(int(second[:16], 16) + 1)) == "NoSuchVersion"
+    )
     s3.delete_object(Bucket=versioned, Key="k", VersionId=marker)
     assert set_tag(s3, versioned, "e", VersionId=second) == second
     assert paged_version_ids(s3, versioned) == [second, first]

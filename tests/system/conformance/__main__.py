@@ -1,12 +1,14 @@
-"""OpenAPI conformance test: ``python -m tests.system.conformance [schemathesis arguments]``.
+"""OpenAPI conformance test: ``python -m tests.system.conformance [--fuzz] [schemathesis arguments]``.
 
 schemathesis generates valid and invalid requests from ``/openapi.json`` for a cluster of real processes, as configured
-in ``schemathesis.toml``. The frontend gets the systematic coverage cases, and a follower gets seeded random ones. The
-exit code is 0 if every response was as documented and no server died or logged an internal error.
+in ``schemathesis.toml``. The frontend gets the systematic coverage cases. With ``--fuzz``, a follower then gets
+seeded random ones. The exit code is 0 if every response was as documented and no server died or logged an internal
+error.
 """
 
 from __future__ import annotations
 
+import argparse
 import os
 import subprocess
 import sys
@@ -22,15 +24,18 @@ INTERNAL_ERROR_MESSAGE = "internal error while handling"
 
 
 def main(arguments: list[str]) -> int:
+    parser = argparse.ArgumentParser(allow_abbrev=False)
+    parser.add_argument("--fuzz", action="store_true")
+    options, arguments = parser.parse_known_args(arguments)
     failed = []
     with LocalCluster(nodes=3, **NO_ELECTIONS) as cluster:
         servers = [*cluster.nodes, "frontend"]
         pids = {name: cluster.pid(name) for name in servers}
-        follower = next(node for node in cluster.nodes if node != cluster.leader())
-        for name, url, phase in (
-            ("frontend", cluster.url, "coverage"),
-            (follower, cluster.url_of(follower), "fuzzing"),
-        ):
+        runs = [("frontend", cluster.url, "coverage")]
+        if options.fuzz:
+            follower = next(node for node in cluster.nodes if node != cluster.leader())
+            runs.append((follower, cluster.url_of(follower), "fuzzing"))
+        for name, url, phase in runs:
             print(f"--- {name}, {url}: {phase}", flush=True)
             if run_schemathesis(url, ["--phases", phase, *arguments]) != 0:
                 failed.append(f"answers of {name} are not as documented")

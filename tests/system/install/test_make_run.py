@@ -70,10 +70,20 @@ class MakeRun:
             self._process.wait(timeout=60)
 
 
-@pytest.mark.skipif(not (ROOT / ".git").exists(), reason="clones the repository, which is not here")
-def test_make_run_in_a_fresh_clone_twice_and_after_a_move(tmp_path: Path) -> None:
-    clone = tmp_path / "clone"
-    subprocess.run(["git", "clone", "--quiet", str(ROOT), str(clone)], check=True)
+@pytest.fixture
+def clone(tmp_path: Path) -> Path:
+    if not (ROOT / ".git").exists():
+        pytest.skip("clones the repository, which is not here")
+    subprocess.run(["git", "clone", "--quiet", str(ROOT), str(tmp_path / "clone")], check=True)
+    return tmp_path / "clone"
+
+
+def test_make_run_works_in_a_fresh_clone(clone: Path) -> None:
+    assert "making .venv" in _run_and_stop(clone, free_block(), {}, {"/first": b"1"})
+
+
+@pytest.mark.deep
+def test_make_run_keeps_its_data_in_a_second_run_and_after_a_move(clone: Path, tmp_path: Path) -> None:
     port = free_block()
     first_output = _run_and_stop(clone, port, {}, {"/first": b"1"})
     assert "making .venv" in first_output
