@@ -95,7 +95,8 @@ class ReadAcrossOverwrite(DataOperation):
 
 @operation
 class WriteSteadily(Operation):
-    """Like ``job > log``: write lines without a pause long enough to count as idle, until others see the first one."""
+    """Like ``job > log``: write lines without a pause long enough to count as idle, until others see the first one.
+    Before that, they see the old content, or an empty file."""
 
     interfaces = MOUNTS[:1]
     allows_faults = False
@@ -109,8 +110,9 @@ class WriteSteadily(Operation):
             for lines in range(1, _LINES + 1):
                 file.write(_LINE)
                 time.sleep(_LINE_PERIOD_S)
-                if saved := interfaces.library.read(self.path):
+                saved = interfaces.library.read(self.path)
+                if saved and saved != model.content(self.path):
                     expect_content(self.path, saved, (_LINE * lines)[: len(saved)])
                     file.write(_LINE * (_LINES - lines))
                     return
-        raise Difference("unsaved data", f"{self.path} was still empty after {_LINES * _LINE_PERIOD_S:g} s of writing")
+        raise Difference("unsaved data", f"{self.path} had no new line after {_LINES * _LINE_PERIOD_S:g} s of writing")
