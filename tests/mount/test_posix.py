@@ -470,7 +470,10 @@ def test_running_executable_is_write_protected_as_on_a_local_disk(compare: Calla
             running.stdout.read(1)  # the program is now running
             for flags in (os.O_WRONLY, os.O_RDWR, os.O_TRUNC, os.O_RDONLY):
                 do(open_and_close, "program", flags)
+                do(os.path.getsize, "program")  # a rejected open must not have truncated it
             do(os.truncate, "program", 0)
+        do(open_and_close, "program", os.O_TRUNC)
+        do(os.path.getsize, "program")
 
     compare(scenario)
 

@@ -73,6 +73,8 @@ class OpenFiles:
         self._contents: dict[Inode, FileContent] = {}
         # Handles that were opened with O_TRUNC, until the first of their descriptors is closed.
         self._truncating_handles: set[int] = set()
+        # Programs that run on this machine, by the handle that the kernel keeps open until they exit.
+        self._running_programs: dict[int, Inode] = {}
         # An upper bound on the unsaved bytes in memory: the last count, plus everything written since.
         self._buffered_bytes = 0
         self._next_handles = count(1)
@@ -106,6 +108,8 @@ class OpenFiles:
             self._ensure_content(node).cache_version_data(*fetched)
         if not flags & os.O_TRUNC:
             return self.open_inode(node, flags)
+        if not _is_writable_open(flags) and node in self._running_programs.values():
+            raise FuseError(errno.ETXTBSY)  # for O_RDONLY, the kernel checks this only after the truncation
         node.ref_count += 1  # an unlinked file keeps its truncation only while it counts as open
         try:
             await self.truncate_on_open(node, clears_set_id_bits=bool(open_flags & abi.OPEN_KILL_SUIDGID))
@@ -135,6 +139,8 @@ class OpenFiles:
             self._errors.add_writer(node, handle)
         if flags & os.O_TRUNC:
             self._truncating_handles.add(handle)
+        if flags & abi.OPEN_FOR_EXEC:
+            self._running_programs[handle] = node
         if flags & os.O_ACCMODE == os.O_RDWR:
             self._mappable_handles[handle] = _MappableHandle(node, asyncio.get_running_loop().time())
         return abi.OPEN_OUT.pack(handle, abi.KEEP_CACHE if is_cached else 0, 0)
@@ -161,6 +167,7 @@ class OpenFiles:
         handle, flags, _, _ = abi.RELEASE.unpack_from(request.body)
         node = self._tree[request.node_id]
         self._mappable_handles.pop(handle, None)
+        self._running_programs.pop(handle, None)
         self._truncating_handles.discard(handle)
         try:
             if self._locks.handle_holds_lock(node, handle):

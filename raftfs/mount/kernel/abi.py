@@ -117,8 +117,12 @@ class SetattrFlag(IntFlag):
     KILL_PRIVILEGES = 1 << 11
 
 
-WRITE_FROM_CACHE: Final = 1 << 0
+OPEN_FOR_EXEC: Final = 1 << 5
+"""Appears among the flags of open(2) when the kernel opens a program in order to run it."""
 OPEN_KILL_SUIDGID: Final = 1 << 0
+"""A flag of OPEN, which requests clearing the set-user-ID and set-group-ID bits together with O_TRUNC."""
+
+WRITE_FROM_CACHE: Final = 1 << 0
 WRITE_KILL_SUIDGID: Final = 1 << 2
 """Flags of WRITE. The first marks pages of a mapped file, which keep their offset even with O_APPEND. The second
 requests clearing the set-user-ID and set-group-ID bits, because another user is writing."""
