@@ -30,6 +30,7 @@ from tests.support.http_requests import status_of
 from tests.support.next_release import Release
 from tests.support.repository import ROOT
 from tests.system.faults.test_full_disk import DISK_BYTES, small_disk
+from tests.system.upgrades.versioned_traffic import BUCKET, KEY_NAME, versioned_traffic
 
 RELEASES = {
     1: "a2d680543e5af8de965ee0ca49ddf0979a1dcec1",
@@ -39,8 +40,8 @@ RELEASES = {
     5: "85db05826de55bce4b4c1aef90e0fdc3a775d0e6",
 }
 """Data format → a commit for which it is the newest format. The first commit is the first release."""
-FORMATS = [pytest.param(format, marks=pytest.mark.deep if format < 4 else ()) for format in RELEASES]
-"""The formats of all releases. CI runs at most the newest one, and the newest one whose upgrade switches the format."""
+FORMATS = [pytest.param(format, marks=pytest.mark.deep if format < 5 else ()) for format in RELEASES]
+"""The formats of all releases. CI runs only the newest one."""
 SHORT_PERIODS = {"collect_period_s": 2, "backfill_period_s": 1, "chunk_grace_s": 5}
 
 
@@ -106,7 +107,6 @@ def check_placement_and_patches(fs, large: bytes, grown: bytes) -> None:
         assert fs.read(path) == data[:5] + b"new" + data[8:]
 
 
-@pytest.mark.sample(1)
 @pytest.mark.parametrize("format", FORMATS)
 def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int, tmp_path: Path) -> None:
     old = extract_release(format, tmp_path / "old")
@@ -116,7 +116,7 @@ def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int,
         for name in (*cluster.nodes, "frontend"):
             cluster.start(name, wait=False, program=old.program)
         cluster.wait_ready()
-        with cluster.client() as fs:
+        with cluster.client() as fs, ExitStack() as upgrade:
             fs.write("/small", b"old")
             before = fs.write("/small", b"new", metadata={"by": "the first release"}).revision
             fs.write("/d/large", large, parents=True)
@@ -133,10 +133,9 @@ def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int,
                 assert (fs.read("/small"), fs.read("/copied/large"), fs.read("/grown")) == (b"new", large, grown)
                 assert fs.read("/small", revision=before - 1) == b"old"
                 assert fs.stat("/small").metadata == {"by": "the first release"}
-                assert [entry.path for entry in fs.list("/", recursive=True)] == [
-                    "/copied", "/copied/large", "/d", "/grown", "/small"
-                ]  # fmt: skip
-                assert [one.name for one in fs.token_list()] == ["reader"]
+                listed = [entry.path for entry in fs.list("/", recursive=True) if BUCKET not in entry.path]
+                assert listed == ["/copied", "/copied/large", "/d", "/grown", "/small"]
+                assert [one.name for one in fs.token_list() if one.name != KEY_NAME] == ["reader"]
 
             assert {status_of(url)["format"] for url in cluster.node_urls.values()} == {format}
             check()
@@ -144,11 +143,15 @@ def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int,
             asyncio.run(delete_bucket_policy(fs))
             bookmark = fs.bookmark()
             assert (bookmark.timeline is None) == (format < 5)
+            traffic = upgrade.enter_context(versioned_traffic(cluster, fs, old)) if format == 5 else None
             for name in (*cluster.nodes, "frontend"):
-                if format < 5 and name in cluster.nodes:
-                    check_old_nodes(fs, format)
-                elif format < 5:  # the nodes may use features that the old frontend cannot report
+                if name == "frontend":  # the nodes may use features that the old frontend cannot report
                     wait_until("the switch", lambda: fs.cluster_status().format == FORMAT_VERSION)
+                if traffic is not None:
+                    traffic.write_through_both()
+                elif name in cluster.nodes:
+                    check_old_nodes(fs, format)
+                else:
                     check_old_frontend(fs, format, tmp_path)
                 cluster.stop(name)
                 cluster.start(name)
@@ -160,6 +163,7 @@ def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int,
                 "the switch",
                 lambda: {status_of(url)["format"] for url in cluster.node_urls.values()} == {FORMAT_VERSION},
             )
+            upgrade.close()  # checks every version ID
             assert fs.bookmark(bookmark).timeline is not None
             assert fs.forget("/small", before).versions == [before]
             assert fs.read("/small") == b"old"
