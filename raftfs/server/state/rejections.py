@@ -47,7 +47,8 @@ def check_metadata(metadata: Mapping[str, str | None], rules: Rules) -> None:
         raise Rejected(
             Code.INVALID, f"metadata has {len(metadata)} keys, at most {rules.metadata_keys_max} are allowed"
         )
-    size = sum(len(key.encode()) + len((value or "").encode()) for key, value in metadata.items())
+    text = "".join([*metadata, *filter(None, metadata.values())])
+    size = len(text.encode())
     if size > rules.metadata_bytes_max:
         raise Rejected(Code.INVALID, f"metadata has {size} bytes, at most {rules.metadata_bytes_max} are allowed")
     if "" in metadata:

@@ -90,8 +90,8 @@ class ChangeTracker:
         """Handle the ``changes`` of a whole command, which began after the revision ``before``."""
         if self._meta.format < Since.KEPT_VERSIONS:
             return
-        files = dict[str, None]()  # an ordered set
-        directories = dict[str, int]()  # path → first revision of its job
+        files: dict[str, None] = {}  # an ordered set
+        directories: dict[str, int] = {}  # path → first revision of its job
         for change in changes:
             if change.is_directory:
                 self._follow_directory(change, before, directories)
