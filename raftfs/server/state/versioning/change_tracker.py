@@ -58,10 +58,7 @@ class ChangeTracker:
         if change.is_directory:
             self._after_directory_operation(change, result)
         if change.kind == "renamed":
-            assert change.source is not None
-            marker_id = self._new_marker_id(change.source, change)
-            if change.is_directory and change.replaced:  # both buckets may get markers, which must not be null
-                marker_id = self._tree.version_ids.generate(self._meta.revision)
+            marker_id = self._marker_id_of_rename(change)
         elif change.kind == "removed" or (change.is_directory and change.replaced):
             marker_id = self._new_marker_id(change.path, change)
         else:
@@ -70,6 +67,16 @@ class ChangeTracker:
             return result
         store_marker_id(self._db, self._meta.revision, marker_id)
         return msgspec.structs.replace(result, marker_id=marker_id)
+
+    def _marker_id_of_rename(self, change: Change) -> str:
+        assert change.source is not None
+        source_id = self._new_marker_id(change.source, change)
+        if not (change.is_directory and change.replaced):
+            return source_id
+        if not source_id and not self._new_marker_id(change.path, change):  # neither bucket has versioning
+            return ""
+        # The markers of both buckets share this ID, so it must not be null.
+        return self._tree.version_ids.generate(self._meta.revision)
 
     def _new_marker_id(self, path: str, change: Change) -> str:
         inside = f"{path}/" if change.is_directory else path  # the directory may be a bucket
