@@ -373,6 +373,11 @@ class NodeConfig(PublicConfig):
     formed_marker: Path | None = None
     """A file outside `data_dir` that you create once the cluster has formed. If it exists at startup, a node without
     data never forms a new cluster, even if all members have lost their data; it waits to be added or replaced."""
+    s3_url: str | None = None
+    """URL at which clients reach the S3 gateways. The dashboard shows it beside a new S3 key; it has no other effect.
+    `raftfs node run --s3-url` overrides it."""
+    s3_region: _Name | None = None
+    """The `--region` of the S3 gateways, which the dashboard shows with `s3_url`."""
 
     def _check(self) -> None:
         super()._check()
@@ -384,6 +389,8 @@ class NodeConfig(PublicConfig):
                 raise ValueError(f"two members have the same {key}: {sorted(values)}")
         if self.id not in ids:
             raise ValueError(f"id {self.id!r} is not among the members {ids}")
+        if self.s3_url is not None and re.fullmatch(_PUBLIC_URL, self.s3_url) is None:
+            raise ValueError(f"s3_url {self.s3_url!r} is not a URL like https://s3.example.org")
         self._check_security()
 
     def _check_security(self) -> None:

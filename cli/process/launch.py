@@ -17,13 +17,17 @@ if TYPE_CHECKING:
 
 
 def run_node(
-    config: Path, log_format: str = "plain", exit_with_stdin: bool = False, node_id: str | None = None
+    config: Path,
+    log_format: str = "plain",
+    exit_with_stdin: bool = False,
+    node_id: str | None = None,
+    s3_url: str | None = None,
 ) -> None:
     """Run a node until a signal arrives. Raises ConfigError, or the error that stopped the node."""
     with speed_up_server_imports():
         from raftfs.config import NodeConfig
 
-        values = NodeConfig.load(config, id=node_id)
+        values = NodeConfig.load(config, id=node_id, s3_url=s3_url)
         with block_cryptography_import():
             from raftfs.server.node import Node
         from raftfs_cli.process.serving import serve, set_up_logging

@@ -122,6 +122,7 @@ ROUTES: Final = {
     "cluster/doctor": Route("/v1/cluster/doctor", _by_path("GET")),  # not ADMIN, which needs a quorum
     "cluster/scrub": Route("/v1/cluster/scrub", {**_READ_ANY_GRANT, "POST": RequiredAccess.ADMIN}),
     "cluster/settings": Route("/v1/cluster/settings", {**_READ_ANY_GRANT, "PATCH": RequiredAccess.PATHS}),
+    "cluster/s3": Route("/v1/cluster/s3", {"GET": RequiredAccess.RIGHTS}),
     "cluster/cors": Route("/v1/cluster/cors", {"GET": RequiredAccess.RIGHTS, "PUT": RequiredAccess.PATHS}),
     # The secret may be followed by a path below the shared directory.
     "link": Route("/s/{secret}", dict.fromkeys(("GET", "HEAD", "POST"), RequiredAccess.LINK), "/s/(.+)"),

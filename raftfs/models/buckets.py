@@ -266,3 +266,11 @@ class BucketList(_Response):
 
     buckets: list[Bucket]
     next: str | None
+
+
+class S3Address(_Response):
+    """The keys ``s3_url`` and ``s3_region`` of a node's configuration. Each is null if it is not set. The node does not
+    check that a gateway is running there."""
+
+    url: str | None
+    region: str | None

@@ -351,6 +351,9 @@ class LocalCluster:
         arguments = [kind, "run", "--config", str(self._layout.config_file(name))]
         if name == S3:
             arguments = self._layout.s3_arguments()
+        elif kind == "node" and self._layout.s3 and program is None:
+            # Not in the configuration file, which an older release must still be able to read.
+            arguments += ["--s3-url", self._layout.s3_url]
         process = spawn(arguments, log=self._layout.log_file(name), exit_pipe=self._exit_pipe, program=program)
         process.save(self._layout.pid_file(name))
 

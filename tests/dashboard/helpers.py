@@ -42,6 +42,22 @@ def wait_for_dialog_to_close(browser: Browser) -> None:
     browser.run("return import('./ui/common/dialogs.js').then(dialogs => dialogs.historySettled())")
 
 
+def fill(browser: Browser, label: str, value: str) -> None:
+    field = browser.find("dialog[open] label", label).find_element("css selector", "input, select")
+    if field.tag_name == "input":
+        field.clear()
+    field.send_keys(value)
+
+
+def submit(browser: Browser, button: str, warning: str = "") -> None:
+    """Submit the open dialog. With ``warning``, wait until a confirmation with this text has replaced it."""
+    browser.click("dialog[open] button.main", button)
+    if warning:
+        browser.wait(warning, lambda: [warning in text for text in browser.texts("dialog.form")] == [True])
+    else:
+        wait_for_dialog_to_close(browser)
+
+
 def wait_for_events(browser: Browser) -> None:
     """Wait until the page receives change events. Until then, it reloads the listing after each change."""
     browser.wait("events", lambda: browser.run("return import('./ui/api/events.js').then(events => events.isLive())"))

@@ -18,7 +18,7 @@ from raftfs.client import AsyncClient, Client, connect
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
-from tests.dashboard.helpers import log_in, wait_for_dialog_to_close
+from tests.dashboard.helpers import fill, log_in, submit, wait_for_dialog_to_close
 from tests.support.clusters import FAST_HOUSEKEEPING, NO_ELECTIONS
 from tests.support.http_requests import send
 
@@ -30,22 +30,6 @@ def cluster(shared_browser: Browser) -> Iterator[LocalCluster]:
     """Four nodes, so that one can be drained. Locks cannot be undone, so other modules could not share it."""
     with LocalCluster(nodes=4, auth=True, **FAST_HOUSEKEEPING, **NO_ELECTIONS) as cluster:
         yield cluster
-
-
-def fill(browser: Browser, label: str, value: str) -> None:
-    field = browser.find("dialog[open] label", label).find_element("css selector", "input, select")
-    if field.tag_name == "input":
-        field.clear()
-    field.send_keys(value)
-
-
-def submit(browser: Browser, button: str, warning: str = "") -> None:
-    """Submit the open dialog. With ``warning``, wait until a confirmation with this text has replaced it."""
-    browser.click("dialog[open] button.main", button)
-    if warning:
-        browser.wait(warning, lambda: [warning in text for text in browser.texts("dialog.form")] == [True])
-    else:
-        wait_for_dialog_to_close(browser)
 
 
 def test_history_is_shortened_only_after_a_warning(browser: Browser, cluster: LocalCluster, client: Client) -> None:

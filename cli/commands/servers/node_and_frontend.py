@@ -44,11 +44,14 @@ HostName = Annotated[
 def run_node(
     config: Annotated[Path, typer.Option("--config", "-c", help="Configuration file of the node.")],
     node_id: NodeId = None,
+    s3_url: Annotated[
+        str | None, typer.Option(metavar="URL", help="URL of the S3 gateways, instead of the configuration's s3_url.")
+    ] = None,
     log_format: LogFormat = "plain",
     exit_with_stdin: ExitWithStdin = False,
 ) -> None:
     """Run a node until SIGTERM or SIGINT."""
-    launch.run_node(config, log_format, exit_with_stdin, node_id)
+    launch.run_node(config, log_format, exit_with_stdin, node_id, s3_url)
 
 
 @frontend_app.command("run")

@@ -1,5 +1,6 @@
 // The entry point: connects the modules and starts the page.
 
+import {addBucketsView} from "./buckets/view.js";
 import {Chart} from "./cluster/chart.js";
 import {onStatus, onStatusFailure, watchCluster} from "./cluster/status.js";
 import {trashView, watchTrash, openTrash} from "./history/trash.js";
@@ -18,6 +19,7 @@ import {clearMembers, showMembers} from "./cluster/members.js";
 import {startMenus} from "./common/menus.js";
 import {addNewTextFileButton} from "./files/new_text_file.js";
 import {addPanelSection} from "./files/details_panel.js";
+import {objectSection} from "./files/object_details.js";
 import {previewSection} from "./viewer/preview.js";
 import {openPointInTime, pointInTimeView, historyLinksSection} from "./history/point_in_time.js";
 import {quotaSection} from "./admin/directory_quota.js";
@@ -69,9 +71,11 @@ addPanelSection(sharingSection);
 addPanelSection(quotaSection);
 addPanelSection(lifecycleSection);
 addPanelSection(previewSection);
+addPanelSection(objectSection);
 addPanelSection(historyLinksSection);
 addPanelSection(versionsSection);
 const initialPath = await initialDirectory();
+addBucketsView();
 if (hasRoleAnywhere("writer")) addView("shared", "Shared", sharesView, openShares);
 if (hasSession()) addView("keys", "Keys", personalKeysView, openPersonalKeys);
 addAdministration();

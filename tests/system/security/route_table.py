@@ -301,6 +301,7 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ("policy", "GET"): [Row("/v1/policies/team", READ)],
     ("policy", "PUT"): [Row("/v1/policies/team", WRITE, 200, {"document": '{"Statement": []}'})],
     ("policy", "DELETE"): [Row("/v1/policies/team", WRITE, 204)],
+    ("cluster/s3", "GET"): [Row("/v1/cluster/s3", any_grant)],
     ("cluster/cors", "GET"): [Row("/v1/cluster/cors", any_grant)],
     ("cluster/cors", "PUT"): [Row("/v1/cluster/cors", ADMIN, 200, {"origins": []})],
     ("leases", "GET"): [Row("/v1/leases", any_grant)],

@@ -9,6 +9,7 @@ import {showForm} from "../common/form_dialog.js";
 import {formatTime} from "../common/format.js";
 import {formatGrants, grantFields} from "../common/grant_fields.js";
 import {notify} from "../common/notifications.js";
+import {s3KeyFields} from "../common/s3_key_fields.js";
 import {fillTable, labelled, loadTable, tableView} from "../common/tables.js";
 import {ownGrants} from "./login.js";
 
@@ -34,11 +35,10 @@ function askToRevoke(name) {
 }
 
 function showSecret({name, s3}, secret) {
-  const fields = s3 ? [["Access key ID", name, "key-id"], ["Secret access key", secret]] : [["Personal key", secret]];
   showForm(`Created ${name}`, "Done", null,
     make("p", {}, s3 ? "Copy the secret access key now. It will not be shown again."
       : "Copy the key now. It will not be shown again. Use it as the WebDAV password, with any user name, or as the access token of a mount."),
-    ...fields.map(field => make("div", {class: "labelled"}, field[0], copyField(...field))));
+    s3 ? s3KeyFields(name, secret) : make("div", {class: "labelled"}, "Personal key", copyField("Personal key", secret)));
 }
 
 function askNewKey() {

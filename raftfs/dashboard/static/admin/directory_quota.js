@@ -2,7 +2,8 @@
 
 import {encodePath, getJson, request} from "../api/client.js";
 import {make} from "../common/dom.js";
-import {formatBytes, formatCount, formatFileCount} from "../common/format.js";
+import {editedFields} from "../common/edits.js";
+import {formatBytes, formatCount, formatFileCount, formatQuantity} from "../common/format.js";
 import {showForm} from "../common/form_dialog.js";
 import {parent} from "../api/paths.js";
 import {hasRole} from "../api/permissions.js";
@@ -45,15 +46,38 @@ export function directorySize(path) {
   return element;
 }
 
+const hasLimit = quota => quota.files_max !== null || quota.bytes_max !== null;
+
+/** Return the {files, bytes} that count toward the limits of a quota. */
+export function countedUsage(quota) {
+  if (!quota.counts_kept) return quota;
+  return {files: quota.files + quota.kept_files, bytes: quota.bytes + quota.kept_bytes};
+}
+
+export function describeLimits(quota) {
+  if (!hasLimit(quota)) return "None";
+  const used = countedUsage(quota);
+  const limits = [];
+  if (quota.files_max !== null) limits.push(`${formatCount(used.files)} of ${formatFileCount(quota.files_max)}`);
+  if (quota.bytes_max !== null) limits.push(`${formatBytes(used.bytes)} of ${formatBytes(quota.bytes_max)}`);
+  return `${limits.join(" and ")} used, ${quota.counts_kept ? "including" : "not counting"} kept versions`;
+}
+
+const describeKept = quota => `${formatQuantity(quota.kept_files, "kept version")} (${formatBytes(quota.kept_bytes)})`;
+
 /** Prompt for the quota of a directory, and call `changed(quota)` with the result. */
 export function askQuota(path, quota, changed) {
   const number = value => make("input", {type: "number", min: 0, placeholder: "unlimited", value});
   const files = number(quota.files_max), size = number(quota.bytes_max === null ? null : quota.bytes_max / MIB);
   size.step = "any";
   showForm(`Quota for ${path}`, "Save", async () => {
-    const json = {files_max: files.value ? Number(files.value) : null, bytes_max: size.value ? Math.round(Number(size.value) * MIB) : null};
+    const entered = {files_max: files.value ? Number(files.value) : null, bytes_max: size.value ? Math.round(Number(size.value) * MIB) : null};
+    // The request replaces both limits, so one that was not edited gets its current value.
+    const {files_max, bytes_max} = await getJson(quotaUrl(path));
+    const json = {files_max, bytes_max, ...editedFields(quota, entered)};
     changed(await (await request("PUT", quotaUrl(path), {json})).json());
-  }, labelled("Maximum number of files", files), labelled("Maximum size (MiB)", size));
+  }, labelled("Maximum number of files", files), labelled("Maximum size (MiB)", size),
+  quota.kept_files ? make("p", {class: "soft"}, `Once saved, the limits also count the folder's ${describeKept(quota)}.`) : null);
   files.focus();
 }
 
@@ -65,6 +89,7 @@ export async function quotaSection({path, type}) {
     quota = found;
     text.textContent = `${formatFileCount(quota.files)}${of(quota.files_max === null ? null : formatCount(quota.files_max))}, `
       + `${formatBytes(quota.bytes)}${of(quota.bytes_max === null ? null : formatBytes(quota.bytes_max))}`;
+    if (quota.kept_files) text.append(`, plus ${describeKept(quota)}`);
   }
   show(await getJson(quotaUrl(path)));
   const button = hasRole("admin", parent(path)) ? make("button", {onclick: () => askQuota(path, quota, show)}, "Quota") : null;

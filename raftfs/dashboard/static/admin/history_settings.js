@@ -2,6 +2,7 @@
 
 import {getJson, request} from "../api/client.js";
 import {make} from "../common/dom.js";
+import {editedFields} from "../common/edits.js";
 import {showForm} from "../common/form_dialog.js";
 import {formatCount} from "../common/format.js";
 import {notify, tryOrNotify} from "../common/notifications.js";
@@ -31,12 +32,12 @@ async function askSettings() {
   showForm("History settings", "Save", async () => {
     // Someone else may have changed the settings meanwhile: send only the edited ones, and compare with the current ones.
     const entered = {history_age_s: age.seconds(), history_versions: Number(versions.value)};
-    const changes = Object.fromEntries(Object.entries(entered).filter(([name, value]) => value !== before[name]));
+    const changes = editedFields(before, entered);
     const losses = describeLosses(await getJson(SETTINGS_URL), changes);
     if (!losses.length) return save(changes);
     showForm("Shorten the history?", "Shorten history", () => save(changes), ...losses.map(text => make("p", {}, text)),
       make("p", {class: "warn"}, "History beyond the new limits will be deleted permanently in all folders, including the trash, " +
-        "unless a snapshot or object lock retains it. Raising the limits again does not bring it back."));
+        "unless a history policy, a snapshot or object lock retains it. Raising the limits again does not bring it back."));
   }, age.element, labelled("Old versions per file", versions));
 }
 

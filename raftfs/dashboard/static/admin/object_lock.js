@@ -1,10 +1,11 @@
 // The folders with object lock, and their default retention.
 
 import {encodePath, getJson, request} from "../api/client.js";
-import {join} from "../api/paths.js";
+import {isTopLevel, join} from "../api/paths.js";
 import {hasRole, homeDirectory} from "../api/permissions.js";
 import {askDirectory} from "../common/directory_picker.js";
 import {make, nameElement} from "../common/dom.js";
+import {requireUnchanged} from "../common/edits.js";
 import {emptyState} from "../common/empty_state.js";
 import {showForm} from "../common/form_dialog.js";
 import {formatQuantity} from "../common/format.js";
@@ -17,25 +18,30 @@ const MODES = {"": "None", governance: "Governance", compliance: "Compliance"};
 
 const formatPeriod = ({days, years}) => days ? formatQuantity(days, "day") : formatQuantity(years, "year");
 
-const describeRetention = retention => retention.mode ? `${MODES[retention.mode]} for ${formatPeriod(retention)}` : "None";
+export const describeRetention = retention => retention.mode ? `${MODES[retention.mode]} for ${formatPeriod(retention)}` : "None";
 
-async function save(path, retention) {
+const fetchConfiguration = async path => (await getJson(`v1/object-lock?path=${encodeURIComponent(path)}`)).directories[0];
+
+async function save(path, before, retention, changed) {
+  requireUnchanged("the object lock settings", before, await fetchConfiguration(path));
   await request("PUT", `v1/object-lock${encodePath(path)}`, {json: retention});
   notify(`Saved the object lock settings of ${path}`);
-  objectLockPage.reload();
+  changed();
 }
 
 /** Return a sentence for each effect that cannot be undone. */
-const describePermanentEffects = (isNew, retention) => [
+const describePermanentEffects = (path, isNew, retention) => [
   isNew && "Object lock stays enabled until the folder is deleted.",
+  isNew && isTopLevel(path) && "It also enables the bucket's versioning, which can then no longer be suspended.",
   retention.mode === "compliance" && `Nobody can permanently delete a new version for ${formatPeriod(retention)}, not even with a root token. ` +
     "Until then, its disk space cannot be freed.",
 ].filter(Boolean);
 
-async function askRetention(path) {
+/** Prompt for the default retention of a folder, and enable its object lock if necessary. */
+export async function askRetention(path, changed = objectLockPage.reload) {
   if (path === "/") throw new Error("Object lock cannot be enabled for the root. Choose a folder below it.");
   if (!hasRole("admin", path)) throw new Error(`Only an administrator of ${path} can enable object lock for it.`);
-  const [before] = (await getJson(`v1/object-lock?path=${encodeURIComponent(path)}`)).directories;
+  const before = await fetchConfiguration(path);
   if (before && before.path !== path) throw new Error(`The object lock of ${before.path} already covers this folder.`);
   const count = make("input", {type: "number", min: 1, required: true, value: before?.days ?? before?.years ?? 30});
   const unit = make("select", {"aria-label": "Period (unit)"}, make("option", {}, "days"), make("option", {selected: Boolean(before?.years)}, "years"));
@@ -46,9 +52,9 @@ async function askRetention(path) {
   showPeriod();
   showForm(`Object lock for ${path}`, "Save", () => {
     const retention = mode.value ? {mode: mode.value, [unit.value]: Number(count.value)} : {};
-    const effects = describePermanentEffects(!before, retention), action = before ? "Use compliance mode" : "Enable object lock";
-    if (!effects.length) return save(path, retention);
-    showForm(`${action} for ${path}?`, action, () => save(path, retention),
+    const effects = describePermanentEffects(path, !before, retention), action = before ? "Use compliance mode" : "Enable object lock";
+    if (!effects.length) return save(path, before, retention, changed);
+    showForm(`${action} for ${path}?`, action, () => save(path, before, retention, changed),
       make("p", {}, `Default retention: ${describeRetention(retention)}`), ...effects.map(text => make("p", {class: "warn"}, text)));
   }, labelled("Default retention", mode), period,
   make("p", {class: "soft"}, "The default applies to versions that are written from now on. An administrator of the folder can " +

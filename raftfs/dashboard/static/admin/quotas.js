@@ -8,7 +8,7 @@ import {showForm} from "../common/form_dialog.js";
 import {tryOrNotify, notify} from "../common/notifications.js";
 import {join, parent} from "../api/paths.js";
 import {askDirectory} from "../common/directory_picker.js";
-import {askQuota, quotaUrl} from "./directory_quota.js";
+import {askQuota, countedUsage, quotaUrl} from "./directory_quota.js";
 import {homeDirectory, hasRole, hasRoleAnywhere} from "../api/permissions.js";
 import {fillTable, loadTable, tableView} from "../common/tables.js";
 import {pathUrl} from "../common/views.js";
@@ -26,8 +26,9 @@ function usageCell(what, path, used, limit, format) {
 
 function makeRow(quota) {
   const {path} = quota;
+  const used = countedUsage(quota);
   return make("tr", {}, make("th", {scope: "row"}, make("a", {href: pathUrl(path)}, nameElement(path))),
-    usageCell("Files", path, quota.files, quota.files_max, formatCount), usageCell("Bytes", path, quota.bytes, quota.bytes_max, formatBytes),
+    usageCell("Files", path, used.files, quota.files_max, formatCount), usageCell("Bytes", path, used.bytes, quota.bytes_max, formatBytes),
     make("td", {}, hasRole("admin", parent(path)) ? make("div", {class: "buttons"},
       make("button", {"aria-label": `Edit the quota for ${path}`, onclick: () => askQuota(path, quota, reload)}, "Edit"),
       make("button", {"aria-label": `Remove the quota for ${path}`, onclick: () => askToRemove(path)}, "Remove")) : null));

@@ -9,6 +9,7 @@ import {showForm} from "../common/form_dialog.js";
 import {formatGrants, grantFields} from "../common/grant_fields.js";
 import {notify} from "../common/notifications.js";
 import {hasAccessControl, hasRole} from "../api/permissions.js";
+import {s3KeyFields} from "../common/s3_key_fields.js";
 import {canGenerateSecrets, generateS3Key, generateToken} from "../api/secrets.js";
 import {fillTable, labelled, expiryField, loadTable, tableView} from "../common/tables.js";
 
@@ -53,9 +54,10 @@ async function askToRevoke(name, kind) {
 
 /** Show a new secret. It cannot be displayed again later. */
 function showSecret(name, kind, secret) {
+  const isS3Key = kind === "s3";
   showForm(`Created ${KIND_NOUNS[kind]} ${name}`, "Done", null, noAuthWarning(),
-    make("p", {}, kind === "s3" ? `The access key ID is ${name}. Copy the secret access key now. It will not be shown again.`
-      : "Copy the token now. It will not be shown again."), copyField("Secret", secret));
+    make("p", {}, `Copy the ${isS3Key ? "secret access key" : "token"} now. It will not be shown again.`),
+    isS3Key ? s3KeyFields(name, secret) : copyField("Secret", secret));
 }
 
 function askNewCredential() {

@@ -29,8 +29,15 @@ export function preservedTime(metadata = {}) {
 export const preservedTimeInHeaders = headers =>
   preservedTime(Object.fromEntries(["mtime", ...PACKED_KEYS].map(name => [name, headers.get(HEADER_PREFIX + name) ?? ""])));
 
-/** Return the modification time to display for a list entry. */
-export const modifiedMs = entry => entry.preserved_ms ?? entry.modified_ms;
+/** Return the modification time to display for a list entry. For a directory, that is the last change of its names,
+ *  which the server omits if a time was set afterwards. */
+export const modifiedMs = entry => entry.names_changed_ms || (entry.preserved_ms ?? entry.modified_ms);
+
+/** Return the metadata in the headers of a response, as a Map. */
+export function metadataInHeaders(headers) {
+  const found = [...headers].filter(([header]) => header.startsWith(HEADER_PREFIX));
+  return new Map(found.map(([header, value]) => [decodeURIComponent(header.slice(HEADER_PREFIX.length)), decodeURIComponent(value)]));
+}
 
 /** Return a mode without the set-user-ID and set-group-ID bits. s3fs writes it in decimal, others in octal. */
 function withoutSetIdBits(text) {

@@ -7,6 +7,8 @@ export const parent = path => path.slice(0, path.lastIndexOf("/")) || "/";
 
 export const baseName = path => path.slice(path.lastIndexOf("/") + 1);
 
+export const isTopLevel = path => path !== "/" && parent(path) === "/";
+
 /** Return true if `path` is `directory` or lies below it. */
 export const isInside = (path, directory) => path === directory || path.startsWith(join(directory, ""));
 

@@ -1,6 +1,6 @@
 // The caller's permissions, from /v1/whoami. The server enforces them; the page only hides actions that would fail.
 
-import {isInside} from "./paths.js";
+import {baseName, isInside, isTopLevel} from "./paths.js";
 
 const ROLES = ["reader", "writer", "admin"];
 
@@ -22,6 +22,10 @@ export const hasAccessControl = () => accessControlEnabled;
 export const hasRole = (role, path) => grants.some(grant => includesRole(grant, role) && isInside(path, grant.prefix));
 
 export const hasRoleAnywhere = role => grants.some(grant => includesRole(grant, role));
+
+/** Return the names of the top-level directories that a grant with this role names. */
+export const topLevelGrants = role =>
+  grants.filter(grant => includesRole(grant, role) && isTopLevel(grant.prefix)).map(grant => baseName(grant.prefix));
 
 /** Return the root if the caller can read it, or else the first path that they have access to. */
 export const homeDirectory = () => hasRole("reader", "/") ? "/" : grants[0]?.prefix ?? "/";

@@ -2,6 +2,7 @@
 
 import {actionsFor} from "./actions.js";
 import {encodePath, request} from "../api/client.js";
+import {modifiedMs} from "../api/file_attributes.js";
 import {authorElement} from "../common/authors.js";
 import {addOverlay, removeOverlay} from "../common/dialogs.js";
 import {byId, icon, make, nameElement} from "../common/dom.js";
@@ -28,7 +29,7 @@ export function closePanel() {
   removeOverlay(closePanel);
 }
 
-const definition = (name, value) => make("div", {}, make("dt", {}, name), make("dd", {}, value));
+export const definition = (name, value) => make("div", {}, make("dt", {}, name), make("dd", {}, value));
 
 /** Return who last changed a file, or null. A directory's author says nothing about changes to its files. */
 async function fetchAuthor({path, type}) {
@@ -37,11 +38,11 @@ async function fetchAuthor({path, type}) {
   return header && JSON.parse(decodeURIComponent(header));
 }
 
-const propertyList = ({path, type, size, modified_ms, preserved_ms}, author) => make("dl", {class: "facts"},
+const propertyList = ({path, type, size, modified_ms, preserved_ms, names_changed_ms}, author) => make("dl", {class: "facts"},
   definition("Path", nameElement(path)),
   type === "file" ? definition("Size", `${formatBytes(size)} (${size.toLocaleString()} bytes)`) : null,
-  modified_ms ? definition("Modified", formatFullTime(preserved_ms ?? modified_ms)) : null,
-  Math.abs((preserved_ms ?? modified_ms) - modified_ms) >= TIME_DIFFERENCE_MIN_MS ? definition("Uploaded", formatFullTime(modified_ms)) : null,
+  modified_ms ? definition("Modified", formatFullTime(modifiedMs({modified_ms, preserved_ms, names_changed_ms}))) : null,
+  !names_changed_ms && Math.abs((preserved_ms ?? modified_ms) - modified_ms) >= TIME_DIFFERENCE_MIN_MS ? definition("Uploaded", formatFullTime(modified_ms)) : null,
   author ? definition("Last changed by", authorElement(author)) : null);
 
 /** Repeat the actions in the panel, for narrow screens on which it covers the list. */

@@ -14,6 +14,7 @@ const ENTRIES_MAX = 100_000; // loaded eagerly, because sorting needs them all; 
 const STATS_PER_EVENT_MAX = 50; // an event that needs more single-entry requests reloads the whole list
 const TIMES_PER_BATCH = 20; // preserved times that are fetched sequentially between two repaints
 const TIMES_PAUSE_MS = 200;
+const NAME_CHANGES = ["created", "copied", "removed", "renamed"];
 
 /** Fetch the entry at a path, in the format of a listing. */
 export async function statEntry(path) {
@@ -22,6 +23,7 @@ export async function statEntry(path) {
   return {
     path, name: baseName(path), type: isFile ? "file" : "directory", size: isFile ? number("Content-Length") : 0,
     created_ms: number("Raftfs-Created-Ms"), modified_ms: number("Raftfs-Modified-Ms"), preserved_ms: preservedTimeInHeaders(headers),
+    names_changed_ms: number("Raftfs-Names-Changed-Ms"),
     revision: Number(/\d+/.exec(headers.get("ETag"))), content_type: isFile ? headers.get("Content-Type") : null,
   };
 }
@@ -130,6 +132,8 @@ export class Listing {
     if (containsListing(path)) return change === "metadata";
     if (change === "renamed" && from && containsListing(from)) return false;
     const moved = change === "renamed" && from ? this.#removeTree(from) : [];
+    if (NAME_CHANGES.includes(change)) this.#noteChangedName(path, time_ms);
+    if (change === "renamed" && from) this.#noteChangedName(from, time_ms);
     const present = this.get(path);
     if (change !== "metadata") this.#removeTree(path);
     if (change === "removed") return true;
@@ -143,6 +147,7 @@ export class Listing {
     const modified_ms = knowsTime ? known.modified_ms : time_ms;
     const preserved_ms = isNew ? null : known?.preserved_ms;
     const entry = {created_ms: time_ms, ...known, path, name: baseName(path), type, size, revision, modified_ms, preserved_ms};
+    if (isNew) entry.names_changed_ms = 0;
     if (isNew || this.#written.delete(from)) this.#written.add(path);
     this.#put(entry);
     for (const other of moved) {
@@ -150,6 +155,14 @@ export class Listing {
     }
     if (!knowsTime && !isNew) incomplete.push(entry);
     return true;
+  }
+
+  /** Update the modification time of the directory that contains `path`, if it is in the list. */
+  #noteChangedName(path, time_ms) {
+    const directory = this.get(parent(path));
+    // An entry without a revision is still being fetched, and replacing it would discard the response.
+    if (directory?.revision === undefined || directory.names_changed_ms === time_ms) return;
+    this.#put({...directory, names_changed_ms: time_ms});
   }
 
   /** Add a directory that may have been created implicitly, as the parent of a new entry. */

@@ -29,6 +29,7 @@ function versionRow(version, restoreVersion) {
   return make("li", {},
     make("div", {}, make("b", {}, when), byAuthor(version.author),
       make("span", {class: "soft"}, `${isFile ? formatBytes(version.size) : "folder"}, ${describeEnd(version)}`, byAuthor(version.ended_by)),
+      version.version_id ? make("span", {class: "soft version-id"}, "Version ID ", make("code", {}, version.version_id)) : null,
       version.moved_by ? make("span", {class: "soft"}, "moved or restored here", byAuthor(version.moved_by)) : null,
       version.object_lock ? make("span", {class: "soft"}, describeLock(version.object_lock)) : null),
     make("span", {class: "buttons"},

@@ -69,7 +69,9 @@ export class TextFile {
    *  ApiError, with status 412 or 404 if the precondition fails. */
   async write(text, {path = this.path, condition = {"If-Match": `"r${this.revision}"`}} = {}) {
     const raw = {...this.#raw, text: this.#withLineEndings(text)};
-    const options = {body: encode(raw.text, raw), headers: {...this.#headers, ...condition}};
+    // In place: programs that have the file open through a mount see the edit, instead of keeping the replaced file.
+    const headers = {...this.#headers, ...condition, "Raftfs-In-Place": "true"};
+    const options = {body: encode(raw.text, raw), headers};
     const entry = await (await request("PUT", `v1/files${encodePath(path)}`, options)).json();
     if (path === this.path) {
       this.#raw = raw;
