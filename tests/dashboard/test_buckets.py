@@ -53,6 +53,7 @@ def s3(cluster: LocalCluster) -> Iterator[Any]:
 
 
 def press(browser: Browser, label: str) -> None:
+    browser.run("document.getElementById('notices').replaceChildren()")  # they would cover buttons until they expire
     browser.click(f'main button[aria-label="{label}"]')
     browser.find("dialog[open]")
 
@@ -64,6 +65,13 @@ def toggle(browser: Browser, label: str) -> None:
 def offered(browser: Browser) -> list[str]:
     browser.find(SETTING)
     return [one.get_attribute("aria-label") or one.text for one in browser.find_all(".view:not([hidden]) button")]
+
+
+def create_s3_key(browser: Browser) -> None:
+    browser.click("main button.main", "New token")
+    fill(browser, "Name", "app")
+    fill(browser, "Type", "S3 key")
+    browser.click("dialog[open] button.main", "Create")
 
 
 def log_out(browser: Browser) -> None:
@@ -81,7 +89,7 @@ def test_bucket_is_created_configured_and_deleted(
     assert s3.get_bucket_versioning(Bucket="site")["Status"] == "Enabled"
     for body in (b"old", b"new"):
         s3.put_object(Bucket="site", Key="page", Body=body)
-    log_in(browser, cluster, "buckets/site")
+    browser.click(".table a", "site")
 
     press(browser, "Edit: History policy")
     fill(browser, "Old versions per file", "5")
@@ -228,8 +236,7 @@ def test_details_show_what_s3_clients_see(browser: Browser, cluster: LocalCluste
 def test_new_s3_key_comes_with_all_that_a_client_needs(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/keyed/file", b"data", parents=True)
     log_in(browser, cluster, "tokens")
-    browser.click("main button.main", "New")
-    browser.press("app", Keys.TAB, "S3", Keys.ENTER)
+    create_s3_key(browser)
     fields = ("#s3-endpoint", "#s3-region", "#key-id", "#secret")
     s3 = s3_client(*(browser.find(field).get_attribute("value") or "" for field in fields))
     assert s3.get_object(Bucket="keyed", Key="file")["Body"].read() == b"data"
@@ -272,8 +279,7 @@ async def test_format_5_offers_what_it_supports(browser: Browser, tmp_path: Path
         browser.find("dialog[open]", "Old versions expire with the cluster's history")
         submit(browser, "Enable versioning")
         browser.open(f"{url}/#tokens")
-        browser.click("main button.main", "New token")
-        browser.press("app", Keys.TAB, "S3", Keys.ENTER)
+        create_s3_key(browser)
         browser.find("dialog[open]", "Endpoint: ask your administrator")  # this node has no s3_url
         browser.open("about:blank")
 

@@ -18,7 +18,7 @@ from raftfs.client import AsyncClient, Client, connect
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
-from tests.dashboard.helpers import fill, log_in, submit, wait_for_dialog_to_close
+from tests.dashboard.helpers import fill, log_in, submit
 from tests.support.clusters import FAST_HOUSEKEEPING, NO_ELECTIONS
 from tests.support.http_requests import send
 

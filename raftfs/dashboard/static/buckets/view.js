@@ -14,7 +14,7 @@ import {describeVersioning} from "./versioning.js";
 
 const POLL_INTERVAL_MS = 10000;
 const ROWS_STEP = 200;
-const HEADINGS = ["Name", "Files", "Size", "Kept versions", "Versioning", "History policy", "Public"];
+const HEADINGS = ["Name", "Files", "Size", "Kept size", "Versioning", "History", "Public"];
 
 let shownName = ""; // empty for the list
 let rowsWanted = ROWS_STEP;

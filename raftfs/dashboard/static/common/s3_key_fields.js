@@ -16,7 +16,7 @@ function addressFields({url, region}) {
     : note("Endpoint: ask your administrator for the address of the S3 gateway. It appears here once ", make("code", {}, "s3_url"),
       " is set in the nodes' configuration.");
   const fields = [endpoint, labelledCopyField("Region", region ?? USUAL_REGION, "s3-region")];
-  if (!region) fields.push(note("The gateway accepts requests for any region."));
+  if (!region) fields.push(note("This is the default region. The gateway accepts requests for any region."));
   return fields;
 }
 
