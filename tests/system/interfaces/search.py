@@ -6,7 +6,7 @@ import json
 import time
 import traceback
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -44,18 +44,26 @@ class Report:
     counts: Counter[str] = field(default_factory=Counter)
     failure: Failure | None = None
 
+    def including(self, episode: Episode) -> Report:
+        return Report(self.episodes + 1, self.steps + len(episode.steps), self.counts + episode.counts)
+
 
 def search(seed: int, mix: Mix, is_done: Callable[[Report], bool], shrink_s: float = SHRINK_S) -> Report:
     generator = Generator(seed, mix)
     report = Report()
+
+    def steps_until_done(episode: Episode) -> Iterator[Step]:
+        for step in generator.steps(episode):
+            yield step
+            if is_done(report.including(episode)):
+                return
+
     while True:
         with deploy() as deployment:
             for _ in range(_EPISODES_PER_DEPLOYMENT):
                 episode = Episode(deployment)
-                difference = episode.run(generator.steps(episode))
-                report.episodes += 1
-                report.steps += len(episode.steps)
-                report.counts += episode.counts
+                difference = episode.run(steps_until_done(episode))
+                report = report.including(episode)
                 if difference is not None:
                     print(f"episode {report.episodes}, step {len(episode.steps)}: {difference}", flush=True)
                     report.failure = _shrink(deployment, Failure(difference, episode.steps), shrink_s)

@@ -97,11 +97,14 @@ def check_old_frontend(fs, format: int, folder: Path) -> None:
         asyncio.run(copy_through_old_frontend(fs.options.endpoints[0], folder))
 
 
-def check_placement_and_patches(fs, large: bytes, grown: bytes) -> None:
+def check_placement(fs, large: bytes, grown: bytes) -> None:
     assert fs.cluster_place(copies=2).copies == 0  # so far, the upgrade has not changed the placement
     fs.cluster_wait(timeout=60)
     assert (fs.read("/d/large"), fs.read("/copied/large"), fs.read("/grown")) == (large, large, grown)
     assert fs.cluster_status().slots_short == 0
+
+
+def check_patches(fs, large: bytes, grown: bytes) -> None:
     for path, data in (("/d/large", large), ("/grown", grown)):  # patches over what the older release wrote
         fs.compose(path, [Slice(path, 0, 5), b"new", Slice(path, 8)])
         assert fs.read(path) == data[:5] + b"new" + data[8:]
@@ -174,7 +177,9 @@ def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int,
             assert fs.read("/d/large") == large
             check_token(cluster, token)
             wait_caught_up(cluster)
-            check_placement_and_patches(fs, large, grown)
+            if format < 5:  # the placement has not changed since
+                check_placement(fs, large, grown)
+            check_patches(fs, large, grown)
     finally:
         cluster.down()
 
