@@ -165,6 +165,7 @@ def test_edits_keep_what_someone_else_changed_meanwhile(
     assert (bucket.tags, bucket.cors) == ({"a": "b"}, theirs)
 
 
+@pytest.mark.deep
 def test_only_permitted_actions_are_offered(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     for name in ("read", "write", "hidden"):
         client.create_bucket(name)
@@ -271,6 +272,7 @@ def test_editor_keeps_the_file_identity_and_folders_show_their_last_change(
     assert (after.size, after.file_id) == (7, before.file_id)
 
 
+@pytest.mark.deep
 async def test_format_5_offers_what_it_supports(browser: Browser, tmp_path: Path) -> None:
     def enable_versioning_and_create_key(url: str) -> None:
         browser.open(f"{url}/#buckets/docs")
