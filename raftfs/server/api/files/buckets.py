@@ -12,7 +12,7 @@ from raftfs.buckets import MalformedSetting, Versioning
 from raftfs.compatibility.formats import Since
 from raftfs.http import Request, Response, json_response
 from raftfs.models import buckets as models
-from raftfs.server.api.access.policies import bucket_path, policy_command, render_policy
+from raftfs.server.api.files.bucket_policies import bucket_path, policy_command, render_policy
 from raftfs.server.api.files.history_policies import policy_model
 from raftfs.server.api.files.object_lock import lock_configuration_command, lock_configuration_json
 from raftfs.server.api.files.quotas import quota_json
