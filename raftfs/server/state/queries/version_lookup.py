@@ -10,16 +10,20 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from raftfs.buckets import NULL_ID, Versioning, bucket_of
-from raftfs.server.state.commands import Stat
+from raftfs.server.state.commands import HistoryPolicy, Stat
 from raftfs.server.state.queries.path_history import PastVersion, PathHistory, Removal, VersionSpan, history_position
 from raftfs.server.state.storage import namespace
-from raftfs.server.state.storage.kept_versions import find_kept_data, find_kept_id
+from raftfs.server.state.storage.history_policies import find_history_policy
+from raftfs.server.state.storage.kept_versions import find_kept_data, find_kept_id, has_keeping_jobs
 from raftfs.server.state.storage.locked_versions import origin_of, rows_of_data
 from raftfs.server.state.storage.version_ids import load_versioning, names_version
 
 
 class HistoryTooLong(Exception):
     """An ID is neither kept nor among the newest entries of a path's history, and older entries were not searched."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(f"the history of {path} is too long to search: give its bucket an unlimited history policy")
 
 
 class FoundVersion(NamedTuple):
@@ -83,8 +87,8 @@ def find_versions(
             entry = history.entry_of_kept_row(kept)
         elif same:
             entry = same[0]
-        elif len(rows) == rows_max:
-            raise HistoryTooLong
+        elif len(rows) == rows_max and not _are_all_versions_kept(db, path):
+            raise HistoryTooLong(path)
         else:
             continue
         if kept is not None:
@@ -93,6 +97,11 @@ def find_versions(
             revisions.update(row.version.rev_from for row in rows_of_data(db, path, origin_of(entry.version)))
         found[requested] = FoundVersion(entry, revisions)
     return found
+
+
+def _are_all_versions_kept(db: sqlite3.Connection, path: str) -> bool:
+    stored = find_history_policy(db, path)
+    return stored is not None and stored.policy == HistoryPolicy() and not has_keeping_jobs(db)
 
 
 def _group_by_id(

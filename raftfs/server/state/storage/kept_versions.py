@@ -56,6 +56,10 @@ def has_kept_versions(db: sqlite3.Connection) -> bool:
     return supports_kept_versions(db) and db.execute("SELECT 1 FROM kept_version LIMIT 1").fetchone() is not None
 
 
+def has_keeping_jobs(db: sqlite3.Connection) -> bool:
+    return db.execute("SELECT 1 FROM keeping_job LIMIT 1").fetchone() is not None
+
+
 def select_kept_rows(db: sqlite3.Connection, clauses: str, **parameters: Any) -> list[KeptRow]:
     """Return the rows that the SQL after WHERE selects."""
     rows = db.execute(f"SELECT {_OWN_COLUMNS}, {VERSION_COLUMNS} FROM kept_version WHERE {clauses}", parameters)

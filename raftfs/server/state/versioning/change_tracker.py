@@ -19,11 +19,11 @@ from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.batch_insert import InsertBuffer
 from raftfs.server.state.storage.history_policies import StoredPolicy, list_policies_in, select_policies
-from raftfs.server.state.storage.kept_versions import has_kept_rows_below, supports_kept_versions
+from raftfs.server.state.storage.kept_versions import has_keeping_jobs, has_kept_rows_below, supports_kept_versions
 from raftfs.server.state.storage.settings import load_settings
 from raftfs.server.state.storage.version_ids import store_marker_id
 from raftfs.server.state.versioning.keeper import VersionKeeper, are_kept_versions_due
-from raftfs.server.state.versioning.keeping_jobs import KeepingJobs, has_keeping_jobs
+from raftfs.server.state.versioning.keeping_jobs import KeepingJobs
 
 
 def do_kept_versions_need_pruning(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:

@@ -28,10 +28,6 @@ class KeepingJob(NamedTuple):
     before: int | None = None
 
 
-def has_keeping_jobs(db: sqlite3.Connection) -> bool:
-    return db.execute("SELECT 1 FROM keeping_job LIMIT 1").fetchone() is not None
-
-
 class KeepingJobs:
     def __init__(self, db: sqlite3.Connection, meta: StateMeta, keeper: VersionKeeper) -> None:
         self._db = db

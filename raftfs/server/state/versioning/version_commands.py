@@ -44,12 +44,8 @@ class VersionCommandHandler:
         check_path(path, self._meta.rules)
         try:
             return find_versions(self._db, self._meta.revision, path, ids, self._meta.rules.undelete_rows_max)
-        except MalformedSetting as error:
+        except (MalformedSetting, HistoryTooLong) as error:
             raise Rejected(Code.INVALID, str(error)) from None
-        except HistoryTooLong:
-            raise Rejected(
-                Code.INVALID, f"the history of {path} is too long to search: set a history policy for its bucket"
-            ) from None
 
     # Deleting
 

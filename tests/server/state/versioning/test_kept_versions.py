@@ -242,3 +242,14 @@ def test_deletions_by_a_rule_have_the_author_of_that_rule(driver):
     assert [(one.path, one.author.name) for one in event.changes] == [("/b/first", "first"), ("/b/second", "second")]
     authors = driver.reader.run_query(load_authors, [before + 1, before + 2])
     assert {revision - before: author.name for revision, author in authors.items()} == {1: "first", 2: "second"}
+
+
+def test_deleted_id_is_absent_from_a_long_history_only_if_every_version_is_kept(driver):
+    oldest, second, *_ = write_versions(driver, "/b/busy", 30)
+    must(driver, Forget("/b/busy", [], version_ids=[oldest]))
+    assert read_version(driver, "/b/busy", oldest) is None
+    assert must(driver, Forget("/b/busy", [], version_ids=[oldest])).operations == []
+
+    must(driver, SetHistoryPolicy("/b", None))
+    write_versions(driver, "/b/other", 30)
+    driver.assert_rejected(Forget("/b/other", [], version_ids=[second]), Code.INVALID)
