@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import time
-from email.utils import formatdate
 from concurrent.futures import ThreadPoolExecutor
+from email.utils import formatdate
 
 import pytest
 

@@ -104,6 +104,14 @@ def check_placement(fs, large: bytes, grown: bytes) -> None:
     assert fs.cluster_status().slots_short == 0
 
 
+def check_forgetting(fs, newest: int) -> None:
+    assert fs.forget("/small", newest).versions == [newest]
+    assert fs.read("/small") == b"old"
+    fs.write("/small", b"new", metadata={"by": "the first release"})
+    written = fs.stat("/small")
+    assert fs.set_metadata("/small", {"by": "this release"}).contents_revision == written.revision
+
+
 def check_patches(fs, large: bytes, grown: bytes) -> None:
     for path, data in (("/d/large", large), ("/grown", grown)):  # patches over what the older release wrote
         fs.compose(path, [Slice(path, 0, 5), b"new", Slice(path, 8)])
@@ -168,11 +176,7 @@ def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int,
             )
             upgrade.close()  # checks every version ID
             assert fs.bookmark(bookmark).timeline is not None
-            assert fs.forget("/small", before).versions == [before]
-            assert fs.read("/small") == b"old"
-            fs.write("/small", b"new", metadata={"by": "the first release"})
-            written = fs.stat("/small")
-            assert fs.set_metadata("/small", {"by": "this release"}).contents_revision == written.revision
+            check_forgetting(fs, before)
             fs.undelete("/d/large")
             assert fs.read("/d/large") == large
             check_token(cluster, token)
