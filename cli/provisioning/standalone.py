@@ -71,17 +71,18 @@ class StoreDirectory:
         assert digest is not None
         return digest.hex()
 
-    def single_node_config(self, listen: str, peer: str) -> NodeConfig:
+    def single_node_config(self, listen: str, peer: str, s3_url: str | None = None) -> NodeConfig:
         """The member's addresses are on loopback, so the machine's IP address and host name can change."""
         keys = {
             "id": "n1", "cluster_id": "raftfs", "data_dir": self.path / "data", "client_listen": listen,
             "members": [{"id": "n1", "peer": peer, "url": _local_url(listen)}], "insecure": True,
-            "auth": {"root_tokens": [self.load_or_create_root_token()]},
+            "auth": {"root_tokens": [self.load_or_create_root_token()]}, "s3_url": s3_url,
         }  # fmt: skip
         return NodeConfig.from_keys(keys, ConfigError)
 
-    def load_node_config(self, path: Path) -> NodeConfig:
-        config, digest = NodeConfig.load(path), self.load_or_create_root_token()
+    def load_node_config(self, path: Path, s3_url: str | None = None) -> NodeConfig:
+        config = NodeConfig.load(path, s3_url=s3_url)
+        digest = self.load_or_create_root_token()
         if config.auth is None or digest not in config.auth.root_tokens:
             raise ConfigError(
                 f'configuration {path}: [auth] root_tokens must contain "{digest}", the hash of {self.token_file}. '

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Sequence
 
 _CODE = re.compile(r"(`[^`]*`)")
-_OPTION = re.compile(r"(?<![\w-])--[a-z][a-z-]*")  # set as code: some hosts turn two hyphens into a dash
+_OPTION = re.compile(r"(?<![\w-])--[a-z][a-z0-9-]*")  # set as code: some hosts turn two hyphens into a dash
 _SPECIAL = re.compile(r"[*<\[\]$~\\]|(?<!\w)_|_(?!\w)")
 
 

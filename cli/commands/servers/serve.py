@@ -21,6 +21,13 @@ def serve(
         str, typer.Option(metavar="HOST:PORT", help="Address of the HTTP API and the dashboard.")
     ] = "127.0.0.1:7400",
     s3_listen: Annotated[str, typer.Option(metavar="HOST:PORT", help="Address of the S3 API.")] = "127.0.0.1:7410",
+    s3_url: Annotated[
+        str | None,
+        typer.Option(
+            metavar="URL", envvar="RAFTFS_S3_URL",
+            help="URL at which clients reach the S3 API, for the dashboard. By default, a loopback --s3-listen.",
+        ),
+    ] = None,
     peer_port: Annotated[int, typer.Option(min=1, max=65_535, help="Port for Raft, on loopback only.")] = 7411,
     insecure: Annotated[
         bool, typer.Option("--insecure", help="Allow connections from other hosts without TLS.")
@@ -60,16 +67,27 @@ def serve(
     options = ["--listen", s3_listen, "--log-format", log_format, *["--insecure"] * insecure, *(gateway_options or [])]
     if day := os.environ.get("RAFTFS_S3_LIFECYCLE_DAY"):  # the gateway does not inherit raftfs's variables
         options.insert(0, f"--lifecycle-day={day}")
-    _check_address("--s3-listen", s3_listen, insecure or any(word.startswith("--tls-cert") for word in options))
+    has_tls = any(word.startswith("--tls-cert") for word in options)
+    _check_address("--s3-listen", s3_listen, insecure or has_tls)
     directory = StoreDirectory(dir.absolute())
     if config is None:
         _check_address("--listen", listen, insecure)
-        node = directory.single_node_config(listen, f"127.0.0.1:{peer_port}")
+        node = directory.single_node_config(
+            listen, f"127.0.0.1:{peer_port}", s3_url or _loopback_url(s3_listen, has_tls)
+        )
     else:
-        node = directory.load_node_config(config)
+        node = directory.load_node_config(config, s3_url)
     server = StandaloneServer(directory, node, wanted, key_id=key_id, is_alone=config is None, gateway_options=options)
     serving.set_up_logging(node.log_level, log_format, node.id)
     serving.serve(server, StandaloneServer.wait, exit_with_stdin)
+
+
+def _loopback_url(address: str, has_tls: bool) -> str | None:
+    """Clients may reach any other address through a proxy or a mapped port."""
+    from raftfs.net.addresses import is_loopback
+
+    scheme = "https" if has_tls else "http"
+    return f"{scheme}://{address}" if is_loopback(address) else None
 
 
 def _check_address(option: str, address: str, may_be_exposed: bool) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shutil
@@ -60,6 +61,12 @@ class Store:
             aws_secret_access_key=secret, config=Config(s3={"addressing_style": "path"}),
         )  # fmt: skip
 
+    def announced_s3_url(self) -> str:
+        headers = {"Authorization": f"Bearer {Path(self.token[1:]).read_text().strip()}"}
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with opener.open(urllib.request.Request(f"{self.url}/v1/cluster/s3", headers=headers)) as response:
+            return json.load(response)["url"]
+
     def stop(self) -> int:
         self.process.terminate()
         return self.process.wait(WAIT_S_MAX)
@@ -90,15 +97,17 @@ def test_store_follows_its_environment_across_restarts(start: Callable[..., Stor
         anonymous.read("/uploads/a")
     with Client(store.url, token=store.token) as fs:
         fs.write("/new", b"a file with the name of the next bucket")
+    assert store.announced_s3_url() == store.s3_url
     assert [path for path in (tmp_path / "store").iterdir() if path.stat().st_mode & 0o077] == []
     store.process.kill()
     wait_until("the gateway exits with its parent", lambda: is_port_free(store.s3_port))
 
     (tmp_path / "secret").write_text("second secret\n")
     changed = {"RAFTFS_S3_KEY": "other", "RAFTFS_S3_SECRET": "", "RAFTFS_S3_SECRET_FILE": "secret"}
-    store = start(tmp_path, **changed, RAFTFS_BUCKETS="new")
+    store = start(tmp_path, **changed, RAFTFS_BUCKETS="new", RAFTFS_S3_URL="https://s3.example.org")
     wait_until("the set-up fails", lambda: "/new: a file has this path" in store.log.read_text())
     assert not store.is_healthy()
+    assert store.announced_s3_url() == "https://s3.example.org"
     with Client(store.url, token=store.token) as fs:
         assert fs.token_list() == [], "the previous key is revoked although the set-up fails"
         fs.remove("/new")
