@@ -5,6 +5,7 @@ set -euo pipefail
 
 missing=()
 need() { command -v "$1" >/dev/null || missing+=("$2"); }
+need age age
 need bsdtar libarchive-tools
 need caddy caddy
 need chromedriver chromium-driver
