@@ -1,6 +1,7 @@
 """Verification of AWS Signature Version 4 in the Authorization header, a presigned URL or a POST form.
 
-The signature covers a hash of the payload, which ``body`` verifies while the body is read.
+The signature covers a hash of the payload, which ``body`` verifies while the body is read. ``sign_request`` is the
+client's side, for reading from another S3 store.
 """
 
 from __future__ import annotations
@@ -286,6 +287,28 @@ def _string_to_sign(signer: Signer, canonical: str) -> str:
 def _canonical_query(pairs: Iterable[tuple[str, str]]) -> str:
     encoded = [(_uri_encode(name), _uri_encode(value)) for name, value in pairs if name != "X-Amz-Signature"]
     return "&".join([f"{name}={value}" for name, value in sorted(encoded)])
+
+
+def sign_request(
+    method: str, path: str, query: Mapping[str, str], headers: dict[str, str], access_key: str, secret: str, region: str
+) -> str:
+    """Add a signature to the ``headers`` of a request without a body, and return the path and query to send. ``path``
+    is not encoded. The header names must be in lower case, and include ``host``."""
+    now = _SigningTime.of(datetime.now(UTC))
+    headers["x-amz-date"] = now.text
+    headers[_PAYLOAD_HEADER] = EMPTY_SHA256
+    names = sorted(headers)
+    signed = ";".join(names)
+    encoded_path = quote(path, safe=f"/{_UNRESERVED_CHARS}")
+    encoded_query = _canonical_query(query.items())
+    lines = "".join(f"{name}:{headers[name]}\n" for name in names)
+    canonical = f"{method}\n{encoded_path}\n{encoded_query}\n{lines}\n{signed}\n{EMPTY_SHA256}"
+    scope = f"{now.date}/{region}/s3/aws4_request"
+    signer = _make_signer(_ParsedCredential(access_key, now.date, scope), now.text, "", secret)
+    signature = _sign(signer.signing_key, _string_to_sign(signer, canonical))
+    credential = f"{access_key}/{scope}"
+    headers["authorization"] = f"{ALGORITHM} Credential={credential}, SignedHeaders={signed}, Signature={signature}"
+    return f"{encoded_path}?{encoded_query}" if query else encoded_path
 
 
 async def authenticate_form(fields: Mapping[str, str], get_secret: SecretLookup) -> Signer:

@@ -38,14 +38,14 @@ async def put_configuration(call: S3Call) -> Response:
     if document.stripped_text("ObjectLockEnabled") != "Enabled":
         raise S3Error("MalformedXML", "ObjectLockEnabled must be Enabled: object lock cannot be disabled")
     rule = document.find("Rule")
-    mode, period = (None, {}) if rule is None else _parse_rule(rule)
+    mode, period = (None, {}) if rule is None else parse_default_retention(rule)
     if read_setting((await stat_bucket(call)).metadata, "versioning") != "Enabled":
         raise S3Error("InvalidBucketState", "Object lock requires versioning. Enable versioning for the bucket first")
     await call.store.set_object_lock_config(call.bucket_path, mode, days=period.get("Days"), years=period.get("Years"))
     return Response()
 
 
-def _parse_rule(rule: Element) -> tuple[RetentionMode, dict[str, int]]:
+def parse_default_retention(rule: Element) -> tuple[RetentionMode, dict[str, int]]:
     """Return the mode of a default retention, and its period under the key "Days" or "Years"."""
     default = rule.find("DefaultRetention")
     units = [] if default is None else [unit for unit in _PERIODS_MAX if default.find(unit) is not None]

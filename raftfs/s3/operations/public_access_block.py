@@ -11,7 +11,7 @@ from raftfs.http import Response
 from raftfs.s3.call import S3Call, xml_response
 from raftfs.s3.operations.buckets import stat_bucket
 from raftfs.s3.protocol.errors import S3Error, not_implemented_error
-from raftfs.s3.protocol.xml import Value
+from raftfs.s3.protocol.xml import Element, Value
 
 _DOCUMENT: Final = "PublicAccessBlockConfiguration"
 _SETTING: Final = "public_access_block"
@@ -37,14 +37,18 @@ async def get_block(call: S3Call) -> Response:
 
 
 async def put_block(call: S3Call) -> Response:
+    await _store_block(call, parse_block(await call.read_xml_body(_DOCUMENT)))
+    return Response()
+
+
+def parse_block(document: Element) -> PublicAccessBlock:
     flags = dict[str, bool]()
-    for element in (await call.read_xml_body(_DOCUMENT)).children:
+    for element in document.children:
         text = element.content.strip().lower()
         if text not in ("true", "false"):
             raise S3Error("MalformedXML", f"{element.name} must be true or false")
         flags[_FIELDS[element.name]] = text == "true"
-    await _store_block(call, PublicAccessBlock(**flags))
-    return Response()
+    return PublicAccessBlock(**flags)
 
 
 async def delete_block(call: S3Call) -> Response:

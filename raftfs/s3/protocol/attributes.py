@@ -16,6 +16,7 @@ from urllib.parse import parse_qsl, urlencode
 
 from raftfs import limits
 from raftfs.client.checksums import CHECKSUMS_KEY, PART_CHECKSUMS_KEY, PARTS_KEY, UPLOAD_KEY, without_checksums
+from raftfs.http.proxies import Headers
 from raftfs.limits import METADATA_BYTES_MAX
 from raftfs.models import Entry
 from raftfs.models.buckets import TAG_PATTERN
@@ -95,15 +96,21 @@ def build_checksums(md5: bytes, checksum: tuple[str, bytes] | None) -> Checksums
 
 def requested_metadata(request: S3Request) -> dict[str, str]:
     """Return the file metadata that a request's headers specify for an object."""
-    found = _parse_user_metadata(request.headers)
-    for name in filter(request.headers.__contains__, _STORED_HEADERS):
-        value = request.joined_header(name)
+    found = metadata_from_headers(request.headers)
+    if text := request.header("x-amz-tagging"):
+        found |= tags_to_metadata(dict(_parse_tagging_header(text)))
+    return found
+
+
+def metadata_from_headers(headers: Headers) -> dict[str, str]:
+    """Return the user metadata and the stored headers of a request or a response, as file metadata."""
+    found = _parse_user_metadata(headers)
+    for name in filter(headers.__contains__, _STORED_HEADERS):
+        value = decode_text(", ".join(headers.getall(name, ())))
         if name == "Content-Encoding":
             value = _AWS_CHUNKED_PATTERN.sub("", value)
         if value:
             found[_KEY_PREFIX + name.lower()] = value
-    if text := request.header("x-amz-tagging"):
-        found |= tags_to_metadata(dict(_parse_tagging_header(text)))
     return found
 
 

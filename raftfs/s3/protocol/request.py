@@ -121,10 +121,6 @@ class S3Request:
         other.headers = CIMultiDict(remaining)
         return other
 
-    def joined_header(self, name: str) -> str:
-        """Return all values of a header, decoded and joined with commas, or "" if it is missing."""
-        return decode_text(", ".join(self.headers.getall(name, ())))
-
 
 @lru_cache(1024)
 def _is_header_parameter(parameter: str) -> bool:
