@@ -1,0 +1,2 @@
+"""Describes a store's contents without cluster-local numbers, reads that description from a cluster, and writes it
+into one. Backups, standbys and imports only carry it."""
