@@ -42,6 +42,7 @@ class TreeEntry(msgspec.Struct):
     version_id: str | None = None
     public: bool = False
     names_changed_ms: int = 0
+    contents_revision: int = 0
 
 
 class PrunedTreeEntry(msgspec.Struct):
