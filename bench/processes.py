@@ -33,7 +33,12 @@ def version(program: str, argument: str = "--version") -> str:
     return found[0] if found else "(unknown version)"
 
 
-def output(command: Sequence[object], environment: Mapping[str, str] | None = None, stdin: str = "") -> str:
+def output(
+    command: Sequence[object],
+    environment: Mapping[str, str] | None = None,
+    stdin: str = "",
+    timeout_s: float = _COMMAND_TIMEOUT_S,
+) -> str:
     """Run a command and return its output. Raise OSError if it fails."""
     done = subprocess.run(
         _resolve(command),
@@ -41,7 +46,7 @@ def output(command: Sequence[object], environment: Mapping[str, str] | None = No
         input=stdin,
         capture_output=True,
         text=True,
-        timeout=_COMMAND_TIMEOUT_S,
+        timeout=timeout_s,
     )
     if done.returncode:
         raise OSError(f"{command[0]} exited with status {done.returncode}: {done.stdout}{done.stderr}")

@@ -1,4 +1,4 @@
-"""Starts the clusters that are compared. Each one's stored objects survive the loss of one storage server."""
+"""Starts the systems that are compared. Each cluster's stored objects survive the loss of one storage server."""
 
 from __future__ import annotations
 
@@ -20,6 +20,14 @@ from raftfs.testing import LocalCluster
 _HOST: Final = "127.0.0.1"
 _ACCESS_KEY, _SECRET_KEY = "benchmark", "benchmark-secret"
 _MINIO_PORT, _SEAWEEDFS_PORT, _ETCD_PORT = 9100, 9200, 9300
+_MINIO_ENVIRONMENT: Final = {
+    "MINIO_ROOT_USER": _ACCESS_KEY,
+    "MINIO_ROOT_PASSWORD": _SECRET_KEY,
+    "MINIO_CI_CD": "1",  # allows drives on the root file system
+    "MINIO_BROWSER": "off",
+    "MINIO_UPDATE": "off",
+    "MINIO_CALLHOME_ENABLE": "off",
+}
 _OPENER: Final = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
@@ -70,20 +78,21 @@ def _minio(directory: Path) -> Iterator[Endpoint]:
     """Three servers with one drive each, which gives two data shards and one parity shard per object."""
     ports = range(_MINIO_PORT, _MINIO_PORT + 3)
     drives = [f"http://{namespace.ADDRESS}:{port}{directory}/drive{port}" for port in ports]
-    environment = {
-        "MINIO_ROOT_USER": _ACCESS_KEY,
-        "MINIO_ROOT_PASSWORD": _SECRET_KEY,
-        "MINIO_CI_CD": "1",  # allows drives on the root file system
-        "MINIO_BROWSER": "off",
-        "MINIO_UPDATE": "off",
-        "MINIO_CALLHOME_ENABLE": "off",
-    }
     commands = [["minio", "server", "--quiet", "--address", f":{port}", *drives] for port in ports]
-    with processes.running(commands, directory, environment) as pids:
+    with processes.running(commands, directory, _MINIO_ENVIRONMENT) as pids:
         for port in ports:  # succeeds only if the cluster could lose this server, so all drives are online
             health = f"http://{_HOST}:{port}/minio/health/cluster?maintenance=true"
             processes.wait_for(partial(_succeeds, urllib.request.Request(health)), "MinIO")
         yield _with_bucket(Endpoint(f"http://{_HOST}:{_MINIO_PORT}", pids))
+
+
+@contextmanager
+def single_minio(directory: Path) -> Iterator[Endpoint]:
+    """One server with one drive, as the source of a migration."""
+    address = f"{_HOST}:{_MINIO_PORT}"
+    command = ["minio", "server", "--quiet", "--address", address, directory / "drive"]
+    with processes.running([command], directory, _MINIO_ENVIRONMENT) as pids:
+        yield _with_bucket(Endpoint(f"http://{address}", pids))
 
 
 @contextmanager
