@@ -38,6 +38,11 @@ sites() { # two sites under the nemesis, and replicators that are broken on purp
 
 providers() { scripts/clients.sh --deep && "$bin/python" -m pytest -m deep tests/system/s3_clients; } # replication to SeaweedFS
 
+recovery() { # backups, standbys and imports that are killed or run out of space
+    [ -c /dev/fuse ] || modprobe fuse
+    scripts/clients.sh && "$bin/python" -m pytest -m deep tests/system/recovery
+}
+
 mounts() {
     [ -c /dev/fuse ] || modprobe fuse
     "$bin/python" -m tests.mount.model_checking.checker --minutes 20
@@ -76,7 +81,7 @@ pythons() { # Python 3.14 comes from a newer release of Debian, if this machine 
 scripts/packages.sh && scripts/clients.sh --sign-in || exit 2
 export RAFTFS_TEST_ALL=1 # tests that this machine cannot run fail instead of being skipped
 failed=()
-for part in "${@:-searches general api nemesis planted sites providers power mounts interfaces syncs machines kubernetes packages data versions pythons}"; do
+for part in "${@:-searches general api nemesis planted sites providers recovery power mounts interfaces syncs machines kubernetes packages data versions pythons}"; do
     for name in $part; do
         echo "=== $name"
         "$name" || failed+=("$name")
