@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 from pydantic import Field
 
@@ -26,6 +26,9 @@ class Marker(_Response):
     - ``source_identity``: the ``identity`` of the source cluster.
     - ``timeline``: the timeline of ``revision``, or of ``goal`` during the initial copy. This field and
       ``source_identity`` are null while either cluster uses data format 4.
+    - ``version_cursor``: the position in the source's ``GET /v1/follow/changes`` up to which permanent deletions, tags
+      and locks are replicated. Null unless both clusters use data format 6. A replicator of an earlier release resets
+      it, so that the next one compares everything.
     - ``turn``: increases by one each time the two clusters swap roles.
     - ``is_returning``: true if this cluster used to be the source and may have changes that the other cluster lacks.
     - ``is_promoted``: true if this cluster has been promoted and is no longer a standby.
@@ -41,6 +44,7 @@ class Marker(_Response):
     is_promoted: bool = False
     source_identity: _Identifier | None = None
     timeline: _Identifier | None = None
+    version_cursor: _Identifier | None = None
 
     @property
     def bookmark(self) -> Bookmark:
@@ -75,6 +79,84 @@ class FailedPath(_Response):
     files: _UInt62 = 1
 
 
+class LeftOut(_Response):
+    """``count`` things of the kind ``what`` that are not replicated, with the names of the first few."""
+
+    what: str
+    reason: str
+    count: _UInt62 = 1
+    examples: list[str] = Field(default_factory=list)
+
+
+class DelayedSetting(_Response):
+    """A ``value`` of the source's setting that a standby adopts only at ``due_ms``, because it weakens protection."""
+
+    value: int
+    due_ms: _TimestampMs
+
+
+class Progress(_Response):
+    """What the replicators of a standby cluster have yet to do, or could not do.
+
+    - ``uncompared``: the paths at and below which versions may differ from the source's. Each is mapped to the last
+      path that has been compared, or to "".
+    - ``missing_versions``: where versions or their locks could not be copied; ``files`` counts versions.
+    - ``surplus_versions``: where the standby still has versions that the source has deleted, because they are locked.
+    - ``configuration``: the configuration that the standby lacks.
+    - ``delayed_settings``: by the names of the settings.
+    - ``copied_bindings``: the names of the bindings that replicators have created.
+    - ``scheduled_until``: the source's scheduled snapshots up to this revision are copied; the standby creates later
+      ones itself.
+    """
+
+    uncompared: dict[str, str] = Field(default_factory=dict)
+    missing_versions: list[FailedPath] = Field(default_factory=list)
+    surplus_versions: list[FailedPath] = Field(default_factory=list)
+    configuration: list[LeftOut] = Field(default_factory=list)
+    delayed_settings: dict[str, DelayedSetting] = Field(default_factory=dict)
+    copied_bindings: list[str] = Field(default_factory=list)
+    scheduled_until: _SourceRevision | None = None
+
+
+class VersionChanges(_Response):
+    """The ``paths`` whose versions were permanently deleted, tagged, locked or imported, which causes no event.
+    ``cursor`` is the ``after`` parameter for the next request, which finds more at once if ``has_more`` is true."""
+
+    paths: list[str]
+    cursor: str
+    has_more: bool
+
+
+class WithholdRequest(_Request):
+    """The body of ``POST /v1/follow/withhold``: the ``revisions`` of versions and delete markers, by path. ``if_match``
+    is the version that the marker must have."""
+
+    if_match: _UInt62
+    revisions: dict[str, list[_UInt62]] = Field(min_length=1, max_length=limits.TRANSACTION_OPERATIONS_MAX)
+
+
+class ReleaseRequest(_Request):
+    """The body of ``POST /v1/follow/release``."""
+
+    path: str
+    action: Literal["restore", "purge"]
+
+
+class Processed(_Response):
+    """The ``count`` of the items that a request has processed."""
+
+    count: int
+
+
+class Withheld(_Response):
+    """The number and the total size of the versions and delete markers that a standby hides because its source has
+    deleted them. ``first_due_ms``: when the next one is deleted."""
+
+    versions: int = 0
+    bytes: int = 0
+    first_due_ms: int | None = None
+
+
 class MarkerChange(_Request):
     """An update of a standby cluster's marker, applied as part of a replicator's transaction.
 
@@ -82,7 +164,8 @@ class MarkerChange(_Request):
       increments the version.
     - ``is_hidden``: if true, readers continue to see the previous file tree until a transaction without this flag is
       applied.
-    - ``copied``, ``failures``: stay unchanged if omitted. ``failures`` requires data format 5.
+    - ``copied``, ``failures``, ``progress``: stay unchanged if omitted. ``failures`` requires data format 5, and
+      ``progress`` data format 6.
     - ``dates``: each item is the index of an operation, followed by the ``created_ms`` and ``modified_ms`` to set on
       the file or directory that the operation writes.
     """
@@ -95,6 +178,7 @@ class MarkerChange(_Request):
         default_factory=list, max_length=limits.TRANSACTION_OPERATIONS_MAX
     )
     failures: list[FailedPath] | None = Field(None, max_length=limits.FAILED_PATHS_MAX)
+    progress: Progress | None = None
 
 
 class Lag(_Response):
@@ -146,6 +230,7 @@ class FollowStatus(_Response):
     - ``identity``: as in ``ClusterStatus``.
     - ``failures``: the paths that were skipped up to the marker's revision, limited to those that the caller is
       permitted to read; null in data format 4.
+    - ``progress``, ``withheld``: null before data format 6, and unless the caller is an administrator.
     """
 
     cluster_id: str
@@ -159,3 +244,5 @@ class FollowStatus(_Response):
     lags: list[LagReport]
     identity: str | None = None
     failures: list[FailedPath] | None = None
+    progress: Progress | None = None
+    withheld: Withheld | None = None

@@ -104,6 +104,11 @@ class SetClockHandler:
     def _adjust_kept_versions_for_rewind(self, times: dict[str, int]) -> None:
         self._db.execute("UPDATE kept_version SET due_ms = due_ms - ended_ms + :now WHERE ended_ms > :now", times)
         self._clamp("kept_version", ("created_ms", "modified_ms", "ended_ms"), times)
+        self._db.execute(
+            "UPDATE withheld_version SET due_ms = due_ms - withheld_ms + :now, withheld_ms = :now"
+            " WHERE withheld_ms > :now",
+            times,
+        )
         self._clamp("history_policy", ("ended_ms",), times)
 
     def _clamp(self, table: str, columns: tuple[str, ...], times: dict[str, int]) -> None:

@@ -33,6 +33,7 @@ from raftfs.server.state.commands import (
     LockSet,
     PatchFile,
     RecordTokenUse,
+    ReleaseWithheld,
     ReplaceChunk,
     ReportBackup,
     ReportReplicationLag,
@@ -63,6 +64,7 @@ from raftfs.server.state.commands import (
     UploadBegin,
     UploadChunk,
     UploadCopy,
+    WithholdVersions,
 )
 
 COMMAND_FORMATS: Final[Mapping[type[Command], int]] = {
@@ -102,6 +104,8 @@ COMMAND_FORMATS: Final[Mapping[type[Command], int]] = {
     SetHistoryPolicy: Since.KEPT_VERSIONS,
     SetPublic: Since.PUBLIC_VERSIONS,
     TagVersion: Since.KEPT_VERSIONS,
+    WithholdVersions: Since.KEPT_VERSIONS,
+    ReleaseWithheld: Since.KEPT_VERSIONS,
 }
 """Maps each command to the format that added it. Unlisted commands date from format 1."""
 
@@ -307,6 +311,22 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         "CREATE INDEX kept_by_due ON kept_version (due_ms) WHERE due_ms IS NOT NULL",
         """CREATE TABLE kept_below (
             path TEXT PRIMARY KEY, versions INTEGER NOT NULL, bytes INTEGER NOT NULL) WITHOUT ROWID""",
+        # See ``storage.withheld_versions``. data is MessagePack.
+        """CREATE TABLE withheld_version (
+            id INTEGER PRIMARY KEY, path TEXT NOT NULL, rev_from INTEGER NOT NULL, size INTEGER NOT NULL,
+            content INTEGER, withheld_ms INTEGER NOT NULL, due_ms INTEGER NOT NULL, data BLOB NOT NULL)""",
+        "CREATE INDEX withheld_by_path ON withheld_version (path)",
+        "CREATE INDEX withheld_by_revision ON withheld_version (rev_from)",
+        "CREATE INDEX withheld_by_content ON withheld_version (content, size) WHERE content IS NOT NULL",
+        "CREATE INDEX withheld_by_due ON withheld_version (due_ms)",
+        """CREATE TABLE withheld_total (
+            id INTEGER PRIMARY KEY CHECK (id = 1), versions INTEGER NOT NULL, bytes INTEGER NOT NULL)""",
+        "INSERT INTO withheld_total VALUES (1, 0, 0)",
+        # See ``storage.version_changes``.
+        """CREATE TABLE version_change (
+            number INTEGER PRIMARY KEY, revision INTEGER NOT NULL, time_ms INTEGER NOT NULL, path TEXT NOT NULL)""",
+        # See ``StandbyMarkerChange.progress``.
+        "CREATE TABLE replication_progress (id INTEGER PRIMARY KEY CHECK (id = 1), data BLOB NOT NULL)",
         # See ``versioning.keeping_jobs``.
         """CREATE TABLE keeping_job (
             id INTEGER PRIMARY KEY, path TEXT NOT NULL UNIQUE, first INTEGER NOT NULL, after TEXT NOT NULL,
@@ -344,6 +364,8 @@ def min_format_for_command(command: Command) -> int:
         needed = max([needed, *map(min_format_for_command, command.operations)])
         if command.marker is not None and command.marker.failures is not None:
             needed = max(needed, Since.FAILED_PATHS)
+        if command.marker is not None and command.marker.progress is not None:
+            needed = max(needed, Since.KEPT_VERSIONS)
         if any(type(operation) is Undelete for operation in command.operations):
             needed = max(needed, Since.REVERT)
     return needed

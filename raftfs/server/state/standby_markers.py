@@ -22,6 +22,7 @@ class StandbyMarker(_ReplicationRecord, frozen=True):
     is_promoted: bool = False
     source_identity: str | None = None
     timeline: str | None = None
+    version_cursor: str | None = None
 
 
 class ReplicatedObjects(_ReplicationRecord, frozen=True):
@@ -51,7 +52,8 @@ class FailedReplicationPath(_ReplicationRecord, frozen=True):
 class StandbyMarkerChange(_ReplicationRecord, frozen=True):
     """An update of the standby marker, applied as part of a transaction. ``expected_version``: the marker's version
     before the update, or 0 if there is no marker. ``is_hidden``: readers keep seeing the previous tree until a
-    transaction without this flag. ``copied`` and ``failures`` stay unchanged if None."""
+    transaction without this flag. ``copied``, ``failures`` and ``progress`` stay unchanged if None. ``progress`` is the
+    JSON text of ``raftfs.models.replication.Progress``, which only replicators interpret."""
 
     expected_version: int
     marker: StandbyMarker
@@ -59,6 +61,7 @@ class StandbyMarkerChange(_ReplicationRecord, frozen=True):
     copied: ReplicatedObjects | None = None
     timestamps: list[EntryTimestamps] = []
     failures: list[FailedReplicationPath] | None = None
+    progress: bytes | None = None
 
 
 class StoredMarker(_ReplicationRecord, frozen=True):

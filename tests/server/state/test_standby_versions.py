@@ -5,23 +5,42 @@ from __future__ import annotations
 from functools import partial
 from pathlib import Path
 
+import pytest
+
+from raftfs import limits
 from raftfs.buckets import Versioning
+from raftfs.errors import Pruned
 from raftfs.server.state import Code, CommitFile, MakeDirectory, SetMetadata, StateMachine, Transaction
-from raftfs.server.state.commands import Operation, Prune, SetSettings, SwitchFormat
+from raftfs.server.state.commands import (
+    HistoryPolicy,
+    Operation,
+    Prune,
+    ReleaseWithheld,
+    SetHistoryPolicy,
+    SetLegalHold,
+    SetLockConfiguration,
+    SetSettings,
+    SwitchFormat,
+    WithholdVersions,
+)
 from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
+from raftfs.server.state.storage.version_changes import read_version_changes
+from raftfs.server.state.storage.withheld_versions import load_withheld_totals
 from tests.server.state.driver import Driver
 
 
 class Replicator:
     """Writes like a replicator that supplies no IDs."""
 
-    def __init__(self, driver: Driver) -> None:
+    def __init__(self, driver: Driver, version_cursor: str | None = None) -> None:
         self._driver = driver
+        self._cursor = version_cursor
         self._version = 0
         self.commit(MakeDirectory("/docs"), SetMetadata("/docs", Versioning("Enabled", (0,)).encode()))
 
     def commit(self, *operations: Operation, is_promoted: bool = False) -> int:
-        change = StandbyMarkerChange(self._version, StandbyMarker("source", ["/"], is_promoted=is_promoted))
+        marker = StandbyMarker("source", ["/"], is_promoted=is_promoted, version_cursor=self._cursor)
+        change = StandbyMarkerChange(self._version, marker)
         result = self._driver.do(Transaction([], [*operations], marker=change))
         assert result.code is Code.OK
         self._version += 1
@@ -29,6 +48,23 @@ class Replicator:
 
     def write(self, data: bytes) -> int:
         return self.commit(CommitFile("/docs/plan", len(data), data))
+
+    def withhold(self, *revisions: int) -> Code:
+        return self._driver.do(WithholdVersions(self._version, {"/docs/plan": [*revisions]})).code
+
+
+def pass_time(driver: Driver, seconds: int) -> None:
+    driver.now_ms += seconds * 1000
+    while driver.do(Prune()).pruned:
+        pass
+
+
+def listed_sizes(driver: Driver) -> list[int]:
+    return [one.stat.size for one in driver.reader.history("/docs/plan", limit=9).entries]
+
+
+def count_withheld(driver: Driver) -> int:
+    return driver.reader.run_query(load_withheld_totals).versions
 
 
 def test_revisions_of_replicated_versions_are_not_their_ids(tmp_path: Path) -> None:
@@ -45,20 +81,69 @@ def test_revisions_of_replicated_versions_are_not_their_ids(tmp_path: Path) -> N
         assert [one.stat.size for one in found] == [3, 2, 1]
 
 
-def test_a_standby_limits_the_age_of_kept_versions_until_it_is_promoted(driver: Driver) -> None:
-    def pass_a_minute() -> None:
-        driver.now_ms += 60_000
-        while driver.do(Prune()).pruned:
-            pass
-
+def test_a_standby_that_gets_no_permanent_deletions_limits_the_age_of_kept_versions(driver: Driver) -> None:
     driver.do(SetSettings({"history_age_s": 10}))
     replicator = Replicator(driver)
     replicator.write(b"1")
     replicator.write(b"22")
     assert driver.reader.kept_usage("/docs") == (1, 1)
-    pass_a_minute()
+    pass_time(driver, 60)
     assert driver.reader.kept_usage("/docs") == (0, 0)
     replicator.write(b"333")
     replicator.commit(is_promoted=True)
-    pass_a_minute()
+    pass_time(driver, 60)
     assert driver.reader.kept_usage("/docs") == (1, 2)
+
+
+def test_a_withheld_version_is_hidden_and_can_be_restored_until_it_is_due(driver: Driver) -> None:
+    driver.do(SetSettings({"history_age_s": 10}))
+    replicator = Replicator(driver, "0-0")
+    first, second, current = (replicator.write(data) for data in (b"1", b"22", b"333"))
+    assert replicator.withhold(first, current) is Code.OK
+    assert (listed_sizes(driver), count_withheld(driver)) == ([3, 2], 1)
+    pass_time(driver, limits.STANDBY_DELAY_S - 1)
+    assert driver.do(ReleaseWithheld("/docs", restore=True)).pruned == 1
+    assert listed_sizes(driver) == [3, 2, 1]
+    replicator.withhold(second)
+    pass_time(driver, limits.STANDBY_DELAY_S)
+    assert (listed_sizes(driver), count_withheld(driver)) == ([3, 1], 0)
+
+
+def test_only_the_replicator_of_a_standby_withholds_and_never_a_locked_version(driver: Driver) -> None:
+    replicator = Replicator(driver, "0-0")
+    replicator.commit(SetLockConfiguration("/docs", None))
+    first, second, _ = (replicator.write(data) for data in (b"1", b"22", b"333"))
+    assert driver.do(SetLegalHold("/docs/plan", first, True)).code is Code.OK
+    assert replicator.withhold(first) is Code.OK
+    assert driver.do(WithholdVersions(1, {"/docs/plan": [second]})).code is Code.PRECONDITION_FAILED
+    replicator.commit(is_promoted=True)
+    assert replicator.withhold(second) is Code.PRECONDITION_FAILED
+    assert listed_sizes(driver) == [3, 2, 1]
+
+
+def test_a_shortened_history_policy_only_withholds_the_versions_of_a_standby(driver: Driver) -> None:
+    driver.do(SetSettings({"history_age_s": 10}))
+    replicator = Replicator(driver, "0-0")
+    for data in (b"1", b"22", b"333"):
+        replicator.write(data)
+    pass_time(driver, 3600)
+    assert driver.reader.kept_usage("/docs") == (2, 3)
+    driver.do(SetHistoryPolicy("/docs", HistoryPolicy(age_s=1)))
+    pass_time(driver, 3600)
+    assert (listed_sizes(driver), count_withheld(driver)) == ([3], 2)
+    assert driver.do(ReleaseWithheld("/", restore=False)).pruned == 2
+    assert (listed_sizes(driver), count_withheld(driver)) == ([3], 0)
+
+
+def test_the_feed_lists_changes_up_to_a_revision_and_rejects_a_cursor_of_another_history(driver: Driver) -> None:
+    replicator = Replicator(driver, "0-0")
+    first = replicator.write(b"1")
+    latest = replicator.write(b"22")
+    read = partial(driver.reader.run_query, read_version_changes)
+    start = read(None, latest, 9).cursor
+    replicator.withhold(first)
+    assert read(start, first, 9) == ([], start, False)
+    page = read(start, latest, 9)
+    assert (page.paths, read(page.cursor, latest, 9).paths) == (["/docs/plan"], [])
+    with pytest.raises(Pruned):
+        read(page.cursor + "0", latest, 9)

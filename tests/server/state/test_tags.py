@@ -15,7 +15,7 @@ COMMAND_TAGS = """
     RecordTokenUse
     TokenRevoke Transaction TruncateContent Undelete UploadAbort UploadBegin UploadChunk UploadCopy UploadExpire
     CreatePersonalKey DeleteBinding ReportBackup RevokePerson SetBinding SignIn
-    ConfigureBucket SetHistoryPolicy SetPublic TagVersion
+    ConfigureBucket SetHistoryPolicy SetPublic TagVersion WithholdVersions ReleaseWithheld
 """
 MESSAGE_TAGS = """
     Append AppendAck Behind PreVote PreVoteGrant Probe ProbeAck ReadIndexAnswer ReadIndexRequest RejoinAnswer

@@ -64,6 +64,7 @@ from raftfs.server.state.commands import (
     Policy,
     Prune,
     RecordTokenUse,
+    ReleaseWithheld,
     Remove,
     Rename,
     ReplaceChunk,
@@ -105,6 +106,7 @@ from raftfs.server.state.commands import (
     UploadCopy,
     UploadExpire,
     UploadPlan,
+    WithholdVersions,
     encode,
 )
 from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
@@ -151,6 +153,8 @@ COMMANDS: list[Command] = [
     SetHistoryPolicy("/d", HistoryPolicy(60, 2)),
     SetPublic("/d/e/locked", True),
     TagVersion("/d/e/locked", "null", "k=v"),
+    WithholdVersions(1, {"/d/f": [2]}),
+    ReleaseWithheld("/d", True),
     Rename("/d/f", "/h", parents=True, if_match=2),
     SetMetadata("/h", {"a": None, "c": "d"}, "text/html"),
     UploadBegin("/u", 60_000),

@@ -333,6 +333,11 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ("delegations/return", "POST"): [Row("/v1/delegations/return", WRITE, 204, _DELEGATION)],
     ("follow", "GET"): [Row("/v1/follow", any_grant)],
     ("follow/lag", "POST"): [Row("/v1/follow/lag", READ_ALL, 204, {"source": "a", "target": "b"})],
+    ("follow/changes", "GET"): [Row("/v1/follow/changes", READ_ALL)],
+    ("follow/withhold", "POST"): [
+        Row("/v1/follow/withhold", ADMIN, 412, {"if_match": 0, "revisions": {"/team/f": [1]}})
+    ],
+    ("follow/release", "POST"): [Row("/v1/follow/release", ADMIN, 200, {"path": "/team", "action": "restore"})],
     ("backups", "GET"): [Row("/v1/backups", ADMIN)],
     ("backups", "POST"): [Row("/v1/backups", READ_ALL, 204, _BACKUP)],
     ("cluster/doctor", "GET"): [Row("/v1/cluster/doctor", ADMIN)],

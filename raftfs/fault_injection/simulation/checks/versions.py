@@ -28,11 +28,15 @@ from raftfs.server.state.queries.version_lookup import with_version_id
 _REFERENCES: Final = (
     "SELECT content AS id FROM version UNION ALL SELECT content FROM version_past UNION ALL SELECT base FROM series"
     " UNION ALL SELECT content FROM locked_version UNION ALL SELECT content FROM kept_version"
+    " UNION ALL SELECT content FROM withheld_version"
 )
 _INCONSISTENCIES: Final = {
     "wrong reference count": (
         f"SELECT id, count(*) FROM ({_REFERENCES}) WHERE id NOT NULL GROUP BY id"
         " HAVING count(*) != 1 + coalesce((SELECT more FROM content_share WHERE content = id), 0)"
+    ),
+    "wrong totals of withheld versions": (
+        "SELECT versions, bytes FROM withheld_total EXCEPT SELECT count(*), total(size) FROM withheld_version"
     ),
     "data that is kept twice": "SELECT path, origin FROM kept_version GROUP BY 1, 2 HAVING count(*) > 1",
     "kept versions with the same ID": "SELECT path, version_id FROM kept_version GROUP BY 1, 2 HAVING count(*) > 1",
@@ -104,7 +108,7 @@ class VersionChecker:
         self._kept = {key: stat for key, stat in self._kept.items() if self._must_stay(stat, policies)}
 
     def _must_stay(self, stat: c.Stat, policies: dict[str, c.HistoryPolicy]) -> bool:
-        """The null version need not, because the next one replaces it. A standby has only the cluster's history."""
+        """The null version need not, because the next one replaces it. A standby follows its source."""
         if self._reader.run_query(overlaps_replicated_paths, stat.path):
             return False
         nearest = next((policies[each] for each in paths.ancestors(stat.path) if each in policies), None)

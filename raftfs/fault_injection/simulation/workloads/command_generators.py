@@ -317,6 +317,8 @@ def replicate(s: CommandSource, *, is_last: bool) -> c.Transaction:
     """Return a replicator's transaction. The last one promotes the standby."""
     stored, operations = s.reader.standby_marker(), [] if is_last else _transaction(s).operations
     marker = StandbyMarker("source", [s.directory()], s.reader.revision() + s.pick(0, 3), is_promoted=is_last)
+    if s.reader.applied_position().format >= Since.KEPT_VERSIONS:
+        marker = replace(marker, paths=[s.pick("/", *marker.paths)], version_cursor=s.pick(None, "0-0"))
     dates = [EntryTimestamps(number, 1, s.pick(2, s.now_ms())) for number in range(len(operations))]
     is_hidden = not is_last and s.pick(False, True)
     change = StandbyMarkerChange(stored.version if stored else 0, marker, is_hidden, None, dates)
@@ -331,6 +333,14 @@ def _transactions(s: CommandSource) -> Script:
     for _ in range(s.rng.randint(1, 3)):
         yield replicate(s, is_last=False)
         yield from s.next_script()
+    yield replicate(s, is_last=True)
+
+
+def _withhold_versions(s: CommandSource) -> Script:
+    yield replicate(s, is_last=False)
+    stored = s.reader.standby_marker()
+    path = s.file_with_versions()
+    yield c.WithholdVersions(stored.version if stored else 0, {path: s.history(path)[: s.pick(2, 3, 30)]})
     yield replicate(s, is_last=True)
 
 
@@ -507,6 +517,8 @@ GENERATORS: Final[dict[type, Callable[[CommandSource], c.Command | Script]]] = {
     c.SetRetention: lambda s: c.SetRetention(*s.version(), s.retention() if s.often() else None, s.pick(False, True)),
     c.SetLegalHold: lambda s: c.SetLegalHold(*s.version(), s.rng.random() < 0.3),
     c.TagVersion: _tag_version,
+    c.WithholdVersions: _withhold_versions,
+    c.ReleaseWithheld: lambda s: c.ReleaseWithheld(s.pick("/", s.file_with_versions()), s.often()),
     c.SetHistoryPolicy: _set_history_policy,
     c.SnapshotCreate: _snapshot_create,
     c.SnapshotDelete: lambda s: c.SnapshotDelete(_snapshot_name(s)),

@@ -1,17 +1,26 @@
-"""``/v1/follow``: the standby marker and the lag reports of asynchronous replication."""
+"""``/v1/follow``: the standby marker, lag reports and withheld versions of asynchronous replication."""
 
 from __future__ import annotations
 
+from typing import Final
+
 import msgspec
 
+from raftfs import limits
+from raftfs.compatibility.formats import Since
+from raftfs.errors import PreconditionFailed, Pruned, UpgradeUnfinished
 from raftfs.http import Request, Response, json_response
 from raftfs.models import replication as shapes
 from raftfs.paths import ROOT, is_inside, normalize
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
-from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
+from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
+from raftfs.server.api.protocol.options import parse_read_options
+from raftfs.server.api.protocol.parameters import FRESHNESS_QUERY, int_schema
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.authorization import has_role, readable_roots
-from raftfs.server.state import ReportReplicationLag
+from raftfs.server.service.authorization import has_role, readable_roots, require_history_access
+from raftfs.server.state import Reader, ReportReplicationLag
+from raftfs.server.state.commands import ReleaseWithheld, WithholdVersions
+from raftfs.server.state.files.standby import load_replication_progress
 from raftfs.server.state.standby_markers import (
     EntryTimestamps,
     FailedReplicationPath,
@@ -21,6 +30,11 @@ from raftfs.server.state.standby_markers import (
     StandbyMarkerChange,
     StoredMarker,
 )
+from raftfs.server.state.storage.version_changes import read_version_changes
+from raftfs.server.state.storage.withheld_versions import load_withheld_totals
+
+_AFTER: Final = Parameter("after", "The `cursor` of the previous response.")
+_UNTIL: Final = Parameter("until", "Omit the changes that were made at later revisions.", int_schema())
 
 
 class StandbyRoutes(RouteGroup):
@@ -63,6 +77,7 @@ class StandbyRoutes(RouteGroup):
                 "lags": lags,
                 "failures": failures and [msgspec.structs.asdict(one) for one in failures if has_role("reader",
                     one.path)],
+                **_progress_fields(reader),
             })  # fmt: skip
 
     @json_write_endpoint(
@@ -76,6 +91,61 @@ class StandbyRoutes(RouteGroup):
             lag = Lag(round(sent.seconds * 1000), sent.revisions, sent.bytes, sent.is_diverged, sent.failed_files)
         await self.service.proposer.write(ReportReplicationLag(body.source, body.target, lag), write)
         return Response(status=204)
+
+    @operation(
+        "GET /v1/follow/changes",
+        "List the paths whose versions have changed without an event.",
+        text="Requires `reader:/` and data format 6. Without `after`, the response has only the latest cursor.",
+        query=(*FRESHNESS_QUERY, _AFTER, _UNTIL),
+        raises=(Pruned, UpgradeUnfinished),
+        responses={200: ResponseSpec("One page of the changes.", shapes.VersionChanges)},
+    )
+    async def version_changes(self, request: Request) -> Response:
+        require_history_access()
+        after = request.query.get("after")
+        until = request.query.get("until")
+
+        def read(reader: Reader) -> Response:
+            if reader.applied_position().format < Since.KEPT_VERSIONS:
+                raise UpgradeUnfinished("listing the changes of versions requires data format 6: finish the upgrade")
+            revision = reader.revision() if until is None else min(until, reader.revision())
+            changes = reader.run_query(read_version_changes, after, revision, limits.PAGE_ENTRIES_DEFAULT)
+            return json_response(changes._asdict())
+
+        return (await self.service.files.query(ROOT, parse_read_options(request), read))[0]
+
+    @json_write_endpoint(
+        "POST /v1/follow/withhold",
+        "Hide versions that the source has permanently deleted, and delete them after a delay.",
+        text="Requires `admin:/` on a standby cluster. Current and locked versions are ignored.",
+        body=shapes.WithholdRequest,
+        bytes_max=limits.TRANSACTION_BODY_BYTES_MAX,
+        raises=(PreconditionFailed,),
+        responses={200: ResponseSpec("This many paths were processed, in sorted order.", shapes.Processed)},
+    )
+    async def withhold(self, request: Request, write: WriteOptions, body: shapes.WithholdRequest) -> Response:
+        revisions = {normalize(path): found for path, found in body.revisions.items()}
+        result = await self.service.proposer.write(WithholdVersions(body.if_match, revisions), write)
+        return json_response({"count": result.pruned})
+
+    @json_write_endpoint(
+        "POST /v1/follow/release",
+        "Restore or erase the withheld versions at and below a path.",
+        text="Requires `admin:/`. Repeat the request until its count is 0.",
+        body=shapes.ReleaseRequest,
+        responses={200: ResponseSpec("This many versions and delete markers were processed.", shapes.Processed)},
+    )
+    async def release(self, request: Request, write: WriteOptions, body: shapes.ReleaseRequest) -> Response:
+        command = ReleaseWithheld(normalize(body.path), restore=body.action == "restore")
+        result = await self.service.proposer.write(command, write)
+        return json_response({"count": result.pruned})
+
+
+def _progress_fields(reader: Reader) -> dict[str, object]:
+    progress = reader.run_query(load_replication_progress, reader.applied_position().format)
+    if progress is None or not has_role("admin", ROOT):
+        return {}
+    return {"progress": msgspec.json.decode(progress), "withheld": reader.run_query(load_withheld_totals)._asdict()}
 
 
 def _filter_readable_paths(stored: StoredMarker | None) -> StoredMarker | None:
@@ -95,4 +165,5 @@ def parse_marker_change(body: shapes.MarkerChange) -> StandbyMarkerChange:
     dates, failures = [EntryTimestamps(*one) for one in body.dates], None
     if body.failures is not None:
         failures = [FailedReplicationPath(normalize(one.path), one.reason, one.files) for one in body.failures]
-    return StandbyMarkerChange(body.if_match, marker, body.is_hidden, copied, dates, failures)
+    progress = None if body.progress is None else body.progress.model_dump_json(exclude_defaults=True).encode()
+    return StandbyMarkerChange(body.if_match, marker, body.is_hidden, copied, dates, failures, progress)

@@ -32,7 +32,7 @@ from raftfs.server.state.storage.locked_versions import has_locked_versions
 from raftfs.server.state.storage.schema import StateMeta
 
 FORGET_ADVICE: Final = ". To delete an old version here, an administrator can use --forget with --as-replicator"
-"""Appended to the rejection of ``Forget`` on a standby, because ``Forget`` at the source is not replicated."""
+"""Appended to the rejection of ``Forget`` on a standby, whose ordinary history does not follow the source's."""
 
 _encode: Final = msgspec.msgpack.Encoder(order="deterministic").encode
 
@@ -46,6 +46,14 @@ def load_standby_marker(db: sqlite3.Connection) -> StoredMarker | None:
 def load_replicated_objects(db: sqlite3.Connection) -> ReplicatedObjects:
     row = db.execute("SELECT data FROM copied").fetchone()
     return ReplicatedObjects() if row is None else msgspec.msgpack.decode(row[0], type=ReplicatedObjects)
+
+
+def load_replication_progress(db: sqlite3.Connection, version: int) -> bytes | None:
+    """Return the stored JSON text; None if the data format ``version`` cannot store it."""
+    if version < Since.KEPT_VERSIONS:
+        return None
+    row = db.execute("SELECT data FROM replication_progress").fetchone()
+    return b"{}" if row is None else bytes(row[0])
 
 
 def list_failed_paths(db: sqlite3.Connection, version: int) -> list[FailedReplicationPath] | None:
@@ -83,6 +91,14 @@ def overlaps_replicated_paths(db: sqlite3.Connection, path: str) -> bool:
         and are_standby_paths_read_only(db, stored.marker)
         and read_only_reason(stored.marker, path) is not None
     )
+
+
+def load_marker_for_path(db: sqlite3.Connection, path: str) -> StandbyMarker | None:
+    """Return the marker if this cluster is a standby for the file at ``path``. Needs format Since.STANDBY."""
+    stored = load_standby_marker(db)
+    if stored is None or not are_standby_paths_read_only(db, stored.marker):
+        return None
+    return stored.marker if any(paths.is_inside(path, top) for top in stored.marker.paths) else None
 
 
 def read_only_reason(marker: StandbyMarker, path: str, *, with_all_below: bool = True) -> str | None:
@@ -133,18 +149,29 @@ class StandbyState:
         if self._is_hidden:
             raise Rejected(Code.CATCHING_UP, "this standby cluster is applying a large replicated change: try again")
 
+    def require_replicated(self, path: str, marker_version: int) -> None:
+        """Reject a replicator's command for a path unless the marker, which has this version, lets it change that."""
+        self._require_marker_version(marker_version)
+        if self._is_hidden or load_marker_for_path(self._db, path) is None:
+            raise Rejected(Code.PRECONDITION_FAILED, f"{path} is not replicated, or a change is only partly applied")
+
+    def _require_marker_version(self, expected: int) -> None:
+        version = 0 if self._stored is None else self._stored.version
+        if expected != version:
+            raise Rejected(
+                Code.PRECONDITION_FAILED, f"the replication marker has version {version}, but {expected} was expected"
+            )
+
     def validate_marker_change(self, change: StandbyMarkerChange, operations: int) -> None:
         """Validate the marker change of a transaction with the given number of operations."""
         marker, rules = change.marker, self._meta.rules
-        if change.expected_version != (version := 0 if self._stored is None else self._stored.version):
-            raise Rejected(
-                Code.PRECONDITION_FAILED,
-                f"the replication marker has version {version}, but {change.expected_version} was expected",
-            )
+        self._require_marker_version(change.expected_version)
         _validate_site_name(marker.source, self._meta)
         if self._meta.format >= Since.TIMELINES:
             for name in filter(None, (marker.source_identity, marker.timeline)):
                 _validate_site_name(name, self._meta)
+        if self._meta.format >= Since.KEPT_VERSIONS and marker.version_cursor is not None:
+            _validate_site_name(marker.version_cursor, self._meta)
         check_range("number of replicated paths", len(marker.paths), 1, rules.followed_paths_max)
         for path in marker.paths:
             check_path(path, rules)
@@ -188,10 +215,14 @@ class StandbyState:
         fields = msgspec.structs.astuple(change.marker)
         if self._meta.format < Since.TIMELINES:  # releases that know only format 4 drop the later fields
             fields = fields[: StandbyMarker.__struct_fields__.index("source_identity")]
+        elif self._meta.format < Since.KEPT_VERSIONS:
+            fields = fields[: StandbyMarker.__struct_fields__.index("version_cursor")]
         row = (change.expected_version + 1, _encode(fields), self._meta.revision if shown is None else shown)
         self._db.execute("REPLACE INTO marker VALUES (1, ?, ?, ?)", row)
         if change.copied is not None:
             self._db.execute("REPLACE INTO copied VALUES (1, ?)", (_encode(change.copied),))
+        if change.progress is not None:
+            self._db.execute("REPLACE INTO replication_progress VALUES (1, ?)", (change.progress,))
         if change.failures is not None:
             self._db.execute("DELETE FROM failed_path")
             self._db.executemany(

@@ -26,7 +26,11 @@ _INDEXED_REFERENCES: Final = (
     ("version_past", "rev_to"), ("dirent_past", "rev_to"), ("locked_version", "rev_from"),
     ("locked_version", "removed_at"),
 )  # fmt: skip
-_KEPT_REFERENCES: Final = (("kept_version", "rev_from"), ("(SELECT until FROM kept_version WHERE removed)", "until"))
+_KEPT_REFERENCES: Final = (
+    ("kept_version", "rev_from"),
+    ("withheld_version", "rev_from"),
+    ("(SELECT until FROM kept_version WHERE removed)", "until"),
+)
 """A version shows who deleted it even if its delete marker is not kept."""
 _HAS_REFERENCE: Final = "EXISTS (SELECT 1 FROM {0} WHERE {1} >= :first AND {1} < :until)"
 

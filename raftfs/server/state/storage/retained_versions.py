@@ -21,9 +21,9 @@ from raftfs.server.state.storage.schema import INTEGER_MAX
 
 
 def retaining_tables(db: sqlite3.Connection) -> list[str]:
-    """Return those of the two tables that the active format has. Both have the columns of ``version`` and a path."""
+    """Return the tables that reference contents apart from the history. Each has a path, rev_from, size and content."""
     tables = ["locked_version"] if supports_object_lock(db) else []
-    return [*tables, "kept_version"] if supports_kept_versions(db) else tables
+    return [*tables, "kept_version", "withheld_version"] if supports_kept_versions(db) else tables
 
 
 def find_retained_version_at(db: sqlite3.Connection, path: str, revision: int) -> VersionRow | None:

@@ -13,7 +13,7 @@ from itertools import islice
 import msgspec
 
 from raftfs.buckets import NULL_ID, Versioning
-from raftfs.server.state.files.standby import overlaps_replicated_paths
+from raftfs.server.state.files.standby import load_marker_for_path
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan, history_position
 from raftfs.server.state.storage import namespace
@@ -30,9 +30,16 @@ from raftfs.server.state.storage.kept_versions import (
 from raftfs.server.state.storage.locked_versions import origin_of
 from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.settings import load_settings
+from raftfs.server.state.storage.withheld_versions import (
+    delete_withheld_row,
+    find_due_withheld_rows,
+    insert_withheld_row,
+)
 
 
 def are_kept_versions_due(db: sqlite3.Connection, now_ms: int) -> bool:
+    if find_due_withheld_rows(db, now_ms, 1):
+        return True
     return db.execute("SELECT 1 FROM kept_version WHERE due_ms <= ? LIMIT 1", (now_ms,)).fetchone() is not None
 
 
@@ -148,18 +155,23 @@ class VersionKeeper:
         return span.since
 
     def _due_ms(self, row: KeptRow) -> int | None:
-        """Without a policy, a row lasts as long as the history would. That is also the limit until a standby is
-        promoted, because the source's permanent deletions do not reach it."""
+        """Without a policy, a row lasts as long as the history would. That is also the limit on a standby that
+        the source's permanent deletions do not reach."""
         policy = self._policies.nearest(row.path, even_ended=True)
         age_s = None if policy is None else policy.age_s
-        if policy is None or overlaps_replicated_paths(self._db, row.path):
+        if policy is None or self._misses_deletions(row.path):
             history_age_s = load_settings(self._db, self._meta.rules)["history_age_s"]
             age_s = history_age_s if age_s is None else min(age_s, history_age_s)
         return None if age_s is None else row.ended_ms + age_s * 1000
 
+    def _misses_deletions(self, path: str) -> bool:
+        """Return True on a standby whose source or replicator runs an earlier release."""
+        marker = load_marker_for_path(self._db, path)
+        return marker is not None and marker.version_cursor is None
+
     def _reschedule(self, row: KeptRow | None) -> None:
         # A former source must not apply the limit of a standby to its own old versions: it may have the only copy.
-        if row is None or overlaps_replicated_paths(self._db, row.path):
+        if row is None or self._misses_deletions(row.path):
             return
         if (due_ms := self._due_ms(row)) != row.due_ms:
             update_kept_row(self._db, row, due_ms=due_ms)
@@ -177,7 +189,7 @@ class VersionKeeper:
             oldest_kept = found[0].since
         clauses += " ORDER BY since DESC LIMIT :limit"
         for row in select_kept_rows(self._db, clauses, path=path, oldest=oldest_kept, limit=limit):
-            self.delete(row)
+            self._expire(row)
 
     def delete_expired(self, limit: int) -> int:
         """Examine up to ``limit`` rows that are due, and return their number. The policy decides again for each, since
@@ -187,10 +199,23 @@ class VersionKeeper:
         for row in rows:
             due_ms = self._due_ms(row)
             if due_ms is not None and due_ms <= now_ms:
-                self.delete(row)
+                self._expire(row)
             else:
                 update_kept_row(self._db, row, due_ms=due_ms)
-        return len(rows)
+        withheld = find_due_withheld_rows(self._db, now_ms, limit - len(rows))
+        for one in withheld:
+            delete_withheld_row(self._db, self._tree.contents, one)
+        return len(rows) + len(withheld)
+
+    def _expire(self, row: KeptRow) -> None:
+        """A standby's policies come from its source, where a shorter one may be a mistake or an attack."""
+        marker = load_marker_for_path(self._db, row.path)
+        if marker is not None and marker.version_cursor is not None:
+            insert_withheld_row(self._db, self._meta, self._tree.contents, row)
+        self.delete(row)
+
+    def with_new_id(self, row: KeptRow) -> KeptRow:
+        return _with_id(row, self._tree.version_ids.generate(row.origin))
 
     def delete(self, row: KeptRow) -> None:
         delete_kept_row(self._db, self._tree.contents, row)

@@ -13,24 +13,27 @@ _REFERENCES = {
     "the count of versions that share a content is wrong": """
         SELECT id, count(*) FROM (SELECT content AS id FROM version UNION ALL SELECT content FROM version_past
             UNION ALL SELECT content FROM locked_version UNION ALL SELECT content FROM kept_version
-            UNION ALL SELECT base FROM series)
+            UNION ALL SELECT content FROM withheld_version UNION ALL SELECT base FROM series)
         WHERE id IS NOT NULL GROUP BY id
         HAVING count(*) != 1 + coalesce((SELECT more FROM content_share WHERE content = id), 0)""",
     "a share of a content that no version has": """
         SELECT content FROM content_share WHERE content NOT IN (
             SELECT content FROM version WHERE content IS NOT NULL UNION SELECT content FROM locked_version UNION
             SELECT content FROM kept_version WHERE content IS NOT NULL UNION
+            SELECT content FROM withheld_version WHERE content IS NOT NULL UNION
             SELECT content FROM version_past WHERE content IS NOT NULL UNION SELECT base FROM series)""",
     "bytes that nobody refers to": """
         SELECT id FROM content WHERE id NOT IN (
             SELECT content FROM version WHERE content IS NOT NULL UNION SELECT content FROM locked_version UNION
             SELECT content FROM kept_version WHERE content IS NOT NULL UNION
+            SELECT content FROM withheld_version WHERE content IS NOT NULL UNION
             SELECT content FROM version_past WHERE content IS NOT NULL UNION
             SELECT base FROM series UNION SELECT content FROM patch)""",
     "a patched content that no version has": """
         SELECT content FROM patched WHERE content NOT IN (
             SELECT content FROM version WHERE content IS NOT NULL UNION SELECT content FROM locked_version UNION
             SELECT content FROM kept_version WHERE content IS NOT NULL UNION
+            SELECT content FROM withheld_version WHERE content IS NOT NULL UNION
             SELECT content FROM version_past WHERE content IS NOT NULL)""",
     "a series that no content shows, or over a patched one": """
         SELECT id FROM series WHERE id NOT IN (SELECT series FROM patched) OR base IN (SELECT content FROM patched)""",
@@ -42,6 +45,7 @@ _REFERENCES = {
         WHERE content NOT IN (
             SELECT content FROM version WHERE content IS NOT NULL UNION SELECT content FROM locked_version UNION
             SELECT content FROM kept_version WHERE content IS NOT NULL UNION
+            SELECT content FROM withheld_version WHERE content IS NOT NULL UNION
             SELECT content FROM version_past WHERE content IS NOT NULL UNION
             SELECT id FROM upload UNION SELECT content FROM content_freed UNION SELECT base FROM series)""",
     "the count of holds of a chunk is wrong": """
