@@ -55,7 +55,9 @@ class Since:
     BUCKETS: Final = 6  # only its own command changes a bucket's configuration
     DIRECTORY_TIMES: Final = 6  # the last change of a directory's names
     FILE_IDENTITY: Final = 6
+    IMPORTS: Final = 6  # of another cluster's configuration; also counters that skip its numbers
     KEPT_VERSIONS: Final = 6  # also history policies, and quotas that count kept versions
+    PAUSED_RULES: Final = 6
     PUBLIC_VERSIONS: Final = 6
     RULE_AUTHORS: Final = 6  # a lifecycle rule's deletions have the rule's author
     VERSION_IDS: Final = 6

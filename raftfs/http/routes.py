@@ -83,7 +83,7 @@ ROUTES: Final = {
     "quotas/all": Route("/v1/quotas", _READ_ANY_GRANT),
     "quotas": Route("/v1/quotas/{path}", {**_READ_PATHS, "PUT": RequiredAccess.PATHS}),
     "lifecycle/all": Route("/v1/lifecycle", _READ_ANY_GRANT),
-    "lifecycle": Route("/v1/lifecycle/{path}", _READ_PATHS | _by_path("PUT", "POST")),
+    "lifecycle": Route("/v1/lifecycle/{path}", _READ_PATHS | _by_path("PUT", "POST", "PATCH")),
     "snapshots": Route("/v1/snapshots", {**_READ_ANY_GRANT, "POST": RequiredAccess.PATHS}),
     "snapshot": Route("/v1/snapshots/{name}", {"DELETE": RequiredAccess.PATHS}),
     "tokens": Route("/v1/tokens", {**_READ_ANY_GRANT, "POST": RequiredAccess.PATHS}),
@@ -110,6 +110,8 @@ ROUTES: Final = {
     "follow": Route("/v1/follow", {"GET": RequiredAccess.RIGHTS}),
     "follow/lag": Route("/v1/follow/lag", _POST_PATHS),
     "backups": Route("/v1/backups", {"GET": RequiredAccess.ADMIN, "POST": RequiredAccess.PATHS}),
+    "configuration": Route("/v1/configuration", _by_path("GET", "POST")),
+    "counters": Route("/v1/counters", _POST_PATHS),
     "whoami": Route("/v1/whoami", _READ_AUTHENTICATED),
     "cluster": Route("/v1/cluster", _READ_AUTHENTICATED),
     # Public, because forwarders look up the leader without a token of their own.

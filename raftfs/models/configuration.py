@@ -6,7 +6,7 @@ their default value are not encoded, so an earlier release can read every record
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Literal, Self
+from typing import Annotated, Any, Final, Literal, Self, get_args
 
 from pydantic import ConfigDict, Field, model_validator
 
@@ -15,7 +15,7 @@ from raftfs.buckets import ObjectOwnership, VersioningStatus
 from raftfs.models import Grant, RetentionMode, _Request, _Response
 from raftfs.models.buckets import CorsRule, NotificationRule, PublicAccessBlock
 from raftfs.models.lifecycle import LifecycleRule
-from raftfs.net.tokens import share_name
+from raftfs.net.tokens import public_share_name, share_name
 
 Section = Literal[
     "settings",
@@ -32,6 +32,8 @@ Section = Literal[
     "quotas",
 ]
 """The parts of a ``Configuration``. A section can depend on earlier ones."""
+SECTIONS: Final[tuple[Section, ...]] = get_args(Section)
+SECRET_SECTIONS: Final[tuple[Section, ...]] = ("tokens", "links")
 
 _Digest = Annotated[str, Field(pattern="^[0-9a-f]{64}$")]
 _TimeMs = Annotated[int, Field(ge=0, le=limits.CLOCK_MS_MAX)]
@@ -174,7 +176,6 @@ class SharedVersion(_Record):
 
     modified_ms: _TimeMs
     size: _Count
-    version_id: str = ""
 
 
 class _ShareRecord(PathRecord):
@@ -193,6 +194,10 @@ class LinkRecord(_ShareRecord):
 
     @property
     def key(self) -> str:
+        return self.share_name
+
+    @property
+    def share_name(self) -> str:
         return share_name(bytes.fromhex(self.sha256))
 
 
@@ -210,6 +215,11 @@ class PublicShareRecord(_ShareRecord):
     @property
     def key(self) -> str:
         return self.path if self.policy is None else f"policy of {self.path}"
+
+    @property
+    def share_name(self) -> str:
+        name = public_share_name(self.path)
+        return name if self.policy is None else f"policy-{name}"
 
 
 class SnapshotRecord(NamedRecord):
@@ -232,7 +242,8 @@ class Counters(_Record):
 
 class Configuration(_Record):
     """A cluster's configuration, or a part of it. A null section is not described, whereas an empty one says that there
-    is nothing. ``incomplete``: the sections that lack records which could not be read."""
+    is nothing. ``incomplete``: the sections that lack records which could not be read. ``is_legacy``: it was read
+    through the ordinary routes, which show less, as from a cluster before data format 6."""
 
     settings: dict[str, int] | None = None
     cors_origins: list[str] | None = None
@@ -248,20 +259,24 @@ class Configuration(_Record):
     quotas: list[QuotaRecord] | None = None
     counters: Counters | None = None
     incomplete: list[Section] = Field(default_factory=list)
+    is_legacy: bool = False
 
 
 class ConfigurationPage(_Response):
     """One page of a cluster's configuration, from one consistent read.
 
     - ``configuration``: a ``Configuration``, whose last section may continue on the next page.
-    - ``withheld``: the number of records in each section that was not requested, or that you may not read.
+    - ``withheld``: the number of records in each of "bindings", "tokens" and "links" that is not exported.
     - ``malformed``: the settings of buckets that are left out because their stored values are invalid.
+    - ``stamp``: identifies the time of the read. ``unchanged``: nothing has changed since the stamp in the request.
     - ``next``: the ``cursor`` parameter for the next page, if there is one.
     """
 
     configuration: dict[str, Any]
     withheld: dict[str, int] = Field(default_factory=dict)
     malformed: list[str] = Field(default_factory=list)
+    stamp: str
+    unchanged: bool = False
     next: str | None
 
 

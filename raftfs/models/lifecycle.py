@@ -50,6 +50,12 @@ class LifecycleRequest(_Request):
     if_version: _Revision | None = None
 
 
+class LifecyclePatch(_Request):
+    """The body of ``PATCH /v1/lifecycle/{path}``, which pauses or resumes the rules of the directory."""
+
+    paused: bool
+
+
 class LifecyclePass(_Response):
     """A completed pass over a directory: the files that it expired, the noncurrent versions that it deleted, and the
     sizes of both. ``locked``: files and versions that were due, but are protected by object lock."""
@@ -68,6 +74,7 @@ class Lifecycle(_Response):
     - ``version``: changes whenever the rules do; 0 if there are none.
     - ``last_pass``: null until the first pass with these rules is complete.
     - ``overdue_s``: how late the next pass is, and so how long files may have outlived their rules. Normally 0.
+    - ``paused``: the rules delete nothing until an administrator resumes them, as after a restore or an import.
     """
 
     path: str
@@ -75,6 +82,7 @@ class Lifecycle(_Response):
     rules: list[LifecycleRule]
     last_pass: LifecyclePass | None = None
     overdue_s: int = 0
+    paused: bool = False
 
 
 class LifecycleList(_Response):

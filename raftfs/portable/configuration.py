@@ -8,24 +8,24 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, Final, NamedTuple, get_args
+from typing import Any, Final, NamedTuple
 
 from pydantic import ValidationError
 
 from raftfs import paths
 from raftfs.errors import CorruptData
+from raftfs.models.configuration import SECRET_SECTIONS as SECRET_SECTIONS
+from raftfs.models.configuration import SECTIONS as SECTIONS
 from raftfs.models.configuration import (
     Configuration,
     NamedRecord,
     PathRecord,
     PublicShareRecord,
+    RulesRecord,
     Section,
-    TokenRecord,
 )
 from raftfs.portable.omissions import Omissions
 
-SECTIONS: Final[tuple[Section, ...]] = get_args(Section)
-SECRET_SECTIONS: Final[tuple[Section, ...]] = ("tokens", "links")
 PLAIN_SECTIONS: Final[tuple[Section, ...]] = tuple(one for one in SECTIONS if one not in SECRET_SECTIONS)
 ACCESS_SECTIONS: Final[tuple[Section, ...]] = ("bindings", "tokens", "links", "public_shares")
 """The sections whose records grant access, so that it is safer to lack one than to have an outdated one."""
@@ -56,6 +56,8 @@ NOUNS: Final[Mapping[str, str]] = {
 """What a record of each section is called in omissions."""
 
 _UNKNOWN_ADVICE: Final = "use a newer release of raftfs"
+_NOT_WRITTEN_TO_LEGACY: Final = frozenset({"created_ms", "maker", "owner", "creator", "counts_kept"})
+_EXPIRY_SKEW_MS_MAX: Final = 3_600_000
 
 
 def encode_configuration(configuration: Configuration) -> bytes:
@@ -133,7 +135,7 @@ def join_secrets(plain: Configuration, secret: Configuration) -> Configuration:
 def select_paths(configuration: Configuration, roots: Sequence[str], omissions: Omissions) -> Configuration:
     """Return the document without the records of paths outside ``roots``. Those of directories above a root are
     reported, because they apply to its files. Records that have no path stay."""
-    changes = {}
+    changes: dict[str, Any] = {}
     for section in PATH_SECTIONS:
         records: list[PathRecord] | None = getattr(configuration, section)
         if records is None:
@@ -192,22 +194,46 @@ def compare(wanted: Configuration, present: Configuration) -> list[Change]:
             continue
         old_records = records_by_key(present, section) or {}
         for key, new in new_records.items():
-            if not _is_satisfied(new, old_records.get(key)):
-                changes.append(Change(section, key, old_records.get(key), new))
+            old = old_records.get(key)
+            if not _is_satisfied(new, old, wanted, present):
+                changes.append(Change(section, key, old, new))
         is_uncertain = section in wanted.incomplete and section not in ACCESS_SECTIONS
         if section not in ("settings", "buckets", "locks") and not is_uncertain:
             changes += [Change(section, key, old, None) for key, old in old_records.items() if key not in new_records]
     return changes
 
 
-def _is_satisfied(new: object, old: object) -> bool:
-    if not isinstance(new, PathRecord | NamedRecord) or not isinstance(old, PathRecord | NamedRecord):
+def _is_satisfied(new: object, old: object, wanted: Configuration, present: Configuration) -> bool:
+    if new == 0 and old is None:  # a setting that is off, and that an older cluster lacks
+        return True
+    if not isinstance(new, PathRecord | NamedRecord) or not isinstance(old, PathRecord | NamedRecord) or new == old:
         return new == old
-    ignored = set()
-    if getattr(new, "created_ms", 0) is None:
+    ignored = {"last_used_ms"}
+    if getattr(new, "created_ms", None) is None:
         ignored.add("created_ms")
-    if isinstance(new, TokenRecord):
-        ignored.add("last_used_ms")
+    if wanted.tokens is None or getattr(new, "owner", None) is None:  # an owner is one of the tokens
+        ignored.add("owner")
     if isinstance(new, PublicShareRecord) and not new.suspended:  # the cluster may have restrictions of its own
         ignored.add("suspended")
+    if present.is_legacy:
+        ignored |= _NOT_WRITTEN_TO_LEGACY
+        if _expires_about_as_early(old, new):
+            ignored.add("expires_ms")
+        if isinstance(new, RulesRecord) and isinstance(old, RulesRecord):
+            return without_pause(new).rules == without_pause(old).rules
     return new.model_dump(exclude=ignored) == old.model_dump(exclude=ignored)
+
+
+def _expires_about_as_early(copy: object, original: object) -> bool:
+    """The ordinary routes take a lifetime instead of a time, so the two clusters' clocks affect the copy's expiry."""
+    copy_ms: int | None = getattr(copy, "expires_ms", None)
+    original_ms: int | None = getattr(original, "expires_ms", None)
+    return copy_ms is not None and original_ms is not None and copy_ms <= original_ms + _EXPIRY_SKEW_MS_MAX
+
+
+def without_pause(record: RulesRecord) -> RulesRecord:
+    """Return the rules for a cluster that cannot pause them: if they are paused, each is disabled instead."""
+    if not record.paused:
+        return record
+    rules = [rule.model_copy(update={"enabled": False}) for rule in record.rules]
+    return record.model_copy(update={"rules": rules, "paused": False})

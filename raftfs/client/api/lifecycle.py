@@ -17,6 +17,7 @@ from raftfs.errors import NoSuchRoute, UpgradeUnfinished
 from raftfs.models.lifecycle import (
     Lifecycle,
     LifecycleList,
+    LifecyclePatch,
     LifecyclePreview,
     LifecyclePreviewRequest,
     LifecycleRequest,
@@ -65,6 +66,18 @@ class LifecycleMixin(BaseClientMixin):
         """
         body = build_model(LifecycleRequest, rules=list(rules), if_version=if_version)
         return await self._send_rules(json_request("PUT", _url(path), body, timeout), Lifecycle)
+
+    async def pause_lifecycle(self, path: StorePath, *, timeout: float | None = None) -> Lifecycle:
+        """Keep the lifecycle rules of a directory from deleting anything until ``resume_lifecycle``. S3 clients still
+        see them as they were set. Requires the admin role for the directory. Raises NotFound if it has no rules."""
+        request = json_request("PATCH", _url(path), LifecyclePatch(paused=True), timeout)
+        return await self._send_rules(request, Lifecycle)
+
+    async def resume_lifecycle(self, path: StorePath, *, timeout: float | None = None) -> Lifecycle:
+        """Let the paused lifecycle rules of a directory delete files again; a restore or an import pauses them.
+        Requires the admin role for the directory. Raises NotFound if it has no rules."""
+        request = json_request("PATCH", _url(path), LifecyclePatch(paused=False), timeout)
+        return await self._send_rules(request, Lifecycle)
 
     async def lifecycle_preview(
         self, path: StorePath, rules: Sequence[LifecycleRule], *, pages_max: int | None = None,

@@ -317,6 +317,8 @@ class Client(Configured):
     lifecycle = blocking_method(AsyncClient.lifecycle)
     lifecycle_list = blocking_method(AsyncClient.lifecycle_list)
     set_lifecycle = blocking_method(AsyncClient.set_lifecycle)
+    pause_lifecycle = blocking_method(AsyncClient.pause_lifecycle)
+    resume_lifecycle = blocking_method(AsyncClient.resume_lifecycle)
     lifecycle_preview = blocking_method(AsyncClient.lifecycle_preview)
 
     set_object_lock_config = blocking_method(AsyncClient.set_object_lock_config)

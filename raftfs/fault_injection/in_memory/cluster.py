@@ -46,6 +46,7 @@ class InProcessNode:
             space=Space(config.data_dir, volume=self.volume),
             tokens_version=lambda: self._machine.tokens_version,
             buckets_version=lambda: self._machine.buckets_version,
+            configuration_changed_at=lambda: self._machine.configuration_changed_at,
             is_under_object_lock=self._machine.is_under_object_lock,
         )
         stack.push_async_callback(self.service.stop)

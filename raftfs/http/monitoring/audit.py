@@ -1,4 +1,4 @@
-"""The audit log: one line for each write and each rejected request.
+"""The audit log: one line for each write, each export of secrets and each rejected request.
 
 It uses the logger ``raftfs.audit``, independently of other loggers' levels. Client-supplied text is quoted, so that no
 path or name can break a line or control a terminal. Tokens and idempotency keys are never logged.
@@ -26,7 +26,8 @@ def log_request(request: Request, response: Response) -> None:
     is_share_link = request.route == "link"
     if request.relayed or not log.isEnabledFor(logging.INFO):
         return
-    if not (request.write or response.status in _REJECTED_STATUSES or (is_share_link and request.subject)):
+    is_sensitive = request.write or request.reveals_secrets or (is_share_link and request.subject)
+    if not (is_sensitive or response.status in _REJECTED_STATUSES):
         return
     headers, client, paths = response.headers, request.client, list(request.client.touched)
     if not paths and not request.subject and not is_share_link:  # a share link's path contains its secret

@@ -419,7 +419,7 @@ class AccessControl:
             case commands.Undelete():
                 yield "reader", command.path
                 yield from self._permissions_to_remove(command.target or command.path)
-            case commands.SetLockConfiguration() | commands.SetHistoryPolicy():
+            case commands.SetLockConfiguration() | commands.SetHistoryPolicy() | commands.PauseLifecycle():
                 yield "admin", command.path
             case commands.SetRetention() | commands.SetLegalHold():
                 # Whether the change also needs an administrator depends on the version's lock, so the state machine

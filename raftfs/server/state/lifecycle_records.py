@@ -40,6 +40,7 @@ class Lifecycle(_ReplicationRecord, frozen=True):
     - ``dated_after``: the times of later revisions are known, so moves and restores in them restart a file's age.
     - ``due_ms``, ``late_ms``: when the next pass should start, and when it counts as overdue.
     - ``passed_ms``, ``totals``: the end and the result of the last pass with these rules.
+    - ``is_paused``: the passes delete nothing.
     """
 
     path: str
@@ -51,3 +52,4 @@ class Lifecycle(_ReplicationRecord, frozen=True):
     late_ms: int = 0
     passed_ms: int | None = None
     totals: PassTotals | None = None
+    is_paused: bool = False

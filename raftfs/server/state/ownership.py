@@ -36,6 +36,7 @@ from raftfs.server.state.commands import (
     LeaseRelease,
     LeaseRenew,
     LockSet,
+    Owner,
     Result,
     ReturnDelegation,
     SetBinding,
@@ -70,6 +71,32 @@ _LIVE_LOCKS_SQL: Final = (
     "SELECT token AS key FROM (SELECT token FROM lock UNION ALL SELECT token FROM delegation)"
     " JOIN lease USING (token) WHERE expires_at_ms > :now"
 )
+
+
+def load_owner(db: sqlite3.Connection, kind: str, key: int | str, now_ms: int) -> Owner | None:
+    """Return the owner of an object by name, for another cluster. Sessions and former tokens have no name there."""
+    row = db.execute("SELECT token, account FROM owner WHERE kind = ? AND key = ?", (kind, key)).fetchone()
+    if row is None:
+        return None
+    token, account = row
+    query = "SELECT id, name FROM token WHERE id IN (?, ?) AND kind IS NOT 'session' AND coalesce(expires_at_ms > ?, 1)"
+    names = dict(db.execute(query, (token, account, now_ms)))
+    return Owner(names.get(token, ""), names.get(account, ""), min(account, 0))
+
+
+def store_imported_owner(db: sqlite3.Connection, kind: str, key: int | str, owner: Owner | None) -> None:
+    """If this cluster lacks the owner's token, the object belongs to administrators."""
+    if owner is None:
+        db.execute("DELETE FROM owner WHERE kind = ? AND key = ?", (kind, key))
+        return
+    ids = dict(db.execute("SELECT name, id FROM token WHERE name IN (?, ?)", (owner.token, owner.account)))
+    _store_owner(db, kind, key, ids.get(owner.token, 0), owner.person_account or ids.get(owner.account, 0))
+
+
+def _store_owner(db: sqlite3.Connection, kind: str, key: int | str, token: int, account: int) -> None:
+    """Record the owner of a new object, and delete the stale owner rows of this kind."""
+    db.execute("REPLACE INTO owner VALUES (?, ?, ?, ?)", (kind, key, token, account))
+    db.execute(f"DELETE FROM owner WHERE kind = ? AND key NOT IN (SELECT {_KEY_COLUMNS[kind]} FROM {kind})", (kind,))
 
 
 class OwnershipGuard:
@@ -283,13 +310,7 @@ class OwnershipGuard:
         return self._owning_account("token", self._meta.token) or self._meta.token
 
     def _record_owner(self, kind: str, key: int | str) -> None:
-        """Record that the caller owns a new object, and delete the stale owner rows of this kind."""
-        self._db.execute(
-            "REPLACE INTO owner VALUES (?, ?, ?, ?)", (kind, key, self._meta.token, self._caller_account())
-        )
-        self._db.execute(
-            f"DELETE FROM owner WHERE kind = ? AND key NOT IN (SELECT {_KEY_COLUMNS[kind]} FROM {kind})", (kind,)
-        )
+        _store_owner(self._db, kind, key, self._meta.token, self._caller_account())
 
     def _enforce_fair_share(self, kind: str, limit: int, lease: int | None = None) -> None:
         """Reject the command unless the caller's account has fewer objects of this kind than remain free under

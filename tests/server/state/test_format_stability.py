@@ -102,6 +102,7 @@ FORMAT_1 = Rules(
     followed_paths_max=32,
     followed_revision_max=2**62,
     recovery_revision_gap=0,
+    recovery_term_gap=0,
     site_name_bytes_max=1024,
     lag_reports_max=32,
     backup_reports_max=32,

@@ -15,6 +15,8 @@ COMMAND_TAGS = """
     RecordTokenUse
     TokenRevoke Transaction TruncateContent Undelete UploadAbort UploadBegin UploadChunk UploadCopy UploadExpire
     CreatePersonalKey DeleteBinding ReportBackup RevokePerson SetBinding SignIn
+    ImportBinding ImportHistoryPolicy ImportLifecycle ImportQuota ImportShare ImportSnapshot ImportToken
+    PauseLifecycle SkipCounters
     ConfigureBucket SetHistoryPolicy SetPublic TagVersion WithholdVersions ReleaseWithheld
 """
 MESSAGE_TAGS = """

@@ -20,7 +20,7 @@ from raftfs.server.api.protocol.parameters import FRESHNESS_QUERY
 from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.authorization import has_role, require_history_access
 from raftfs.server.state import Reader
-from raftfs.server.state.commands import SetLifecycle
+from raftfs.server.state.commands import PauseLifecycle, SetLifecycle
 from raftfs.server.state.lifecycle.scan import scan_proposed_rules
 from raftfs.server.state.lifecycle.table import list_lifecycle_paths, load_lifecycle
 from raftfs.server.state.lifecycle_records import LifecycleRule
@@ -54,6 +54,19 @@ class LifecycleRoutes(RouteGroup):
     )  # fmt: skip
     async def put(self, request: Request, write: WriteOptions, body: models.LifecycleRequest) -> Response:
         command = SetLifecycle(normalize(request.path), _to_records(body.rules), body.if_version)
+        await self.service.proposer.write(command, write)
+        return json_response(_read_lifecycle(command.path, self._now_ms(), self.service.reader))
+
+    @json_write_endpoint(
+        "PATCH /v1/lifecycle/{path}",
+        "Pause or resume the lifecycle rules of a directory.",
+        text="Requires the `admin` role for the directory. Paused rules delete nothing, even after they are changed.",
+        body=models.LifecyclePatch,
+        responses={200: _RULES_RESPONSE},
+        raises=(NotFound, NotADirectory, UpgradeUnfinished),
+    )
+    async def pause(self, request: Request, write: WriteOptions, body: models.LifecyclePatch) -> Response:
+        command = PauseLifecycle(normalize(request.path), body.paused)
         await self.service.proposer.write(command, write)
         return json_response(_read_lifecycle(command.path, self._now_ms(), self.service.reader))
 
@@ -101,7 +114,7 @@ def _read_lifecycle(path: str, now_ms: int, reader: Reader) -> models.Lifecycle:
         last_pass = models.LifecyclePass(finished_ms=found.passed_ms, **msgspec.structs.asdict(found.totals))
     return models.Lifecycle(
         path=path, version=found.version, last_pass=last_pass, overdue_s=max(0, now_ms - found.late_ms) // 1000,
-        rules=[models.LifecycleRule(**msgspec.structs.asdict(rule)) for rule in found.rules],
+        rules=[models.LifecycleRule(**msgspec.structs.asdict(rule)) for rule in found.rules], paused=found.is_paused,
     )  # fmt: skip
 
 

@@ -45,6 +45,8 @@ ALLOWED_WHEN_FULL = (
     commands.SetLockConfiguration, commands.SetRetention, commands.SetLegalHold,
     commands.SetLifecycle, commands.Expire, commands.SetHistoryPolicy, commands.SetPublic, commands.ConfigureBucket,
     commands.SetBinding, commands.DeleteBinding, commands.SignIn, commands.CreatePersonalKey, commands.RevokePerson,
+    commands.PauseLifecycle, commands.SkipCounters, commands.ImportToken, commands.ImportBinding, commands.ImportShare,
+    commands.ImportQuota, commands.ImportHistoryPolicy, commands.ImportLifecycle, commands.ImportSnapshot,
     commands.WithholdVersions, commands.ReleaseWithheld,
 )  # fmt: skip
 """These commands free space, are needed to free space safely or to withdraw access, or reference stored data."""

@@ -12,9 +12,9 @@ from typing import Final
 
 import msgspec
 
-from raftfs.server.state.access.tokens import check_grants, check_name, decode_grants, delete_tokens
+from raftfs.server.state.access.tokens import check_claim_text, check_grants, check_name, decode_grants, delete_tokens
 from raftfs.server.state.commands import Binding, Code, DeleteBinding, Result, SetBinding
-from raftfs.server.state.rejections import Rejected, check_range
+from raftfs.server.state.rejections import Rejected
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import StateMeta
 
@@ -39,12 +39,6 @@ def _binding_from_row(row: tuple[int, str, str, str, str, int, bytes]) -> Bindin
 def encode_binding_numbers(bindings: Iterable[Binding]) -> str:
     """Return the value of the column ``token.bindings``. Each number has a space on both sides, for ``instr``."""
     return "".join(f" {one.number} " for one in bindings)
-
-
-def check_claim_text(what: str, text: str, rules: Rules, *, bytes_min: int = 1) -> None:
-    check_range(f"the length of {what}", len(text.encode()), bytes_min, rules.claim_bytes_max)
-    if rules.control.search(text):
-        raise Rejected(Code.INVALID, f"{what} contains a control character")
 
 
 class BindingCommandHandler:

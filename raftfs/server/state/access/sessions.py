@@ -13,9 +13,9 @@ from typing import Final
 import msgspec
 
 from raftfs import paths
-from raftfs.server.state.access.bindings import check_claim_text, encode_binding_numbers, find_binding
+from raftfs.server.state.access.bindings import encode_binding_numbers, find_binding
 from raftfs.server.state.access.tokens import (
-    check_name,
+    check_person,
     delete_tokens,
     find_token,
     grants_allow,
@@ -53,9 +53,7 @@ class SessionCommandHandler:
 
     def sign_in(self, command: SignIn) -> Result:
         rules, now_ms, person = self._meta.rules, self._meta.clock_ms, command.person
-        check_name("provider", person.provider, rules)
-        check_claim_text("the subject", person.subject, rules)
-        check_claim_text("the display name", person.name, rules, bytes_min=0)
+        check_person(person, rules)
         name = f"session_{command.digest.hex()[:_NAME_DIGITS]}"  # also its access key ID for S3
         token = TokenCreate(name, [], command.digest, command.expires_ms, s3_secret=command.s3_secret)
         validate_token_create(token, rules)

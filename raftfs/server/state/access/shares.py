@@ -138,12 +138,9 @@ class ShareCommandHandler:
     def set_policy(self, command: SetPolicy) -> Result:
         rules, now_ms, policy = self._meta.rules, self._meta.clock_ms, command.policy
         _validate_share_create(ShareCreate(command.name, command.path, creator=command.creator), rules)
-        if command.path == paths.ROOT:
-            raise Rejected(Code.INVALID, "the root directory cannot have a policy")
+        _validate_policy(command.path, policy, rules)
         replaced, expiry_ms = find_policy_shares(self._db, command.path), self._capped_expiry_time_ms(None)
         if policy is not None:
-            for texts in ([policy.document], policy.readable, policy.listable):
-                check_range("size of the policy", len(",".join(texts).encode()), 0, rules.policy_bytes_max)
             if (entry := namespace.find(self._db, command.path)) is None or not entry.is_directory:
                 raise Rejected(Code.NOT_FOUND, f"there is no directory {command.path}")
             if [(one.policy, one.expires_at_ms) for one in replaced] == [(policy, expiry_ms)]:
@@ -162,6 +159,34 @@ class ShareCommandHandler:
              msgspec.msgpack.encode(policy)),
         )  # fmt: skip
         return Result(Code.CREATED, self._meta.revision)
+
+    def store(self, share: Share, inode: int | None) -> int:
+        """Store another cluster's share in place of the one with its name, and return its id. Its path need not exist,
+        because a share outlasts the deletion of its directory."""
+        rules = self._meta.rules
+        plain = ShareCreate(
+            share.name, share.path, share.digest, share.password, None, share.creator, lists=share.lists
+        )
+        _validate_share_create(plain, rules)
+        if share.policy is not None:
+            _validate_policy(share.path, share.policy, rules)
+            if (share.digest, share.revision) != (None, None):
+                raise Rejected(Code.INVALID, "a policy is neither a link nor limited to a version")
+        replaced = _select(self._db, "name = ? OR digest = ?", (share.name, share.digest))
+        if any(one.digest != share.digest for one in replaced):
+            raise Rejected(Code.ALREADY_EXISTS, f"share {share.name!r} already exists: revoke it first")
+        if not replaced:
+            self._free_capacity_or_reject(rules)
+        self._db.executemany("DELETE FROM share WHERE id = ?", [(one.id,) for one in replaced])
+        policy = None if share.policy is None else msgspec.msgpack.encode(share.policy)
+        share_id = self._db.execute(
+            "INSERT INTO share (name, path, digest, password, maker, created_ms, expires_at_ms, revision, inode, lists,"
+            " policy) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+            (share.name, share.path, share.digest, share.password, share.creator, share.created_ms,
+             share.expires_at_ms, share.revision, inode, share.lists, policy),
+        ).lastrowid  # fmt: skip
+        assert share_id is not None
+        return share_id
 
     def revoke(self, command: ShareRevoke) -> Result:
         if self._db.execute("DELETE FROM share WHERE name = ?", (command.name,)).rowcount == 0:
@@ -214,6 +239,14 @@ def _validate_share_create(command: ShareCreate, rules: Rules) -> None:
     if command.revision is not None:
         check_range("revision", command.revision, 0, INTEGER_MAX)
     check_range("length of the creator's name", len(command.creator.encode()), 0, rules.lease_holder_bytes_max)
+
+
+def _validate_policy(path: str, policy: Policy | None, rules: Rules) -> None:
+    if path == paths.ROOT:
+        raise Rejected(Code.INVALID, "the root directory cannot have a policy")
+    if policy is not None:
+        for texts in ([policy.document], policy.readable, policy.listable):
+            check_range("size of the policy", len(",".join(texts).encode()), 0, rules.policy_bytes_max)
 
 
 def _is_same_share(existing: Share, command: ShareCreate) -> bool:

@@ -251,6 +251,18 @@ def check_grants(what: str, grants: Sequence[Grant], rules: Rules) -> None:
             raise Rejected(Code.INVALID, f"role {grant.role!r} is not one of {', '.join(rules.token_roles)}")
 
 
+def check_claim_text(what: str, text: str, rules: Rules, *, bytes_min: int = 1) -> None:
+    check_range(f"the length of {what}", len(text.encode()), bytes_min, rules.claim_bytes_max)
+    if rules.control.search(text):
+        raise Rejected(Code.INVALID, f"{what} contains a control character")
+
+
+def check_person(person: Person, rules: Rules) -> None:
+    check_name("provider", person.provider, rules)
+    check_claim_text("the subject", person.subject, rules)
+    check_claim_text("the display name", person.name, rules, bytes_min=0)
+
+
 def validate_token_create(command: TokenCreate, rules: Rules) -> None:
     check_name("token", command.name, rules)
     check_grants("token", command.grants, rules)

@@ -22,7 +22,7 @@ def list_quotas(db: sqlite3.Connection, roots: Sequence[str], after: str, limit:
     found = list[Quota]()
     if db.execute("SELECT 1 FROM quota LIMIT 1").fetchone() is None:
         return found, None
-    for scanned, (path, may_have) in enumerate(_walk_quota_candidates(db, roots, after)):
+    for scanned, (path, may_have) in enumerate(walk_quota_candidates(db, roots, after)):
         if len(found) >= limit or scanned >= limits.PAGE_SCAN_ENTRIES_MAX:
             return found, after
         after = path
@@ -32,7 +32,7 @@ def list_quotas(db: sqlite3.Connection, roots: Sequence[str], after: str, limit:
     return found, None
 
 
-def _walk_quota_candidates(db: sqlite3.Connection, roots: Sequence[str], after: str) -> Iterator[tuple[str, bool]]:
+def walk_quota_candidates(db: sqlite3.Connection, roots: Sequence[str], after: str) -> Iterator[tuple[str, bool]]:
     """Yield (path, may have a quota) for all paths at and below ``roots`` after ``after``, which need not exist."""
     last = after.split("/") if after else []
     for root in sorted(roots, key=lambda path: path.split("/")):

@@ -127,10 +127,7 @@ class Snapshots:
         is_read_hold = command.name.startswith(READ_HOLD_PREFIX)
         if not is_read_hold:
             self._require_free_slot()
-        try:
-            require_revision_not_pruned(self._db, revision, whole=not is_read_hold)
-        except Pruned as error:
-            raise Rejected(Code.PRUNED, error.detail) from None
+        self._require_not_pruned(revision, whole=not is_read_hold)
         self._insert(command.name, revision)
         return self._store_lifetime(command, Code.CREATED)
 
@@ -144,17 +141,60 @@ class Snapshots:
         lifetime = SnapshotCreate(name, None, settings["snapshot_keep_s"] * 1000, bool(settings["snapshot_locked"]))
         return self._store_lifetime(lifetime, Code.CREATED, is_scheduled=True)
 
+    def store_imported(self, snapshot: Snapshot) -> Result:
+        """Create or update a snapshot with another cluster's times. A lock that it has here is never shortened."""
+        meta, name = self._meta, snapshot.name
+        if name.startswith(READ_HOLD_PREFIX):
+            raise Rejected(Code.INVALID, f"a snapshot name must not contain a slash: {name!r}")
+        self._validate_snapshot_name(name)
+        revision = self._resolve_revision(snapshot.revision)
+        existing = next(iter(_select_snapshots(self._db, "name = ?", name, meta=meta)), None)
+        if existing is not None and existing.revision != revision:
+            raise Rejected(Code.ALREADY_EXISTS, "this cluster has a snapshot of another tree with that name")
+        lifetime_ms = None if snapshot.expires_at_ms is None else snapshot.expires_at_ms - meta.clock_ms
+        locked_ms = 0 if existing is None else self._remaining_lock_ms(existing)
+        if locked_ms and not (snapshot.is_locked and (lifetime_ms or 0) > locked_ms):
+            return Result(Code.OK, meta.revision, snapshot=existing)
+
+        command = SnapshotCreate(name, revision, lifetime_ms, snapshot.is_locked)
+        if snapshot.is_locked:
+            self._check_lock(command, existing, is_scheduled=snapshot.is_scheduled)
+        if existing is None or existing.is_scheduled != snapshot.is_scheduled:
+            self._require_slot_for_import(snapshot)
+        if existing is None:
+            self._require_not_pruned(revision)
+            self._insert(name, revision)
+        created_ms = min(snapshot.created_ms, meta.clock_ms)  # a later time would delay the schedule
+        self._db.execute("UPDATE snapshot SET created_ms = ? WHERE name = ?", (created_ms, name))
+        return self._store_lifetime(command, Code.OK, is_scheduled=snapshot.is_scheduled)
+
+    def _require_slot_for_import(self, snapshot: Snapshot) -> None:
+        if not snapshot.is_scheduled:
+            self._require_free_slot()
+            return
+        limit = 2 * self._meta.rules.scheduled_snapshots_max  # what a schedule can create
+        if self._db.execute("SELECT count(*) FROM snapshot WHERE is_scheduled").fetchone()[0] >= limit:
+            raise Rejected(Code.INVALID, f"the limit of {limit} scheduled snapshots has been reached")
+
+    def _require_not_pruned(self, revision: int, *, whole: bool = True) -> None:
+        try:
+            require_revision_not_pruned(self._db, revision, whole=whole)
+        except Pruned as error:
+            raise Rejected(Code.PRUNED, error.detail) from None
+
     def _resolve_revision(self, requested: int | None) -> int:
         revision = load_pinned_read_revision(self._db) if requested is None else requested
         revision = self._meta.revision if revision is None else revision
         check_range("revision", revision, 0, self._meta.revision)
         return effective_read_revision(self._db, revision)
 
-    def _check_lock(self, command: SnapshotCreate, existing: Snapshot | None) -> None:
+    def _check_lock(self, command: SnapshotCreate, existing: Snapshot | None, *, is_scheduled: bool = False) -> None:
         rules = self._meta.rules
         if command.expires_ms is None or command.name.startswith(READ_HOLD_PREFIX):
             raise Rejected(Code.INVALID, "a locked snapshot needs an expiry, because it cannot be deleted")
         require_lock_duration_allowed(command.expires_ms, load_settings(self._db, rules), rules)
+        if is_scheduled:
+            return
         is_counted = existing is not None and existing.is_locked and not existing.is_scheduled
         if not is_counted and self._count_unscheduled("steady_end_ms IS NOT NULL") >= rules.locked_snapshots_max:
             raise Rejected(

@@ -32,6 +32,7 @@ from raftfs.server.state.standby_markers import StandbyMarkerChange
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.authorship import is_valid_author
 from raftfs.server.state.storage.batch_insert import InsertBuffer
+from raftfs.server.state.storage.counters import skip_used_numbers
 from raftfs.server.state.storage.kept_versions import find_kept_id
 from raftfs.server.state.storage.schema import StateMeta
 
@@ -105,8 +106,8 @@ class TransactionCommandHandler:
             self._meta.revision = before
         if result.code is Code.OK:
             if self._standby.is_read_only and change.marker.is_promoted and not change.is_hidden:
-                # The source may have handed out later revisions, as ETags and as the version IDs of older gateways.
-                self._meta.revision += self._meta.rules.recovery_revision_gap
+                # The source may have handed out later revisions, as ETags and version IDs, and fencing tokens.
+                skip_used_numbers(self._db, self._meta, change.marker.revision or 0)
             self._standby.apply_marker_change(change, before, result.operations)
         return msgspec.structs.replace(result, revision=self._meta.revision)
 

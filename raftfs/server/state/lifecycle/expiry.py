@@ -60,6 +60,8 @@ class Expirer:
             return Result(Code.OK, meta.revision)
         if lifecycle is None or lifecycle.version != command.version:
             raise Rejected(Code.PRECONDITION_FAILED, f"the lifecycle rules of {command.path} have changed")
+        if nominated and lifecycle.is_paused:
+            raise Rejected(Code.PRECONDITION_FAILED, f"the lifecycle rules of {command.path} are paused")
         if nominated and load_pinned_read_revision(self._db) is not None:
             raise Rejected(Code.CATCHING_UP, "this standby cluster is applying a large replicated change: try again")
         selection = Selection(self._db, lifecycle, meta)

@@ -37,7 +37,7 @@ class DuePage:
 
 def scan_stored_rules(db: sqlite3.Connection, path: str, after: str, now_ms: int) -> DuePage:
     lifecycle = load_lifecycle(db, path)
-    return DuePage() if lifecycle is None else _scan(db, lifecycle, after, now_ms)
+    return DuePage() if lifecycle is None or lifecycle.is_paused else _scan(db, lifecycle, after, now_ms)
 
 
 def scan_proposed_rules(

@@ -2,6 +2,8 @@
 
 Rules end when their directory leaves its path. Deleting and renaming do not look at this table, so such a row stays
 until its next pass is due. It is recognized by a name on its path that is newer than the row.
+
+Paused rules keep their schedule, so that this cleanup and the dating of revisions continue, but their passes are empty.
 """
 
 from __future__ import annotations
@@ -14,13 +16,22 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftfs.compatibility.formats import Since
-from raftfs.server.state.commands import Author, Code, HistoryPolicy, Result, SetLifecycle
+from raftfs.server.state.commands import (
+    Author,
+    Code,
+    HistoryPolicy,
+    ImportLifecycle,
+    PauseLifecycle,
+    Result,
+    SetLifecycle,
+)
 from raftfs.server.state.files.tree import require_existing
 from raftfs.server.state.lifecycle.ages import date_current_revision, find_arrival, last_undated_revision
 from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule, PassTotals
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.authorship import is_valid_author
 from raftfs.server.state.storage.history_policies import find_history_policy
 from raftfs.server.state.storage.schema import StateMeta
 from raftfs.server.state.storage.settings import load_settings
@@ -51,9 +62,21 @@ def load_lifecycle(db: sqlite3.Connection, path: str) -> Lifecycle | None:
         dated_after, set_ms, due_ms, late_ms, passed_ms = times
         return Lifecycle(
             path, version, _decode_rules(rules), dated_after, set_ms, due_ms, late_ms, passed_ms,
-            totals and _decode_totals(totals),
+            totals and _decode_totals(totals), _is_paused(db, path),
         )  # fmt: skip
     return None
+
+
+def _is_paused(db: sqlite3.Connection, path: str) -> bool:
+    if db.execute("PRAGMA user_version").fetchone()[0] < Since.PAUSED_RULES:
+        return False
+    return db.execute("SELECT 1 FROM lifecycle WHERE path = ? AND is_paused", (path,)).fetchone() is not None
+
+
+def load_rule_authors(db: sqlite3.Connection, path: str) -> dict[str, Author]:
+    """Return who has set each rule of a directory, by rule id, as far as it is known. Requires format 6."""
+    row = db.execute("SELECT authors FROM lifecycle WHERE path = ?", (path,)).fetchone()
+    return {} if row is None or row[0] is None else _decode_authors(row[0])
 
 
 def lifecycle_version(db: sqlite3.Connection, path: str) -> int:
@@ -106,11 +129,7 @@ class LifecycleTable:
         self._author = author
 
     def rule_authors(self, path: str) -> dict[str, Author]:
-        """Return who has set each rule of a directory, by rule id, as far as it is known."""
-        if self._meta.format < Since.RULE_AUTHORS:
-            return {}
-        row = self._db.execute("SELECT authors FROM lifecycle WHERE path = ?", (path,)).fetchone()
-        return {} if row is None or row[0] is None else _decode_authors(row[0])
+        return {} if self._meta.format < Since.RULE_AUTHORS else load_rule_authors(self._db, path)
 
     def _authors_after(self, command: SetLifecycle, old_rules: Sequence[LifecycleRule]) -> dict[str, Author]:
         """Clients write all rules to change one, so an unchanged rule keeps its author."""
@@ -121,10 +140,7 @@ class LifecycleTable:
 
     def set(self, command: SetLifecycle) -> Result:
         path, meta = command.path, self._meta
-        check_path(path, meta.rules)
-        if not require_existing(path, namespace.find(self._db, path)).is_directory:
-            raise Rejected(Code.NOT_A_DIRECTORY, f"{path} is a file")
-        present = load_lifecycle(self._db, path)
+        present = self._load_present(path)
         version, old_rules = (0, []) if present is None else (present.version, present.rules)
         if command.if_version not in (None, version):
             raise Rejected(
@@ -135,26 +151,60 @@ class LifecycleTable:
             return Result(Code.OK, meta.revision)
         check_rules(command.rules, meta.rules)
         self._require_within_retention(path, [rule for rule in command.rules if rule not in old_rules])
+        is_paused = present is not None and present.is_paused
+        self._store(ImportLifecycle(path, command.rules, self._authors_after(command, old_rules), is_paused), present)
+        return Result(Code.OK, meta.revision)
+
+    def import_rules(self, command: ImportLifecycle) -> Result:
+        """Unlike ``set``, accept rules that would keep more than the history does: the other cluster may have shortened
+        its history after they were set."""
+        present = self._load_present(command.path)
+        check_rules(command.rules, self._meta.rules)
+        ids = {rule.id for rule in command.rules}
+        for rule_id, author in command.authors.items():
+            if rule_id not in ids or not is_valid_author(author, self._meta.rules):
+                raise Rejected(Code.INVALID, f"the author of rule {rule_id!r} is invalid")
+        self._store(command, present)
+        return Result(Code.OK, self._meta.revision)
+
+    def pause(self, command: PauseLifecycle) -> Result:
+        present = self._load_present(command.path)
+        if present is None:
+            raise Rejected(Code.NOT_FOUND, f"{command.path} has no lifecycle rules")
+        if present.is_paused != command.is_paused:
+            authors = self.rule_authors(command.path)
+            self._store(ImportLifecycle(command.path, present.rules, authors, command.is_paused), present)
+        return Result(Code.OK, self._meta.revision)
+
+    def _load_present(self, path: str) -> Lifecycle | None:
+        check_path(path, self._meta.rules)
+        if not require_existing(path, namespace.find(self._db, path)).is_directory:
+            raise Rejected(Code.NOT_A_DIRECTORY, f"{path} is a file")
+        return load_lifecycle(self._db, path)
+
+    def _store(self, new: ImportLifecycle, present: Lifecycle | None) -> None:
+        """Replace the row of a directory with one that has a new version and schedule."""
+        path, meta = new.path, self._meta
         others = self._db.execute("SELECT count(*) FROM lifecycle WHERE path != ?", (path,)).fetchone()[0]
-        if command.rules and others >= meta.rules.lifecycle_directories_max:
+        if new.rules and others >= meta.rules.lifecycle_directories_max:
             raise Rejected(
                 Code.INVALID,
                 f"{others} directories have lifecycle rules, which is the limit: set rules with prefixes on a common "
                 "parent instead",
             )
-        authors = self._authors_after(command, old_rules)
         self._db.execute("DELETE FROM lifecycle WHERE path = ?", (path,))
-        if command.rules:
-            dated_after = last_undated_revision(self._db, meta) if present is None else present.dated_after
-            times = self._schedule(command.rules, meta.clock_ms + meta.rules.lifecycle_first_pass_ms)
-            self._db.execute(
-                "INSERT INTO lifecycle (path, since, dated_after, set_ms, due_ms, late_ms, rules)"
-                " VALUES (?, ?, ?, ?, ?, ?, ?)",
-                (path, meta.revision, dated_after, meta.clock_ms, *times, _encode(command.rules)),
-            )
-            if meta.format >= Since.RULE_AUTHORS:
-                self._db.execute("UPDATE lifecycle SET authors = ? WHERE path = ?", (_encode(authors), path))
-        return Result(Code.OK, meta.revision)
+        if not new.rules:
+            return
+        dated_after = last_undated_revision(self._db, meta) if present is None else present.dated_after
+        times = self._schedule(new.rules, meta.clock_ms + meta.rules.lifecycle_first_pass_ms)
+        self._db.execute(
+            "INSERT INTO lifecycle (path, since, dated_after, set_ms, due_ms, late_ms, rules)"
+            " VALUES (?, ?, ?, ?, ?, ?, ?)",
+            (path, meta.revision, dated_after, meta.clock_ms, *times, _encode(new.rules)),
+        )
+        if meta.format >= Since.RULE_AUTHORS:
+            row = (_encode(new.authors), new.is_paused, path)
+            self._db.execute("UPDATE lifecycle SET authors = ?, is_paused = ? WHERE path = ?", row)
 
     def _require_within_retention(self, path: str, rules: Sequence[LifecycleRule]) -> None:
         """Reject rules that promise to keep more history than both pruning and the directory's policy leave."""
@@ -179,9 +229,10 @@ class LifecycleTable:
         now_ms = self._meta.clock_ms
         dates = [rule.expire_at_ms for rule in lifecycle.rules if rule.expire_at_ms and rule.expire_at_ms > now_ms]
         times = self._schedule(lifecycle.rules, min([now_ms + self._interval_ms(lifecycle.rules), *dates]))
+        result = (None, None) if lifecycle.is_paused else (now_ms, _encode(totals))
         self._db.execute(
             "UPDATE lifecycle SET due_ms = ?, late_ms = ?, passed_ms = ?, totals = ? WHERE version = ?",
-            (*times, now_ms, _encode(totals), lifecycle.version),
+            (*times, *result, lifecycle.version),
         )
         date_current_revision(self._db, self._meta)
 

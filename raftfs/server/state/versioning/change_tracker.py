@@ -10,7 +10,7 @@ import msgspec
 from raftfs import paths
 from raftfs.buckets import MalformedSetting, decode_setting, is_bucket_path
 from raftfs.compatibility.formats import Since
-from raftfs.server.state.commands import Code, HistoryPolicy, Result, SetHistoryPolicy
+from raftfs.server.state.commands import Code, HistoryPolicy, ImportHistoryPolicy, Result, SetHistoryPolicy
 from raftfs.server.state.files.tree import FileTree, require_existing
 from raftfs.server.state.queries.events import Change
 from raftfs.server.state.queries.path_history import PathHistory
@@ -218,13 +218,25 @@ class ChangeTracker:
         self.jobs.start(path, 0, rules.keeping_rows_per_command)
         return Result(Code.OK, self._meta.revision)
 
-    def _check_policy(self, path: str, policy: HistoryPolicy) -> None:
+    def import_policy(self, command: ImportHistoryPolicy) -> Result:
+        """The directory need not exist: a policy stays at a path while it keeps versions there."""
+        rules = self._meta.rules
+        check_path(command.path, rules)
+        check_range("ended_ms", command.ended_ms or 0, 0, rules.clock_ms_max)
+        self._check_policy(command.path, command.policy, needs_directory=False)
+        stored = StoredPolicy(command.path, command.policy, command.ended_ms)
+        if stored != self._policies.by_path.get(command.path):
+            self._policies.store(stored)
+            self.jobs.start(command.path, 0, rules.keeping_rows_per_command)
+        return Result(Code.OK, self._meta.revision)
+
+    def _check_policy(self, path: str, policy: HistoryPolicy, *, needs_directory: bool = True) -> None:
         rules = self._meta.rules
         check_range("the age of a history policy", policy.age_s or 0, 0, rules.settings["history_age_s"].high)
         check_range("the versions of a history policy", policy.versions or 0, 0, rules.policy_versions_max)
         if path in self._policies.by_path:  # its directory may have been moved or deleted
             return
-        if not require_existing(path, namespace.find(self._db, path)).is_directory:
+        if needs_directory and not require_existing(path, namespace.find(self._db, path)).is_directory:
             raise Rejected(Code.NOT_A_DIRECTORY, f"{path} is a file, but a history policy belongs to a directory")
         is_nested = path != paths.ROOT and not is_bucket_path(path)
         if is_nested and len(self._policies.by_path) >= rules.history_policies_max:

@@ -1,0 +1,209 @@
+"""``/v1/configuration`` and ``/v1/counters``: lets another cluster take the place of this one, or this one the place of
+another. ``raftfs.portable`` is the client."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Callable, Collection, Iterator, Mapping
+from functools import partial
+from typing import Any, Final
+
+from raftfs import errors, limits, paths
+from raftfs.compatibility.formats import Since
+from raftfs.http import Request, Response, json_response
+from raftfs.models import configuration as models
+from raftfs.models.configuration import SECRET_SECTIONS, SECTIONS
+from raftfs.net.tokens import HOLD_PREFIX
+from raftfs.server.api.cluster.configuration_records import bucket_record, import_command, to_record
+from raftfs.server.api.protocol.json_writes import json_write_endpoint
+from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
+from raftfs.server.api.protocol.parameters import CURSOR
+from raftfs.server.service import ReadOptions, WriteOptions
+from raftfs.server.service.authorization import has_role, require_role
+from raftfs.server.state import Reader
+from raftfs.server.state.commands import ImportSnapshot, SkipCounters, Stat
+from raftfs.server.state.recovery import exports
+from raftfs.server.state.storage.counters import load_highest_fencing_token
+
+_EXPORTS: Final[Mapping[str, Callable[[sqlite3.Connection, str, int], Iterator[tuple[str, Any]]]]] = {
+    "buckets": exports.export_buckets,
+    "locks": exports.export_locks,
+    "history_policies": exports.export_history_policies,
+    "rules": exports.export_rules,
+    "bindings": exports.export_bindings,
+    "tokens": exports.export_tokens,
+    "links": exports.export_links,
+    "public_shares": exports.export_public_shares,
+    "snapshots": exports.export_snapshots,
+    "quotas": exports.export_quotas,
+}
+_ADMIN_SECTIONS: Final = ("bindings", *SECRET_SECTIONS)
+
+_SECTIONS: Final = Parameter("sections", f"The sections to export, separated by commas: any of {', '.join(SECTIONS)}.")
+_STAMP: Final = Parameter(
+    "stamp",
+    "The `stamp` of an earlier page. The response says whether the configuration is `unchanged` since then. If it is, "
+    "and there is no `cursor`, nothing is exported.",
+)
+
+
+class ConfigurationRoutes(RouteGroup):
+    @operation(
+        "GET /v1/configuration",
+        "Export the cluster's configuration, for a backup or a standby cluster.",
+        text="Requires `reader:/`. Without `admin:/`, the sections `bindings`, `tokens` and `links` are withheld. An "
+        "export of `tokens` or `links` contains secrets, and is recorded in the audit log.",
+        query=(_SECTIONS, CURSOR, _STAMP),
+        responses={200: ResponseSpec("One page of the configuration.", models.ConfigurationPage)},
+        raises=(errors.UpgradeUnfinished,),
+    )
+    async def export(self, request: Request) -> Response:
+        require_role("reader", paths.ROOT)
+        sections = _parse_sections(request.query.get("sections") or "")
+        if not has_role("admin", paths.ROOT):
+            sections = [section for section in sections if section not in _ADMIN_SECTIONS]
+        read = partial(self._read_page, sections, request.query.get("cursor"), request.query.get("stamp"))
+        page, _ = await self.service.files.query(paths.ROOT, ReadOptions(timeout_s=request.remaining_s()), read)
+        if secrets := [section for section in SECRET_SECTIONS if section in page.configuration]:
+            request.subject = ",".join(secrets)
+            request.reveals_secrets = True
+        return json_response(page, headers={"Cache-Control": "no-store"})
+
+    def _read_page(
+        self, sections: Collection[str], cursor: str | None, stamp: str | None, reader: Reader
+    ) -> models.ConfigurationPage:
+        is_unchanged = stamp is not None and self._is_unchanged(stamp, reader)
+        if is_unchanged and cursor is None:
+            return models.ConfigurationPage(configuration={}, stamp=_stamp(reader), unchanged=True, next=None)
+        now_ms = max(reader.clock_ms(), self.service.context.consensus.clocks.time_ms())
+        page = read_configuration_page(sections, cursor, now_ms, reader)
+        page.unchanged = is_unchanged
+        return page
+
+    def _is_unchanged(self, stamp: str, reader: Reader) -> bool:
+        """A stamp is a position in the log, so it means the same on every node."""
+        identity, _, position = stamp.partition("-")
+        if identity != reader.cluster_identity():
+            return False
+        try:
+            term, index = map(int, position.split("-"))
+        except ValueError:
+            raise errors.InvalidRequest(f"{stamp!r} is not the stamp of a page") from None
+        return self.service.configuration_changed_at() <= (term, index)
+
+    @json_write_endpoint(
+        "POST /v1/configuration",
+        "Import one record of another cluster's configuration, with its original times and owner.",
+        text="Requires `admin:/`. It replaces the record with the same name or path. A credential or share that has "
+        "expired is skipped.",
+        body=models.ImportRequest,
+        bytes_max=limits.CONFIGURATION_RECORD_BYTES_MAX,
+        responses={204: ResponseSpec("The record was imported.")},
+        raises=(
+            errors.AlreadyExists,
+            errors.NotADirectory,
+            errors.NotFound,
+            errors.PreconditionFailed,
+            errors.Pruned,
+            errors.UpgradeUnfinished,
+        ),
+    )
+    async def import_record(self, request: Request, write: WriteOptions, body: models.ImportRequest) -> Response:
+        require_role("admin", paths.ROOT)
+        for section, record in body:
+            if record is not None:
+                request.subject = f"{section}:{record.key}"
+                await self.service.proposer.write(import_command(record), write)
+        return Response(status=204)
+
+    @json_write_endpoint(
+        "POST /v1/counters",
+        "Move the revision and the fencing token far beyond those that another cluster has used.",
+        text="Requires `admin:/`. Nothing changes if both are far enough ahead already.",
+        body=models.Counters,
+        responses={204: ResponseSpec("Neither counter will repeat a number of the other cluster.")},
+        raises=(errors.UpgradeUnfinished,),
+    )
+    async def skip_counters(self, request: Request, write: WriteOptions, body: models.Counters) -> Response:
+        await self.service.proposer.write(SkipCounters(max(body.revision, body.fencing_token)), write)
+        return Response(status=204)
+
+
+def _parse_sections(text: str) -> list[str]:
+    sections = [section for section in text.split(",") if section]
+    for section in sections:
+        if section not in SECTIONS:
+            raise errors.InvalidRequest(f"there is no section {section!r}; the sections are {', '.join(SECTIONS)}")
+    return sections
+
+
+def _stamp(reader: Reader) -> str:
+    position = reader.applied_position()
+    return f"{reader.cluster_identity()}-{position.term}-{position.index}"
+
+
+def read_configuration_page(
+    sections: Collection[str], cursor: str | None, now_ms: int, reader: Reader
+) -> models.ConfigurationPage:
+    """Return a page of these sections, whoever the caller is. Call this in a read transaction."""
+    if reader.applied_position().format < Since.IMPORTS:
+        raise errors.UpgradeUnfinished(f"exporting the configuration requires data format {Since.IMPORTS}")
+    page = models.ConfigurationPage(configuration={}, stamp=_stamp(reader), next=None)
+    if cursor is None:
+        _add_unpaged_parts(page, sections, now_ms, reader)
+        cursor = f"{next(iter(_EXPORTS))}:"
+    first, _, after = cursor.partition(":")
+    if first not in _EXPORTS:
+        raise errors.InvalidRequest(f"{cursor!r} is not the cursor of a page")
+    remaining = [*_EXPORTS][[*_EXPORTS].index(first) :]
+    starts = {section: after if section == first else "" for section in remaining if section in sections}
+    reader.run_query(_add_records, page, starts, now_ms)
+    return page
+
+
+def _add_unpaged_parts(page: models.ConfigurationPage, sections: Collection[str], now_ms: int, reader: Reader) -> None:
+    fencing_token = reader.run_query(load_highest_fencing_token)
+    page.configuration["counters"] = {"revision": reader.newest_revision(), "fencing_token": fencing_token}
+    if "settings" in sections:
+        page.configuration["settings"] = reader.settings()
+    if "cors_origins" in sections:
+        page.configuration["cors_origins"] = reader.cors_origins()
+    counts = reader.run_query(exports.count_access_records, now_ms)
+    page.withheld = {section: count for section, count in counts.items() if section not in sections}
+
+
+def _add_records(
+    db: sqlite3.Connection, page: models.ConfigurationPage, starts: Mapping[str, str], now_ms: int
+) -> None:
+    """Add the records of each section that follow its key in ``starts``, until the page is full."""
+    scanned = 0
+    count = 0
+    size = 0
+    for section, after in starts.items():
+        records = page.configuration[section] = []
+        for key, found in _EXPORTS[section](db, after, now_ms):
+            scanned += 1
+            if found is not None and not _is_backup_hold(found, now_ms):
+                records.append(_record_fields(found, page.malformed))
+                count += 1
+                size += len(str(records[-1]))
+            is_full = count >= limits.CONFIGURATION_PAGE_RECORDS_MAX or size >= limits.PAGE_BYTES_MAX
+            if is_full or scanned >= limits.PAGE_SCAN_ENTRIES_MAX:
+                page.next = f"{section}:{key}"
+                return
+
+
+def _record_fields(found: object, malformed: list[str]) -> dict[str, Any]:
+    if not isinstance(found, Stat):
+        return to_record(found).model_dump(exclude_defaults=True)
+    record, names = bucket_record(found)
+    malformed += [f"{name} of {found.path}" for name in names]
+    return record.model_dump(exclude_defaults=True)
+
+
+def _is_backup_hold(found: object, now_ms: int) -> bool:
+    """Return True for the temporary snapshot of a running backup or replicator."""
+    if not isinstance(found, ImportSnapshot) or found.snapshot.is_locked or found.snapshot.expires_at_ms is None:
+        return False
+    is_short_lived = found.snapshot.expires_at_ms - now_ms <= limits.HOLD_S_MAX * 1000
+    return is_short_lived and found.snapshot.name.startswith(HOLD_PREFIX)

@@ -1,0 +1,209 @@
+"""Reads the configuration as the commands that would import it. Requires data format 6.
+
+Each function yields the records after the key ``after`` in order, with their keys. It yields None in place of a record
+that it has examined and skipped, so that the caller can bound its work.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections import deque
+from collections.abc import Iterator
+from typing import Final, TypeAlias, TypeVar
+
+from raftfs import limits, paths
+from raftfs.server.state import commands
+from raftfs.server.state.access.bindings import find_binding, list_bindings
+from raftfs.server.state.access.shares import find_share, is_share_active
+from raftfs.server.state.access.tokens import find_s3_secret, load_token
+from raftfs.server.state.commands import (
+    ImportBinding,
+    ImportHistoryPolicy,
+    ImportLifecycle,
+    ImportQuota,
+    ImportShare,
+    ImportSnapshot,
+    ImportToken,
+    SetBinding,
+    SetQuota,
+    Stat,
+    TokenCreate,
+)
+from raftfs.server.state.files.quota_list import walk_quota_candidates
+from raftfs.server.state.files.quotas import load_quota
+from raftfs.server.state.files.snapshots import load_snapshots
+from raftfs.server.state.lifecycle.table import load_lifecycle, load_rule_authors
+from raftfs.server.state.lock_records import LockConfiguration
+from raftfs.server.state.ownership import load_owner
+from raftfs.server.state.public_access import is_share_suspended
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.history_policies import select_policies
+from raftfs.server.state.storage.locked_versions import load_lock_configurations
+from raftfs.server.state.storage.schema import ROOT_INODE
+
+T = TypeVar("T")
+Export: TypeAlias = Iterator[tuple[str, T | None]]
+
+_DATA_COMMANDS: Final = frozenset({
+    commands.MakeDirectory, commands.Remove, commands.CommitFile, commands.CommitChunk, commands.Append,
+    commands.PatchFile, commands.Rename, commands.Copy, commands.SetMetadata, commands.SetPublic, commands.Transaction,
+    commands.Undelete, commands.Forget, commands.TagVersion, commands.SetRetention, commands.SetLegalHold,
+    commands.UploadBegin, commands.UploadChunk, commands.UploadCopy, commands.UploadAbort, commands.UploadExpire,
+    commands.CompactAppends, commands.CompactPatches, commands.Prune, commands.Expire, commands.Erase,
+    commands.TruncateContent, commands.ReplaceChunk, commands.LeaseAcquire, commands.LeaseRenew, commands.LeaseRelease,
+    commands.LockSet, commands.Delegate, commands.ReturnDelegation, commands.RecordTokenUse, commands.ReportBackup,
+    commands.ReportReplicationLag,
+})  # fmt: skip
+
+
+def may_change_configuration(command: commands.Command) -> bool:
+    """Return False if the command changes the export only through directories, or only by what ends by itself in a
+    copy, too: an expired record, or the share of an overwritten version. Counters and times of use are ignored."""
+    return type(command) not in _DATA_COMMANDS
+
+
+def export_buckets(db: sqlite3.Connection, after: str, now_ms: int) -> Export[Stat]:
+    query = "SELECT name, inode FROM dirent WHERE parent = ? AND name > ? ORDER BY name"
+    for name, inode in db.execute(query, (ROOT_INODE, after)):
+        found = namespace.current_version(db, inode)
+        yield name, namespace.to_stat(f"/{name}", found) if found.is_directory else None
+
+
+def export_locks(db: sqlite3.Connection, after: str, now_ms: int) -> Export[LockConfiguration]:
+    for one in sorted(load_lock_configurations(db), key=lambda one: one.path):
+        if one.path > after:
+            yield one.path, one
+
+
+def export_history_policies(db: sqlite3.Connection, after: str, now_ms: int) -> Export[ImportHistoryPolicy]:
+    for stored in select_policies(db, "path > :after ORDER BY path", after=after):
+        yield stored.path, ImportHistoryPolicy(stored.path, stored.policy, stored.ended_ms)
+
+
+def export_rules(db: sqlite3.Connection, after: str, now_ms: int) -> Export[ImportLifecycle]:
+    for (path,) in db.execute("SELECT path FROM lifecycle WHERE path > ? ORDER BY path", (after,)):
+        if (found := load_lifecycle(db, path)) is None:
+            yield path, None
+        else:
+            yield path, ImportLifecycle(path, found.rules, load_rule_authors(db, path), found.is_paused)
+
+
+def export_bindings(db: sqlite3.Connection, after: str, now_ms: int) -> Export[ImportBinding]:
+    for one in list_bindings(db):
+        if one.name > after:
+            binding = SetBinding(one.name, one.provider, one.claim, one.value, one.grants, replace=True)
+            yield one.name, ImportBinding(binding, one.created_ms)
+
+
+def export_tokens(db: sqlite3.Connection, after: str, now_ms: int) -> Export[ImportToken]:
+    """Sessions are left out: people and workloads sign in again."""
+    query = "SELECT name, id, used_ms, bindings FROM token WHERE name > ? AND kind IS NOT 'session' ORDER BY name"
+    for name, token_id, used_ms, numbers in db.execute(query, (after,)):
+        found = load_token(db, token_id)
+        if found is None or (found.expires_at_ms is not None and found.expires_at_ms <= now_ms):
+            yield name, None
+            continue
+        bindings = None
+        if found.person is not None:
+            stored = [find_binding(db, number=int(number)) for number in numbers.split()]
+            bindings = sorted(one.name for one in stored if one is not None)
+        command = ImportToken(
+            TokenCreate(name, found.grants, found.digest, None, found.requests_per_s, find_s3_secret(db, name)),
+            created_ms=found.created_ms,
+            expires_at_ms=found.expires_at_ms,
+            used_ms=used_ms,
+            person=found.person or found.creator,
+            bindings=bindings,
+            lifetime_ms=found.lifetime_ms,
+            owner=load_owner(db, "token", token_id, now_ms),
+        )
+        yield name, command
+
+
+def export_links(db: sqlite3.Connection, after: str, now_ms: int) -> Export[ImportShare]:
+    return _export_shares(db, "digest IS NOT NULL", after, now_ms)
+
+
+def export_public_shares(db: sqlite3.Connection, after: str, now_ms: int) -> Export[ImportShare]:
+    return _export_shares(db, "digest IS NULL", after, now_ms)
+
+
+def _export_shares(db: sqlite3.Connection, condition: str, after: str, now_ms: int) -> Export[ImportShare]:
+    for (name,) in db.execute(f"SELECT name FROM share WHERE name > ? AND {condition} ORDER BY name", (after,)):
+        share = find_share(db, name=name)
+        if share is None or not is_share_active(db, share, now_ms):
+            yield name, None
+            continue
+        file = None if share.revision is None else namespace.find(db, share.path)
+        command = ImportShare(
+            name=name,
+            path=share.path,
+            digest=share.digest,
+            password=share.password,
+            creator=share.creator,
+            created_ms=share.created_ms,
+            expires_at_ms=share.expires_at_ms,
+            version=None if file is None else (file.modified_ms, file.size),
+            lists=share.lists,
+            policy=share.policy,
+            is_suspended=share.digest is None and is_share_suspended(db, share, share.path, lists=True),
+            owner=load_owner(db, "share", share.id, now_ms),
+        )
+        yield name, command
+
+
+def export_snapshots(db: sqlite3.Connection, after: str, now_ms: int) -> Export[ImportSnapshot]:
+    for one in load_snapshots(db):
+        has_expired = one.expires_at_ms is not None and one.expires_at_ms <= now_ms
+        if one.name > after and not has_expired:
+            yield one.name, ImportSnapshot(one, load_owner(db, "snapshot", one.name, now_ms))
+
+
+def export_quotas(db: sqlite3.Connection, after: str, now_ms: int) -> Export[ImportQuota]:
+    candidates: Iterator[tuple[str, bool]]
+    if (shallow := _find_shallow_quotas(db)) is None:
+        candidates = walk_quota_candidates(db, [paths.ROOT], after)
+    else:
+        in_order = sorted(shallow, key=lambda path: path.split("/"))
+        candidates = ((path, True) for path in in_order if path.split("/") > after.split("/"))
+    for path, may_have in candidates:
+        quota = load_quota(db, path) if may_have else None
+        if quota is None or (quota.files_max, quota.bytes_max) == (None, None):
+            yield path, None
+            continue
+        found = namespace.find(db, path)
+        assert found is not None
+        owner = load_owner(db, "quota", found.inode, now_ms)
+        yield path, ImportQuota(SetQuota(path, quota.files_max, quota.bytes_max), quota.counts_kept, owner)
+
+
+def _find_shallow_quotas(db: sqlite3.Connection) -> list[str] | None:
+    """Return the paths of all quotas if they are near the root, as most are, which saves a walk of the whole tree."""
+    missing = {inode for (inode,) in db.execute("SELECT inode FROM quota")}
+    found = [paths.ROOT] if ROOT_INODE in missing else []
+    missing.discard(ROOT_INODE)
+    pending = deque([("", ROOT_INODE)])
+    budget = limits.QUOTA_SEARCH_ENTRIES_MAX
+    while missing and pending:
+        directory, parent = pending.popleft()
+        rows = db.execute("SELECT name, inode FROM dirent WHERE parent = ? LIMIT ?", (parent, budget)).fetchall()
+        budget -= len(rows)
+        if budget == 0:
+            return None
+        for name, inode in rows:
+            pending.append((f"{directory}/{name}", inode))
+            if inode in missing:
+                missing.remove(inode)
+                found.append(f"{directory}/{name}")
+    return found
+
+
+def count_access_records(db: sqlite3.Connection, now_ms: int) -> dict[str, int]:
+    """Return the size of each section that only administrators may read."""
+    unexpired = "coalesce(expires_at_ms > :now, 1)"
+    queries = {
+        "bindings": "SELECT count(*) FROM binding",
+        "tokens": f"SELECT count(*) FROM token WHERE kind IS NOT 'session' AND {unexpired}",
+        "links": f"SELECT count(*) FROM share WHERE digest IS NOT NULL AND {unexpired}",
+    }
+    return {section: db.execute(query, {"now": now_ms}).fetchone()[0] for section, query in queries.items()}

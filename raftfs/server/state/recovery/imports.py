@@ -1,0 +1,271 @@
+"""Applies the commands that import another cluster's configuration.
+
+They keep the original times, makers and owners, which the ordinary commands take from the clock and the client. Each
+replaces the record with the same key. A record that has expired in the meantime is skipped.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Callable
+from typing import Any
+
+import msgspec
+
+from raftfs.server.state.access.bindings import BindingCommandHandler, encode_binding_numbers, find_binding
+from raftfs.server.state.access.shares import ShareCommandHandler
+from raftfs.server.state.access.tokens import (
+    check_grants,
+    check_person,
+    delete_tokens,
+    find_s3_secret,
+    find_token,
+    grants_allow,
+    load_token,
+    validate_token_create,
+)
+from raftfs.server.state.commands import (
+    Binding,
+    Code,
+    ImportBinding,
+    ImportHistoryPolicy,
+    ImportLifecycle,
+    ImportQuota,
+    ImportShare,
+    ImportSnapshot,
+    ImportToken,
+    Owner,
+    Result,
+    Share,
+    Token,
+)
+from raftfs.server.state.files.snapshots import Snapshots
+from raftfs.server.state.files.tree import FileTree
+from raftfs.server.state.lifecycle.table import LifecycleTable
+from raftfs.server.state.ownership import store_imported_owner
+from raftfs.server.state.public_access import is_share_suspended
+from raftfs.server.state.rejections import Rejected, check_path, check_range
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.schema import INTEGER_MAX
+from raftfs.server.state.versioning.change_tracker import ChangeTracker
+
+
+class ConfigurationImporter:
+    def __init__(self, tree: FileTree, snapshots: Snapshots, lifecycle: LifecycleTable, tracker: ChangeTracker) -> None:
+        self._db: sqlite3.Connection = tree.db
+        self._meta = tree.meta
+        self._quotas = tree.quotas
+        self._snapshots = snapshots
+        self._lifecycle = lifecycle
+        self._tracker = tracker
+
+    def handlers(self) -> dict[type, Callable[[Any], Result]]:
+        return {
+            ImportBinding: self._import_binding,
+            ImportToken: self._import_token,
+            ImportShare: self._import_share,
+            ImportQuota: self._import_quota,
+            ImportSnapshot: self._import_snapshot,
+            ImportLifecycle: self._lifecycle.import_rules,
+            ImportHistoryPolicy: self._tracker.import_policy,
+        }
+
+    def _check_times(self, *times_ms: int | None) -> None:
+        for time_ms in times_ms:
+            check_range("a time", time_ms or 0, 0, self._meta.rules.clock_ms_max)
+
+    def _check_owner(self, owner: Owner | None) -> None:
+        if owner is not None:
+            check_range("the account of a person", owner.person_account, -INTEGER_MAX - 1, 0)
+
+    def _has_expired(self, expires_at_ms: int | None) -> bool:
+        return expires_at_ms is not None and expires_at_ms <= self._meta.clock_ms
+
+    def _creation_time_ms(self, created_ms: int | None) -> int:
+        return self._meta.clock_ms if created_ms is None else created_ms
+
+    def _reject_personal_key(self) -> None:
+        caller = load_token(self._db, self._meta.token)
+        if caller is not None and caller.person is not None and not caller.is_session:
+            raise Rejected(Code.FORBIDDEN, "a personal key cannot import credentials or bindings: use another token")
+
+    # Bindings and tokens
+
+    def _import_binding(self, command: ImportBinding) -> Result:
+        self._reject_personal_key()
+        self._check_times(command.created_ms)
+        result = BindingCommandHandler(self._db, self._meta).set(command.binding)
+        if command.created_ms is not None:
+            row = (command.created_ms, command.binding.name)
+            self._db.execute("UPDATE binding SET created_ms = ? WHERE name = ?", row)
+        return result
+
+    def _import_token(self, command: ImportToken) -> Result:
+        self._reject_personal_key()
+        self._validate_token(command)
+        if self._has_expired(command.expires_at_ms):
+            return Result(Code.OK, self._meta.revision)
+        bindings = self._find_bindings_of_key(command)
+        existing = find_token(self._db, name=command.token.name)
+        if existing is not None and self._is_same_credential(existing, command):
+            token_id = existing.id
+        else:  # the grants of an id never change
+            self._check_new_token(command, existing)
+            token_id = self._replace_token(command)
+        person = (None, None, None) if command.person is None else msgspec.structs.astuple(command.person)
+        self._db.execute(
+            "UPDATE token SET provider = ?, subject = ?, display_name = ?, created_ms = ?, expires_at_ms = ?,"
+            " used_ms = max(used_ms, ?), lifetime_ms = ?, bindings = ? WHERE id = ?",
+            (
+                *person,
+                self._creation_time_ms(command.created_ms),
+                command.expires_at_ms,
+                min(command.used_ms, self._meta.clock_ms),
+                command.lifetime_ms,
+                encode_binding_numbers(bindings) or None,
+                token_id,
+            ),
+        )
+        store_imported_owner(self._db, "token", token_id, command.owner)
+        if not bindings:
+            self._adopt_shares(token_id)
+        return Result(Code.OK, self._meta.revision)
+
+    def _validate_token(self, command: ImportToken) -> None:
+        token, rules = command.token, self._meta.rules
+        validate_token_create(msgspec.structs.replace(token, grants=[], is_secret_chosen=bool(token.s3_secret)), rules)
+        self._check_times(command.created_ms, command.expires_at_ms, command.used_ms, command.lifetime_ms)
+        self._check_owner(command.owner)
+        if command.person is not None:
+            check_person(command.person, rules)
+        if command.bindings is None:
+            check_grants("token", token.grants, rules)
+            return
+        if None in (command.person, command.expires_at_ms, token.digest):
+            raise Rejected(Code.INVALID, "a personal key needs a person, an expiry and a digest")
+        check_range("the number of bindings", len(command.bindings), 1, rules.bindings_max)
+        check_range("the number of grants", len(token.grants), 1, rules.session_grants_max)
+        for grant in token.grants:
+            check_grants("personal key", [grant], rules)
+
+    def _find_bindings_of_key(self, command: ImportToken) -> list[Binding]:
+        """Return the bindings whose deletion revokes a personal key. They must justify it in this cluster, too."""
+        if command.bindings is None or command.person is None:
+            return []
+        found = [find_binding(self._db, name=name) for name in sorted(set(command.bindings))]
+        bindings = [one for one in found if one is not None and one.provider == command.person.provider]
+        granted = [grant for binding in bindings for grant in binding.grants]
+        if not all(grants_allow(granted, grant.role, grant.prefix) for grant in command.token.grants):
+            raise Rejected(Code.PRECONDITION_FAILED, "this cluster lacks the bindings that justify the personal key")
+        return bindings
+
+    def _is_same_credential(self, existing: Token, command: ImportToken) -> bool:
+        token = command.token
+        if command.bindings is None:
+            is_same_kind = existing.person is None
+        else:
+            is_same_kind = not existing.is_session and command.person is not None
+            is_same_kind = is_same_kind and existing.person is not None and existing.person.is_same(command.person)
+        stored = (existing.grants, existing.digest, existing.requests_per_s, find_s3_secret(self._db, token.name))
+        return is_same_kind and stored == (token.grants, token.digest, token.requests_per_s, token.s3_secret)
+
+    def _check_new_token(self, command: ImportToken, existing: Token | None) -> None:
+        token, rules = command.token, self._meta.rules
+        if existing is not None and existing.id == self._meta.token:
+            raise Rejected(Code.ALREADY_EXISTS, "a token cannot replace itself: use one with another name")
+        other = None if token.digest is None else find_token(self._db, digest=token.digest)
+        if other is not None and other.name != token.name and not self._has_expired(other.expires_at_ms):
+            raise Rejected(Code.ALREADY_EXISTS, "the token is already registered under another name")
+        if command.bindings is None:
+            kind, what, limit = None, "tokens", rules.tokens_max
+        else:
+            kind, what, limit = "key", "personal keys", rules.personal_keys_max
+        (count,) = self._db.execute(
+            "SELECT count(*) FROM token WHERE kind IS ? AND id != ? AND coalesce(expires_at_ms > ?, 1)",
+            (kind, 0 if existing is None else existing.id, self._meta.clock_ms),
+        ).fetchone()
+        if count >= limit:
+            raise Rejected(Code.INVALID, f"the limit of {limit} {what} has been reached: revoke some")
+
+    def _replace_token(self, command: ImportToken) -> int:
+        token = command.token
+        delete_tokens(self._db, "expires_at_ms <= ? OR name = ?", (self._meta.clock_ms, token.name))
+        kind = None if command.bindings is None else "key"
+        token_id = self._db.execute(
+            "INSERT INTO token (name, grants, digest, created_ms, requests_per_s, kind) VALUES (?, ?, ?, 0, ?, ?)",
+            (token.name, msgspec.msgpack.encode(token.grants), token.digest, token.requests_per_s, kind),
+        ).lastrowid
+        assert token_id is not None
+        if token.s3_secret is not None:
+            self._db.execute("INSERT INTO s3_key VALUES (?, ?)", (token_id, token.s3_secret))
+        return token_id
+
+    def _adopt_shares(self, token_id: int) -> None:
+        """Make a token the owner of its shares that were imported before it, so that they can be revoked with it."""
+        self._db.execute(
+            "REPLACE INTO owner SELECT 'share', share.id, token.id,"
+            " coalesce((SELECT nullif(account, 0) FROM owner WHERE kind = 'token' AND key = +token.id), token.id)"
+            " FROM token CROSS JOIN share"
+            " WHERE token.id = ? AND share.maker = token.name AND share.created_ms >= token.created_ms"
+            " AND NOT EXISTS (SELECT 1 FROM owner WHERE kind = 'share' AND key = +share.id AND owner.token)",
+            (token_id,),
+        )
+
+    # Shares, quotas and snapshots
+
+    def _import_share(self, command: ImportShare) -> Result:
+        check_path(command.path, self._meta.rules)
+        self._check_times(command.created_ms, command.expires_at_ms)
+        self._check_owner(command.owner)
+        if self._has_expired(command.expires_at_ms):
+            return Result(Code.OK, self._meta.revision)
+        inode, revision = self._find_shared_version(command)
+        share = Share(
+            id=0,
+            name=command.name,
+            path=command.path,
+            digest=command.digest,
+            password=command.password,
+            creator=command.creator,
+            created_ms=self._creation_time_ms(command.created_ms),
+            expires_at_ms=command.expires_at_ms,
+            revision=revision,
+            lists=command.lists,
+            policy=command.policy,
+        )
+        if command.is_suspended and not is_share_suspended(self._db, share, share.path, lists=True):
+            raise Rejected(
+                Code.PRECONDITION_FAILED,
+                "it was suspended by a public access block or by ignore_public_acls, which this cluster lacks",
+            )
+        share_id = ShareCommandHandler(self._db, self._meta).store(share, inode)
+        store_imported_owner(self._db, "share", share_id, command.owner)
+        return Result(Code.OK, self._meta.revision)
+
+    def _find_shared_version(self, command: ImportShare) -> tuple[int | None, int | None]:
+        """Return this cluster's inode and revision of the contents to which a share is limited, if it is."""
+        if command.version is None:
+            return None, None
+        found = namespace.find(self._db, command.path)
+        if found is None or found.is_directory or (found.modified_ms, found.size) != command.version:
+            raise Rejected(Code.PRECONDITION_FAILED, "it is limited to a version that is not the file's current one")
+        return found.inode, namespace.to_stat(command.path, found).contents_revision
+
+    def _import_quota(self, command: ImportQuota) -> Result:
+        self._check_owner(command.owner)
+        result = self._quotas.set(command.quota)  # also makes it reload its limits
+        found = namespace.find(self._db, command.quota.path)
+        assert found is not None, "setting the quota has checked it"
+        self._db.execute("UPDATE quota SET counts_kept = ? WHERE inode = ?", (command.counts_kept, found.inode))
+        store_imported_owner(self._db, "quota", found.inode, command.owner)
+        return result
+
+    def _import_snapshot(self, command: ImportSnapshot) -> Result:
+        snapshot = command.snapshot
+        self._check_times(snapshot.created_ms, snapshot.expires_at_ms)
+        self._check_owner(command.owner)
+        if self._has_expired(snapshot.expires_at_ms):
+            raise Rejected(Code.PRECONDITION_FAILED, "it has expired")
+        result = self._snapshots.store_imported(snapshot)
+        store_imported_owner(self._db, "snapshot", snapshot.name, command.owner)
+        return result

@@ -1,0 +1,45 @@
+"""Keeps revisions and fencing tokens from repeating when a cluster takes the place of another.
+
+The other cluster may have used numbers that no copy knows of, so both counters skip a wide gap. They also never restart
+below the time in microseconds, because two clusters that are restored from one backup would skip to the same number.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from typing import Final
+
+from raftfs.server.state.commands import Code, Result, SkipCounters
+from raftfs.server.state.rejections import check_range
+from raftfs.server.state.storage.schema import StateMeta
+
+_TIME_US_MAX: Final = 2**52  # a wrong clock must not exhaust the integers that all JSON parsers can read
+
+
+def load_highest_fencing_token(db: sqlite3.Connection) -> int:
+    row = db.execute("SELECT seq FROM sqlite_sequence WHERE name = 'lease'").fetchone()
+    return 0 if row is None else int(row[0])
+
+
+def skip_used_numbers(db: sqlite3.Connection, meta: StateMeta, used: int = 0) -> None:
+    """Move both counters past their own values and ``used``. Does nothing before data format 6."""
+    gap = meta.rules.recovery_revision_gap
+    if not gap:
+        return
+    highest = max(meta.revision, load_highest_fencing_token(db), used)
+    meta.revision = max(highest + gap, min(meta.clock_ms * 1000, _TIME_US_MAX))
+    db.execute("DELETE FROM sqlite_sequence WHERE name = 'lease'")
+    db.execute("INSERT INTO sqlite_sequence VALUES ('lease', ?)", (meta.revision,))
+
+
+def skip_counters(db: sqlite3.Connection, meta: StateMeta, command: SkipCounters) -> Result:
+    check_range("the highest used number", command.used, 0, meta.rules.followed_revision_max)
+    lowest = min(meta.revision, load_highest_fencing_token(db))
+    if lowest < command.used + meta.rules.recovery_revision_gap:  # otherwise this is a repetition
+        skip_used_numbers(db, meta, command.used)
+    return Result(Code.OK, meta.revision)
+
+
+def is_recovery_entry(meta: StateMeta, term: int) -> bool:
+    """Return True if the next log entry, which has this term, is the one that ``raftfs recover`` has appended."""
+    return 0 < meta.rules.recovery_term_gap <= term - meta.applied_term
