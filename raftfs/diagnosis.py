@@ -102,6 +102,11 @@ _LIFECYCLE_OVERDUE: Final = ProblemTemplate(
     "lifecycle",
     "resolve any findings about clocks and full disks, which pause lifecycle rules, and check the leader's log",
 )
+_LIFECYCLE_PAUSED: Final = ProblemTemplate(
+    "warning",
+    "lifecycle",
+    "see what they would delete with `raftfs rule resume --dry-run`, then run `raftfs rule resume`",
+)
 _CHECK_FAILED: Final = ProblemTemplate(
     "warning", "unchecked", "run the diagnosis again; if the check keeps failing, read the logs of the nodes"
 )
@@ -332,7 +337,9 @@ async def _diagnose_once(
         with _record_failure(failed_checks, "cluster", "replication to standby clusters"):
             findings += await _find_stopped_replication(queries)
         with _record_failure(failed_checks, "cluster", "the lifecycle rules"):
-            findings += await _find_overdue_lifecycle_rules(queries)
+            lifecycles = await queries.lifecycles()
+            findings += _find_overdue_lifecycle_rules(lifecycles)
+            findings += await _find_paused_lifecycle_rules(queries, lifecycles)
         if (first.format or 0) >= Since.KEPT_VERSIONS:
             with _record_failure(failed_checks, "cluster", "the buckets and history policies"):
                 findings += await _find_bucket_problems(queries)
@@ -367,14 +374,26 @@ async def _find_stopped_replication(queries: ClusterQueries) -> list[HealthProbl
     ]
 
 
-async def _find_overdue_lifecycle_rules(queries: ClusterQueries) -> list[HealthProblem]:
-    late = [one for one in await queries.lifecycles() if one.overdue_s]
+def _find_overdue_lifecycle_rules(lifecycles: Sequence[Lifecycle]) -> list[HealthProblem]:
+    late = [one for one in lifecycles if one.overdue_s and not one.paused]
     if not late:
         return []
     worst = max(late, key=lambda one: one.overdue_s)
     what = f"the lifecycle rules of {worst.path} are overdue by {timedelta(seconds=worst.overdue_s)}"
     others = f"; `raftfs rule list` shows {len(late) - 1} more" if len(late) > 1 else ""
     return [_LIFECYCLE_OVERDUE.make_problem("cluster", what + others)]
+
+
+async def _find_paused_lifecycle_rules(queries: ClusterQueries, lifecycles: Sequence[Lifecycle]) -> list[HealthProblem]:
+    """A standby's rules are resumed on its source."""
+    paused = [one.path for one in lifecycles if one.paused]
+    replicated = await queries.standby_paths() if paused else ()
+    paused = [path for path in paused if not any(paths.is_inside(path, top) for top in replicated)]
+    if not paused:
+        return []
+    what = f"the lifecycle rules of {paused[0]} are paused, and delete nothing"
+    others = f"; `raftfs rule list` shows {len(paused) - 1} more" if len(paused) > 1 else ""
+    return [_LIFECYCLE_PAUSED.make_problem("cluster", what + others)]
 
 
 async def _find_bucket_problems(queries: ClusterQueries) -> list[HealthProblem]:

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from selenium.webdriver.common.keys import Keys
 
-from raftfs.client import Client
+from raftfs.client import AsyncClient, Client
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models.lifecycle import LifecycleRule
 from raftfs.server.state import Envelope, encode, lifecycle_records
@@ -94,7 +94,7 @@ def test_editing_a_rule_keeps_all_else(browser: Browser, cluster: LocalCluster, 
     client.set_lifecycle("/site", [])
 
 
-async def test_overdue_pass_is_shown(browser: Browser, tmp_path: Path) -> None:
+async def test_overdue_pass_and_paused_rules_are_shown(browser: Browser, tmp_path: Path) -> None:
     async with InProcessCluster(tmp_path, nodes=1) as idle:  # its leader runs no passes
         command = SetLifecycle("/", [lifecycle_records.LifecycleRule("r", expire_s=1000)])
         await idle.nodes["n1"].consensus.propose(
@@ -102,4 +102,9 @@ async def test_overdue_pass_is_shown(browser: Browser, tmp_path: Path) -> None:
         )
         await asyncio.to_thread(browser.open, f"{idle.urls[0]}/#lifecycle")
         await asyncio.to_thread(browser.find, ".table .warn", "Files may be overdue by ")
+        await asyncio.to_thread(browser.open, "about:blank")
+        async with AsyncClient(idle.urls[0]) as client:
+            await client.pause_lifecycle("/")
+        await asyncio.to_thread(browser.open, f"{idle.urls[0]}/#lifecycle")
+        await asyncio.to_thread(browser.find, ".table .warn", "Paused until ")
         await asyncio.to_thread(browser.open, "about:blank")

@@ -10,7 +10,7 @@ import typer
 
 from raftfs import limits
 from raftfs.amounts import format_duration, parse_size, parse_whole_seconds
-from raftfs.errors import AlreadyExists, NotFound, PreconditionFailed, RaftfsError
+from raftfs.errors import AlreadyExists, InvalidRequest, NotFound, PreconditionFailed, RaftfsError
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.arguments.amounts import parsing_option
@@ -26,6 +26,7 @@ app = typer.Typer(help="Manage lifecycle rules, which delete files and old versi
 
 _OVERDUE_PAGES_MAX: Final = 10
 _Directory = Annotated[str, store_paths.path_argument(help="A directory.")]
+_Subtree = Annotated[str, store_paths.path_argument(help="Apply to the rules of this directory and of all below it.")]
 _DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the effect, but change nothing.")]
 
 
@@ -105,7 +106,7 @@ def set_rule(
 def list_rules(
     path: Annotated[str, store_paths.path_argument(help="Show only the rules that affect this directory.")] = "/",
 ) -> None:
-    """List lifecycle rules, with the result of the last pass over each directory and what is overdue."""
+    """List lifecycle rules, with the result of the last pass over each directory and what is paused or overdue."""
     from raftfs.paths import is_inside, normalize
 
     async def work(client: AsyncClient) -> tuple[list[Lifecycle], list[str]]:
@@ -125,7 +126,7 @@ def enable_rules(
         list[str] | None, typer.Argument(metavar="[ID]...", help="The rules to enable. Default: all of them.")
     ] = None,
 ) -> None:
-    """Enable a directory's disabled lifecycle rules, such as those that `raftfs backup restore` has restored."""
+    """Enable a directory's disabled lifecycle rules. For paused rules, use `raftfs rule resume`."""
 
     async def work(client: AsyncClient) -> Lifecycle:
         while True:
@@ -141,6 +142,60 @@ def enable_rules(
 
     changed = connection.run_with_client(work)
     output.result(changed, *_rule_table([changed]))
+
+
+@app.command("pause")
+@connection.with_client_options
+def pause_rules(path: _Subtree = "/") -> None:
+    """Pause lifecycle rules, so that they delete nothing until they are resumed. Requires the admin role.
+
+    Applications still see their rules as enabled, and can change them without ending the pause.
+    """
+
+    async def work(client: AsyncClient) -> list[str]:
+        found = [one.path for one in await _rules_below(client, path) if not one.paused]
+        for directory in found:
+            await client.pause_lifecycle(directory)
+        return found
+
+    paused = connection.run_with_client(work)
+    lines = [f"Paused the rules of {one}" for one in paused]
+    output.result({"paused": paused}, *(lines or [f"No lifecycle rules are running at or below {path}"]))
+
+
+@app.command("resume")
+@connection.with_client_options
+def resume_rules(path: _Subtree = "/", dry_run: _DryRun = False) -> None:
+    """Resume paused lifecycle rules, as after `raftfs backup restore` or `raftfs import`. Requires the admin role.
+
+    Within seconds, they start to delete whatever is due. --dry-run counts it.
+    """
+
+    async def work(client: AsyncClient) -> dict[str, str]:
+        lines = {}
+        for one in await _rules_below(client, path):
+            if not one.paused:
+                continue
+            if dry_run:
+                due = await client.lifecycle_preview(one.path, one.rules)
+                lines[one.path] = f"The rules of {one.path} would now delete {_amounts(due)}"
+            else:
+                await client.resume_lifecycle(one.path)
+                lines[one.path] = f"Resumed the rules of {one.path}"
+        return lines
+
+    lines_by_path = connection.run_with_client(work)
+    lines = list(lines_by_path.values()) or [f"No lifecycle rules are paused at or below {path}"]
+    output.result({"resumed": list(lines_by_path), "dry_run": dry_run}, *lines)
+
+
+async def _rules_below(client: AsyncClient, path: str) -> list[Lifecycle]:
+    from raftfs.paths import is_inside
+
+    if not path:  # an unset shell variable must not select all rules
+        raise InvalidRequest("the path must not be empty; for all rules, use / or omit it")
+    top = (await client.stat(path)).path  # a mistyped path must not look like a directory without rules
+    return [one for one in await client.lifecycle_list() if is_inside(one.path, top)]
 
 
 @app.command("remove")
@@ -202,11 +257,17 @@ def _parse_size(text: str | None, option: str) -> int | None:
 
 def _rule_table(directories: list[Lifecycle]) -> list[str]:
     rows = [
-        (one.path, rule.id + ("" if rule.enabled else " (disabled)"), _filter(rule), _expiration(rule), _history(rule))
+        (one.path, _label(one, rule), _filter(rule), _expiration(rule), _history(rule))
         for one in directories
         for rule in one.rules
     ]
     return output.format_table(("PATH", "ID", "FILTER", "EXPIRE", "HISTORY"), rows)
+
+
+def _label(lifecycle: Lifecycle, rule: LifecycleRule) -> str:
+    if not rule.enabled:
+        return f"{rule.id} (disabled)"
+    return f"{rule.id} (paused)" if lifecycle.paused else rule.id
 
 
 def _filter(rule: LifecycleRule) -> str:
@@ -235,6 +296,8 @@ def _amounts(found: LifecyclePreview | LifecyclePass) -> str:
 
 
 async def _status(client: AsyncClient, lifecycle: Lifecycle) -> str:
+    if lifecycle.paused:
+        return "PAUSED, so nothing is deleted. Review the rules, and run `raftfs rule resume`"
     text = "no pass has finished yet"
     if (last := lifecycle.last_pass) is not None:
         text = f"the last pass, at {output.local_time(last.finished_ms)}, deleted {_amounts(last)}"

@@ -30,7 +30,15 @@ from raftfs.server.state import (
     Undelete,
     encode,
 )
-from raftfs.server.state.commands import ClockStep, Expire, SetClock, SetLegalHold, SetLifecycle, SetLockConfiguration
+from raftfs.server.state.commands import (
+    ClockStep,
+    Expire,
+    PauseLifecycle,
+    SetClock,
+    SetLegalHold,
+    SetLifecycle,
+    SetLockConfiguration,
+)
 from raftfs.server.state.lifecycle.scan import scan_proposed_rules, scan_stored_rules
 from raftfs.server.state.lifecycle.table import lifecycle_version, list_due_passes, load_lifecycle, longest_overdue_ms
 from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
@@ -443,3 +451,21 @@ def test_locked_version_outlasts_the_rule(driver: Driver) -> None:
     run_pass(driver)
     driver.do(Prune())
     assert (stored_contents(driver), versions(driver, "/logs/d/held")) == (0, [])
+
+
+def test_paused_rules_delete_nothing_even_after_a_change(driver: Driver) -> None:
+    write(driver, "/logs/a")
+    running = set_rule(driver, expire_s=1)
+    wait(driver, 5)
+    assert driver.do(PauseLifecycle("/logs", is_paused=True)).code is Code.OK
+    driver.assert_rejected(Expire("/logs", running, nominate(driver, "/logs/a")), Code.PRECONDITION_FAILED)
+    changed = set_rule(driver, expire_s=2)
+    driver.assert_rejected(Expire("/logs", changed, nominate(driver, "/logs/a")), Code.PRECONDITION_FAILED)
+    driver.assert_rejected(Expire("/logs", changed, [], ["/logs/a"]), Code.PRECONDITION_FAILED)
+    wait(driver, 5)
+    assert run_pass(driver) == []
+    assert driver.reader.run_query(load_lifecycle, "/logs").passed_ms is None
+
+    driver.do(PauseLifecycle("/logs", is_paused=False))
+    run_pass(driver)
+    assert files(driver) == []

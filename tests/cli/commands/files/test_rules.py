@@ -91,3 +91,27 @@ def test_invalid_arguments_set_no_rule(raftfs: Raftfs) -> None:
         done = raftfs("rule", "set", *words)
         assert (bool(done.code), hint in done.err) == (True, True), done
     assert raftfs("rule", "list").out == ""
+
+
+def test_paused_rules_are_reported_and_resumed_by_subtree(cluster: LocalCluster, raftfs: Raftfs) -> None:
+    directories = ["/paused/a", "/paused/a/below", "/paused/b"]
+    with cluster.client() as client:
+        for path in directories:
+            client.mkdir(path, parents=True)
+            client.set_lifecycle(path, [lifecycle.LifecycleRule(id="all", expire_at_ms=0)])
+        assert json.loads(raftfs("rule", "pause", "/paused", "--json").out) == {"paused": directories}
+        client.write("/paused/b/due", b"12345")
+
+        listed = raftfs("rule", "list", "/paused/b").out.splitlines()
+        assert listed[1].split()[:3] == ["/paused/b", "all", "(paused)"]
+        assert listed[-1].startswith("/paused/b: PAUSED")
+        assert "the lifecycle rules of /paused/a are paused" in raftfs("doctor").out
+        assert "would now delete 1 file (5 B)" in raftfs("rule", "resume", "/paused/b", "--dry-run").out
+        assert raftfs("rule", "resume", "/pasued").code == 3
+        assert raftfs("rule", "resume", "").code == 2
+        assert raftfs("rule", "resume", "/paused/a").out.count("Resumed") == 2
+        assert [client.lifecycle(path).paused for path in directories] == [False, False, True]
+
+        assert raftfs("rule", "resume").out == "Resumed the rules of /paused/b\n"
+        assert raftfs("rule", "resume").out == "No lifecycle rules are paused at or below /\n"
+        client.remove("/paused", recursive=True)
