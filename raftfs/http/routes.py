@@ -52,6 +52,7 @@ ROUTES: Final = {
     "thumbnails": Route("/v1/thumbnails/{path}", _READ_PATHS),
     "archive": Route("/v1/archive/{path}", _READ_PATHS, "/v1/archive(/.*|)"),
     "export": Route("/v1/export", _READ_PATHS),
+    "export/versions": Route("/v1/export/versions", _READ_PATHS),
     "export/written": Route("/v1/export/written", _READ_PATHS),
     "uploads": Route("/v1/uploads", _OPTIONS_PUBLIC | _by_path("GET", "POST", "PUT")),
     "upload": Route(

@@ -981,7 +981,8 @@ class Version(Entry):
 
 class Removal(_Response):
     """The deletion of the file at ``path``, which took effect at ``revision``. ``version_id``: the ID of its delete
-    marker, in a bucket with versioning. ``is_kept``: as in ``Version``.
+    marker, in a bucket with versioning. ``is_kept``: as in ``Version``. ``position``: for an imported marker, the
+    number that orders it among the ``since`` of the versions, in place of ``revision``.
     """
 
     path: str
@@ -990,6 +991,7 @@ class Removal(_Response):
     author: Author | None = None
     version_id: str | None = None
     is_kept: bool = False
+    position: StoreRevision | None = None
 
 
 class VersionList(_Response):

@@ -7,8 +7,9 @@ from typing import Annotated, Literal, Self
 from pydantic import ConfigDict, Field, model_validator
 
 from raftfs.errors import Conflict
-from raftfs.limits import COMPOSE_PARTS_MAX, FILE_BYTES_MAX, TRANSACTION_OPERATIONS_MAX
+from raftfs.limits import CLOCK_MS_MAX, COMPOSE_PARTS_MAX, FILE_BYTES_MAX, TRANSACTION_OPERATIONS_MAX
 from raftfs.models import (
+    REVISION_MAX,
     Author,
     CopyRequest,
     EntryType,
@@ -49,6 +50,26 @@ class _Importable(_Request):
     version_id: _VersionId | None = None
 
 
+_TimeMs = Annotated[int, Field(ge=0, le=CLOCK_MS_MAX)]
+_Position = Annotated[int, Field(ge=1, le=REVISION_MAX)]
+
+
+class ImportedVersion(_Request):
+    """Makes a new version an exact copy of another store's. It has these times, inherits no metadata, and is exempt
+    from quotas and default retentions. Requires ``admin:/``.
+
+    With a ``position``, the version is noncurrent: it only enters the history of its path, which is ordered by these
+    numbers. The position must be free, beneath that of the current file, and not above the tree's revision.
+    ``ended_ms`` and ``removed`` then say when the version ended, and whether by a deletion.
+    """
+
+    created_ms: _TimeMs
+    modified_ms: _TimeMs
+    position: _Position | None = None
+    ended_ms: _TimeMs | None = None
+    removed: bool | None = None
+
+
 class _FileContent(_Request):
     """Content for a file: either ``data`` (base64), or ``text``, or the ``size`` bytes of the ``upload`` with this
     name."""
@@ -79,6 +100,7 @@ class WriteOperation(_FileContent, _Importable):
     parents: bool = False
     object_lock: ObjectLockRequest | None = None
     public: bool | None = None
+    imported: ImportedVersion | None = None
 
 
 class FilePart(_Request):
@@ -138,6 +160,7 @@ class ComposeOperation(ComposeRequest, _Importable):
     """Compose a file, like ``POST /v1/compose``. The source files are read as they were before the transaction."""
 
     op: Literal["compose"] = "compose"
+    imported: ImportedVersion | None = None
 
 
 class AppendOperation(_FileContent, _Importable):
@@ -227,6 +250,61 @@ class RevertOperation(_Importable):
     revision: _StoreRevision
 
 
+class ImportMarkerOperation(_Importable):
+    """Add a delete marker to the history of a path, at a ``position`` as in ``ImportedVersion``. Requires
+    ``admin:/``."""
+
+    op: Literal["import_marker"] = "import_marker"
+    path: str
+    position: _Position
+    created_ms: _TimeMs
+
+
+class ImportRemovalOperation(_Request):
+    """Delete a file without leaving a delete marker. Its versions stay. Requires ``admin:/``."""
+
+    op: Literal["import_removal"] = "import_removal"
+    path: str
+    if_match: _FileRevision | None = None
+
+
+class ImportDirectoryOperation(_Request):
+    """Create a directory and its parents, or give it exactly these attributes. A bucket keeps its configuration.
+    Requires ``admin:/``."""
+
+    op: Literal["import_directory"] = "import_directory"
+    path: str
+    created_ms: _TimeMs
+    modified_ms: _TimeMs
+    metadata: dict[str, str] = Field(default_factory=dict)
+    public: bool = False
+
+
+class VersionAttributes(_Request):
+    """All attributes of a version that can change after it was written."""
+
+    content_type: str | None = None
+    metadata: dict[str, str] = Field(default_factory=dict)
+    public: bool = False
+
+
+class AmendVersionOperation(_Request):
+    """Bring the copy of another store's version or delete marker up to date. Requires ``admin:/``.
+
+    ``object_lock`` is added to the lock of the entry with this ``revision``, and cannot weaken it. The other fields
+    apply only to a noncurrent entry: a lower ``position``, the time at which the version ended or the marker was
+    created, and new ``attributes``, as far as a lock allows them.
+    """
+
+    op: Literal["amend_version"] = "amend_version"
+    path: str
+    revision: _FileRevision
+    position: _Position | None = None
+    ended_ms: _TimeMs | None = None
+    attributes: VersionAttributes | None = None
+    object_lock: ObjectLockRequest | None = None
+
+
 Operation = Annotated[
     WriteOperation
     | AppendOperation
@@ -239,7 +317,11 @@ Operation = Annotated[
     | ObjectLockOperation
     | PublicOperation
     | BucketOperation
-    | RevertOperation,
+    | RevertOperation
+    | ImportMarkerOperation
+    | ImportRemovalOperation
+    | ImportDirectoryOperation
+    | AmendVersionOperation,
     Field(discriminator="op"),
 ]
 

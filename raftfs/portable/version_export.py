@@ -2,12 +2,69 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
+from contextlib import aclosing, suppress
+from typing import Final
+from urllib.parse import quote
 
+import msgspec
+
+from raftfs import limits
+from raftfs.buckets import NULL_ID
 from raftfs.client import AsyncClient
+from raftfs.client.export_pages import TreeAuthor
 from raftfs.client.http.body import SeekableBody
-from raftfs.portable.versions import KeyHistory, StoredVersion
-from raftfs.revisions import StoreRevision
+from raftfs.client.http.download import open_download_with_entry
+from raftfs.client.http.request import Request
+from raftfs.client.http.responses import read_response
+from raftfs.errors import (
+    BadAnswer,
+    Conflict,
+    IsADirectory,
+    NoSuchRoute,
+    NotFound,
+    Pruned,
+    RangeNotSatisfiable,
+    UpgradeUnfinished,
+)
+from raftfs.paths import normalize
+from raftfs.portable.versions import KeyHistory, StoredVersion, VersionLock, VersionRecord, derived_etag
+from raftfs.revisions import FileRevision, StoreRevision
+from raftfs.wording import describe_decode_error
+
+
+class _Entry(msgspec.Struct):
+    """The msgspec equivalent of ``raftfs.models.version_export.ExportedVersion``."""
+
+    path: str
+    position: int
+    revision: FileRevision
+    modified_ms: int
+    is_marker: bool = False
+    is_hidden: bool = False
+    version_id: str | None = None
+    contents_revision: int = 0
+    at: StoreRevision = StoreRevision(0)
+    created_ms: int | None = None
+    ended_ms: int | None = None
+    size: int = 0
+    content_type: str | None = None
+    metadata: dict[str, str] = {}
+    public: bool = False
+    author: TreeAuthor | None = None
+    object_lock: VersionLock | None = None
+    offset: int = 0
+    more: bool = False
+    chunks: list[tuple[str, int]] = []
+    data: bytes | None = None
+
+
+class _Page(msgspec.Struct):
+    versions: list[_Entry]
+    next: str | None
+
+
+_page_decoder: Final = msgspec.json.Decoder(_Page)
 
 
 async def export_versions(
@@ -15,6 +72,7 @@ async def export_versions(
     path: str = "/",
     *,
     revision: StoreRevision | None = None,
+    after: str | None = None,
     all_files: bool = False,
     chunks: bool = False,
     data_since: int | None = None,
@@ -25,6 +83,7 @@ async def export_versions(
 
     - ``revision``: omit what came later, and treat the files of that revision as current. The caller must keep it from
       being pruned. Tags and locks are the latest, and what was permanently deleted since is missing.
+    - ``after``: start behind this path, which must be at or below ``path``.
     - ``all_files``: also yield the paths that have only a current file without a lock, which an export of the tree
       describes completely.
     - ``chunks``: fill in ``VersionRecord.chunks``.
@@ -32,8 +91,15 @@ async def export_versions(
 
     Raises UpgradeUnfinished if the cluster has an older data format or release, and Pruned.
     """
-    raise NotImplementedError
-    yield
+    query = _build_query(revision, chunks, data_since) | {"path": normalize(path)}
+    if after is not None:
+        query["after"] = normalize(after)
+    if all_files:
+        query["all_files"] = "true"
+    async with aclosing(_iter_histories(client, query)) as histories:
+        async for history in histories:
+            if history.versions and (all_files or not _is_plain_file(history)):
+                yield history
 
 
 async def read_histories(
@@ -46,7 +112,13 @@ async def read_histories(
 ) -> dict[str, KeyHistory]:
     """Return the history of each of these paths, with few requests. It is empty if the path has neither a file nor
     versions. The arguments and errors are as for ``export_versions``."""
-    raise NotImplementedError
+    found = {path: KeyHistory(path, []) for path in map(normalize, paths)}
+    for group in _iter_groups(list(found)):
+        query = _build_query(revision, chunks, data_since) | {"paths": "/".join(group)}
+        async with aclosing(_iter_histories(client, query)) as histories:
+            async for history in histories:
+                found[history.path] = history
+    return found
 
 
 async def pair_histories(
@@ -70,4 +142,147 @@ async def pair_histories(
 async def read_version(client: AsyncClient, version: StoredVersion) -> bytes | SeekableBody:
     """Return the data of an exported version, or a body that reads it on demand. Either raises NotFound if the version
     has been deleted since."""
-    raise NotImplementedError
+    if version.data is not None:
+        return version.data
+    body = _VersionBody(client, version)
+    if body.size > limits.INLINE_BYTES_MAX:
+        return body
+    return b"".join([piece async for piece in body.chunks()])
+
+
+class _VersionBody(SeekableBody):
+    def __init__(self, client: AsyncClient, version: StoredVersion) -> None:
+        self._client = client
+        self._path = version.record.path
+        self._version = version
+        self.size = version.record.size
+
+    async def iter_data_from_offset(self, start: int) -> AsyncIterator[bytes]:
+        while start < self.size:
+            stop = min(self.size, start - start % limits.CHUNK_BYTES + limits.CHUNK_BYTES)
+            yield await self._read(start, stop)
+            start = stop
+
+    async def _read(self, start: int, stop: int) -> bytes:
+        """Once the version is deleted, a read at its revision can find another one."""
+        query = {"revision": str(self._version.at)}
+        with suppress(Pruned, RangeNotSatisfiable, IsADirectory):
+            entry, download = await open_download_with_entry(
+                self._client._transport, self._path, query, f"bytes={start}-{stop - 1}"
+            )
+            if entry.modified_ms == self._version.record.modified_ms and entry.size == self.size:
+                return await download.read_all()
+            await download.aclose()
+        raise NotFound(f"revision {self._version.revision} of {self._path} has been deleted", outcome="not_applied")
+
+
+def _build_query(revision: StoreRevision | None, chunks: bool, data_since: int | None) -> dict[str, str]:
+    query = {"limit": str(limits.EXPORT_PAGE_ENTRIES_DEFAULT)}
+    if revision is not None:
+        query["revision"] = str(revision)
+    if chunks:
+        query["chunks"] = "true"
+    if data_since is not None:
+        query["data_since"] = str(data_since)
+    return query
+
+
+def _iter_groups(paths: Sequence[str]) -> Iterator[list[str]]:
+    """Split the paths into groups that fit into a URL."""
+    group = list[str]()
+    length = 0
+    for path in paths:
+        needed = len(quote(path, safe="")) + len("%2F")
+        if group and (len(group) == limits.EXPORT_PATHS_MAX or length + needed > limits.EXPORT_PATHS_BYTES_MAX):
+            yield group
+            group = []
+            length = 0
+        group.append(path)
+        length += needed
+    if group:
+        yield group
+
+
+async def _iter_histories(client: AsyncClient, query: dict[str, str]) -> AsyncGenerator[KeyHistory, None]:
+    entries = list[_Entry]()  # of one path, newest first
+    page = await _fetch_page(client, query)
+    while True:
+        for entry in page.versions:
+            if entries and entries[0].path != entry.path:
+                yield _to_history(entries)
+                entries = []
+            if not entry.offset:
+                entries.append(entry)
+            elif entries and entries[-1].more and entries[-1].contents_revision == entry.contents_revision:
+                entries[-1].chunks += entry.chunks
+                entries[-1].more = entry.more
+            else:
+                raise Conflict(f"{entry.path} has changed during the export: try again", outcome="not_applied")
+        if page.next is None:
+            break
+        page = await _fetch_page(client, query | {"cursor": page.next})
+    if entries:
+        yield _to_history(entries)
+
+
+async def _fetch_page(client: AsyncClient, query: dict[str, str]) -> _Page:
+    try:
+        body = await client._transport.send(Request("GET", "/v1/export/versions", query=query), read_response)
+    except NoSuchRoute:
+        raise UpgradeUnfinished(
+            "the server is too old to export versions: upgrade all nodes and frontends", outcome="not_applied"
+        ) from None
+    try:
+        return _page_decoder.decode(body)
+    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+        raise BadAnswer(f"the response is not a valid page of versions ({describe_decode_error(error)})") from None
+
+
+def _to_history(entries: list[_Entry]) -> KeyHistory:
+    """Keep the entries that S3 shows: the newest of each version, of each ID, and of those without an ID."""
+    versions = list[StoredVersion]()
+    hidden = set[int]()
+    seen_data = set[int]()
+    seen_ids = set[str]()
+    for entry in entries:
+        origin = entry.revision if entry.is_marker else entry.contents_revision
+        version_id = NULL_ID if entry.is_hidden else entry.version_id
+        if version_id in seen_ids and entry.object_lock is not None:  # nothing may hide a locked version
+            version_id = str(origin)
+        # An incomplete entry was deleted while its chunks were being listed.
+        if entry.is_hidden or entry.more or origin in seen_data or version_id in seen_ids:
+            hidden.add(entry.position)
+        else:
+            record = _to_record(entry, version_id)
+            versions.append(StoredVersion(record, entry.revision, entry.at, entry.position, entry.data))
+        seen_data.add(origin)
+        if version_id is not None:
+            seen_ids.add(version_id)
+    return KeyHistory(entries[0].path, versions[::-1], frozenset(hidden))
+
+
+def _to_record(entry: _Entry, version_id: str | None) -> VersionRecord:
+    record = VersionRecord(
+        path=entry.path,
+        modified_ms=entry.modified_ms,
+        version_id=version_id,
+        is_marker=entry.is_marker,
+        is_current=not entry.is_marker and entry.ended_ms is None,
+        created_ms=entry.created_ms,
+        ended_ms=entry.ended_ms,
+        size=entry.size,
+        content_type=entry.content_type,
+        metadata=entry.metadata,
+        public=entry.public,
+        author=entry.author,
+        lock=entry.object_lock,
+        chunks=entry.chunks,
+    )
+    if record.is_marker or record.stored_etag:
+        return record
+    return msgspec.structs.replace(record, etag=derived_etag(entry.path, entry.contents_revision))
+
+
+def _is_plain_file(history: KeyHistory) -> bool:
+    first = history.versions[0].record
+    return first.is_current and first.lock is None

@@ -96,6 +96,8 @@ class KeyHistory(NamedTuple):
 
     path: str
     versions: list[StoredVersion]
+    hidden: frozenset[int] = frozenset()
+    """The positions of the entries that are no versions of their own, such as those with older metadata."""
 
     @property
     def records(self) -> list[VersionRecord]:

@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack
-from pathlib import Path
 
 import aiohttp
 import pytest
@@ -13,12 +10,9 @@ import pytest
 from raftfs import AsyncClient, LifecycleRule, errors, limits
 from raftfs.buckets import PublicAccessBlock
 from raftfs.client import Transaction
-from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from raftfs.config import AuthConfig
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models.buckets import HistoryPolicy
 from raftfs.models.configuration import BucketRecord, Configuration, PublicShareRecord, RulesRecord
-from raftfs.net.tokens import digest_of, make_token, s3_token
+from raftfs.net.tokens import s3_token
 from raftfs.portable.configuration import (
     PLAIN_SECTIONS,
     SECTIONS,
@@ -36,35 +30,14 @@ from raftfs.portable.configuration_writer import (
     write_snapshot,
 )
 from raftfs.portable.omissions import Omissions
+from tests.portable.conftest import Clusters
 
-ROOT_TOKEN = make_token()
 POLICY = (
     '{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject",'
     ' "Resource": "arn:aws:s3:::site/www/*"}]}'
 )
 RULE = LifecycleRule(id="old", prefix="logs/", expire_s=86_400)
 FILES = ("/site/www/index", "/site/private", "/team/plan", "/open/file")
-
-
-class Clusters:
-    def __init__(self, directory: Path, stack: AsyncExitStack) -> None:
-        self._directory = directory
-        self._stack = stack
-
-    async def start(self, name: str, version: int = FORMAT_VERSION) -> AsyncClient:
-        auth = AuthConfig(root_tokens=[digest_of(ROOT_TOKEN).hex()])
-        cluster = InProcessCluster(self._directory / name, nodes=1, auth=auth, cluster_id=name, version=version)
-        await self._stack.enter_async_context(cluster)
-        return await self._stack.enter_async_context(AsyncClient(cluster.urls[0], token=ROOT_TOKEN))
-
-    async def connect(self, root: AsyncClient, token: str) -> AsyncClient:
-        return await self._stack.enter_async_context(AsyncClient(root.options.endpoints[0], token=token))
-
-
-@pytest.fixture
-async def clusters(tmp_path: Path) -> AsyncIterator[Clusters]:
-    async with AsyncExitStack() as stack:
-        yield Clusters(tmp_path, stack)
 
 
 async def write_files(client: AsyncClient) -> None:
@@ -276,9 +249,7 @@ async def test_rules_stay_paused_until_resumed_and_then_stay_active(clusters: Cl
 
 
 @pytest.mark.parametrize(("source_format", "target_format"), [(6, 6), (5, 6), (6, 5), (5, 5)])
-async def test_mirror_converges_and_revokes(
-    clusters: Clusters, source_format: int, target_format: int
-) -> None:
+async def test_mirror_converges_and_revokes(clusters: Clusters, source_format: int, target_format: int) -> None:
     source, target = await clusters.start("a", source_format), await clusters.start("b", target_format)
     await write_files(source)
     await write_files(target)

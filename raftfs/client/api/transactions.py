@@ -33,6 +33,7 @@ from raftfs.models.transactions import (
     BucketOperation,
     ComposeOperation,
     CopyOperation,
+    ImportedVersion,
     MetadataOperation,
     MkdirOperation,
     ObjectLockOperation,
@@ -178,6 +179,15 @@ class Transaction:
         last = self.operations[-1]
         kind: Callable[..., Operation] = type(last)
         self.operations[-1] = build_model(kind, **{**dict(last), "version_id": version_id})
+
+    def set_imported(self, created_ms: int, modified_ms: int) -> None:
+        """Make the version that the last ``write``, ``put`` or ``compose`` creates an exact copy of another store's. It
+        gets these times, inherits no metadata, and is exempt from quotas and default retentions. Requires ``admin:/``
+        and data format 6."""
+        last = self.operations[-1]
+        kind: Callable[..., Operation] = type(last)
+        imported = build_model(ImportedVersion, created_ms=created_ms, modified_ms=modified_ms)
+        self.operations[-1] = build_model(kind, **{**dict(last), "imported": imported})
 
     def remove(self, path: str, *, recursive: bool = False, if_match: FileRevision | None = None) -> None:
         """Delete a file or, with ``recursive``, a directory and its contents."""

@@ -57,7 +57,7 @@ def _object_key_bytes(item: Version | Removal) -> bytes:
 
 
 def first_visible_revision(item: Version | Removal) -> StoreRevision:
-    return item.since if isinstance(item, Version) else item.revision
+    return item.since if isinstance(item, Version) else item.position or item.revision
 
 
 def select_visible_entries(
@@ -79,7 +79,8 @@ def select_visible_entries(
             version = str(origin) if is_locked else ""
         had_null = had_null or is_null
         if isinstance(item, Removal):
-            yield KeyHistoryEntry(version, item.revision, origin, item.revision, is_null, removed_ms=item.removed_ms)
+            start = first_visible_revision(item)
+            yield KeyHistoryEntry(version, item.revision, origin, start, is_null, removed_ms=item.removed_ms)
         else:
             is_repeated = origin in seen or (not is_null and version in seen)
             seen.update((origin, version))

@@ -385,6 +385,8 @@ class AccessControl:
 
     def _required_permissions(self, command: Command) -> Iterator[_Permission]:
         match command:
+            case commands.CommitFile() if command.imported is not None:
+                yield "admin", paths.ROOT
             case commands.MakeDirectory() | commands.SetMetadata() | commands.ConfigureBucket():
                 yield "writer", command.path
             case commands.Forget(as_replicator=False):

@@ -176,8 +176,8 @@ class PublicAccessGuard:
             self._check_not_shared(file.path)
 
     def _check_public_version(self, path: str) -> None:
-        if self._tree.is_replicating or self._tree.is_restoring_backup:  # the version may predate the restrictions
-            return
+        if self._tree.is_replicating or self._tree.is_restoring_backup or self._tree.is_importing:
+            return  # the version may predate the restrictions
         restrictions = self._restrictions(path)
         if restrictions.block.block_public_acls:
             raise _blocked(path, "BlockPublicAcls")

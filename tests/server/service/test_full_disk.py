@@ -23,10 +23,13 @@ from raftfs.server.service.repair.state_transfer import StateSnapshotFetcher
 from raftfs.server.service.workers import BackgroundTasks
 from raftfs.server.state import TagVersion, verify_database_copy
 from raftfs.server.state.commands import (
+    AmendVersion,
     Append,
     Command,
     CommitFile,
     Copy,
+    ImportDirectory,
+    ImportMarker,
     MakeDirectory,
     PatchFile,
     RecordTokenUse,
@@ -376,7 +379,7 @@ async def test_fully_received_upload_is_committed_on_a_full_cluster(tmp_path: Pa
 def test_every_command_is_classified_as_needing_space_or_not() -> None:
     """A new command is rejected on full disks unless it is in ALLOWED_WHEN_FULL. Decide, and record it here."""
     needing = {MakeDirectory, Rename, Copy, SetMetadata, UploadBegin, CommitFile, Append, Undelete, Transaction}
-    needing |= {PatchFile, RecordTokenUse, TagVersion}
+    needing |= {PatchFile, RecordTokenUse, TagVersion, AmendVersion, ImportDirectory, ImportMarker}
     assert needing | set(ALLOWED_WHEN_FULL) == set(get_args(Command))
     assert needs_free_space(CommitFile("/f", 1, data=b"1"))
     assert not needs_free_space(CommitFile("/f", 1, upload=1)), "its bytes have found their place"

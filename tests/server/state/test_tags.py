@@ -16,7 +16,7 @@ COMMAND_TAGS = """
     TokenRevoke Transaction TruncateContent Undelete UploadAbort UploadBegin UploadChunk UploadCopy UploadExpire
     CreatePersonalKey DeleteBinding ReportBackup RevokePerson SetBinding SignIn
     ImportBinding ImportHistoryPolicy ImportLifecycle ImportQuota ImportShare ImportSnapshot ImportToken
-    PauseLifecycle SkipCounters
+    PauseLifecycle SkipCounters AmendVersion ImportDirectory ImportMarker ImportRemoval
     ConfigureBucket SetHistoryPolicy SetPublic TagVersion WithholdVersions ReleaseWithheld
 """
 MESSAGE_TAGS = """

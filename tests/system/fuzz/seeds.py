@@ -28,6 +28,7 @@ from raftfs.server.offline.recovery import Recovery, SurveyMember, encode_recove
 from raftfs.server.service.repair.state_transfer import write_snapshot_ready_marker
 from raftfs.server.state import Claim, StateMachine, copy_database
 from raftfs.server.state.commands import (
+    AmendVersion,
     Append,
     Author,
     ChunkRef,
@@ -52,6 +53,10 @@ from raftfs.server.state.commands import (
     Forget,
     Grant,
     HistoryPolicy,
+    ImportDirectory,
+    Imported,
+    ImportMarker,
+    ImportRemoval,
     LeaseAcquire,
     LeaseRelease,
     LeaseRenew,
@@ -106,6 +111,7 @@ from raftfs.server.state.commands import (
     UploadCopy,
     UploadExpire,
     UploadPlan,
+    VersionAttributes,
     WithholdVersions,
     encode,
 )
@@ -153,6 +159,12 @@ COMMANDS: list[Command] = [
     SetHistoryPolicy("/d", HistoryPolicy(60, 2)),
     SetPublic("/d/e/locked", True),
     TagVersion("/d/e/locked", "null", "k=v"),
+    CommitFile("/d/old", 1, data=b"o", imported=Imported(1, 2)),
+    CommitFile("/d/old", 1, data=b"p", imported=Imported(1, 1, position=2, ended_ms=2)),
+    ImportMarker("/d/old", 3, 2),
+    AmendVersion("/d/old", 14, 1, 2, VersionAttributes("text/plain", {"k": "v"}, True), ObjectLock(legal_hold=True)),
+    ImportRemoval("/d/old"),
+    ImportDirectory("/d/imported", 1, 2, {"k": "v"}),
     WithholdVersions(1, {"/d/f": [2]}),
     ReleaseWithheld("/d", True),
     Rename("/d/f", "/h", parents=True, if_match=2),

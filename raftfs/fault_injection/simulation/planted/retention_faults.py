@@ -14,16 +14,16 @@ from raftfs.server.state.lifecycle.selection import Selection
 
 
 def forget_locked_versions(machine: StateMachine) -> None:
-    override(machine._object_lock._versions, require_deletable=lambda *_, **__: None)
+    override(machine._object_lock.versions, require_deletable=lambda *_, **__: None)
 
 
 def let_any_token_bypass(machine: StateMachine) -> None:
-    override(machine._object_lock._versions, _is_administrator=lambda _path: True)
+    override(machine._object_lock.versions, _is_administrator=lambda _path: True)
 
 
 def omit_content_reference(machine: StateMachine) -> None:
     contents = OverridingProxy(machine._tree.contents, add_reference=lambda _content: None)
-    override(machine._object_lock._versions, _tree=OverridingProxy(machine._tree, contents=contents))
+    override(machine._object_lock.versions, _tree=OverridingProxy(machine._tree, contents=contents))
 
 
 def truncate_locked_contents(machine: StateMachine) -> None:

@@ -34,6 +34,7 @@ from raftfs.server.api.protocol.parameters import ACK, IDEMPOTENCY_KEY, IN_PLACE
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.files.compose import ComposePart, StagedUpload
 from raftfs.server.service.files.slices import Slice
+from raftfs.server.state import commands
 from raftfs.server.state.commands import AppliedOperation
 
 _WRITE_ERRORS: Final = (
@@ -230,6 +231,35 @@ def _parse_operation(body: shapes.Operation) -> state.Operation:
             return configure_command(body.path, body, body.if_match)
         case shapes.RevertOperation():
             return state.Undelete(normalize(body.path), body.revision, replace=True, parents=True)
+        case shapes.ImportMarkerOperation():
+            return commands.ImportMarker(normalize(body.path), body.position, body.created_ms)
+        case shapes.ImportRemovalOperation():
+            return commands.ImportRemoval(normalize(body.path), body.if_match)
+        case shapes.ImportDirectoryOperation():
+            check_metadata(body.metadata)
+            path = normalize(body.path)
+            return commands.ImportDirectory(path, body.created_ms, body.modified_ms, body.metadata, body.public)
+        case shapes.AmendVersionOperation():
+            return _amend_command(body)
+
+
+def _amend_command(body: shapes.AmendVersionOperation) -> commands.AmendVersion:
+    attributes = None
+    if (given := body.attributes) is not None:
+        check_metadata(given.metadata)
+        attributes = commands.VersionAttributes(check_content_type(given.content_type), given.metadata, given.public)
+    lock = to_object_lock(body.object_lock)
+    return commands.AmendVersion(
+        normalize(body.path), body.revision, body.position or 0, body.ended_ms, attributes, lock
+    )
+
+
+def _parse_imported(body: shapes.WriteOperation | shapes.ComposeRequest) -> commands.Imported | None:
+    given = body.imported if isinstance(body, shapes.WriteOperation | shapes.ComposeOperation) else None
+    if given is None:
+        return None
+    ended_ms = given.modified_ms if given.ended_ms is None else given.ended_ms
+    return commands.Imported(given.created_ms, given.modified_ms, given.position or 0, ended_ms, bool(given.removed))
 
 
 def _move_command(body: MoveRequest) -> state.Rename | state.Copy:
@@ -261,7 +291,7 @@ def _commit_file_command(
     return state.CommitFile(
         normalize(body.path), size, data, content_type=check_content_type(body.content_type), metadata=body.metadata,
         if_match=body.if_match, if_absent=body.if_absent, parents=body.parents, lock=to_object_lock(body.object_lock),
-        public=bool(body.public),
+        public=bool(body.public), imported=_parse_imported(body),
     )  # fmt: skip
 
 

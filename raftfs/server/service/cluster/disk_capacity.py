@@ -47,7 +47,7 @@ ALLOWED_WHEN_FULL = (
     commands.SetBinding, commands.DeleteBinding, commands.SignIn, commands.CreatePersonalKey, commands.RevokePerson,
     commands.PauseLifecycle, commands.SkipCounters, commands.ImportToken, commands.ImportBinding, commands.ImportShare,
     commands.ImportQuota, commands.ImportHistoryPolicy, commands.ImportLifecycle, commands.ImportSnapshot,
-    commands.WithholdVersions, commands.ReleaseWithheld,
+    commands.WithholdVersions, commands.ReleaseWithheld, commands.ImportRemoval,
 )  # fmt: skip
 """These commands free space, are needed to free space safely or to withdraw access, or reference stored data."""
 
@@ -67,7 +67,9 @@ def needs_free_space(command: Command) -> bool:
 def _is_deletion(command: Command) -> bool:
     if isinstance(command, commands.Transaction):
         return any(map(_is_deletion, command.operations))
-    return isinstance(command, commands.Remove) or (isinstance(command, commands.Expire) and bool(command.files))
+    if isinstance(command, commands.Expire):
+        return bool(command.files)
+    return isinstance(command, commands.Remove | commands.ImportRemoval)
 
 
 def _is_restore(command: Command) -> bool:

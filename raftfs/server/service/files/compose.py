@@ -156,7 +156,8 @@ class FileComposer:
             pieces = [piece for one in ranges async for piece in self._copier.read(one, one.start, one.stop)]
             return msgspec.structs.replace(command, data=b"".join(pieces))
         timeout_s = self._proposer.timeout_s(write.timeout_s)
-        patches = _as_patches(parts, ranges) if len(sources) == 1 else []
+        is_noncurrent = command.imported is not None and command.imported.position > 0
+        patches = _as_patches(parts, ranges) if len(sources) == 1 and not is_noncurrent else []
         if 0 < _patch_bytes(patches) <= patch_budget and await self._try_make_patchable(
             sources[command.sources[0]], timeout_s
         ):

@@ -20,6 +20,7 @@ from raftfs.server.service.authorization import (
     require_history_access,
     require_listing_access,
     require_revision_access,
+    require_role,
     require_visible_entry,
 )
 from raftfs.server.service.chunk_replication.replicas import Replicas
@@ -33,6 +34,7 @@ from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import ChunkRef, ExportedEntry, ExportPage, ObjectLock, Page, Reader, cursor_revision
 from raftfs.server.state.commands import FileVersion, Remove, Result, Stat
+from raftfs.server.state.queries.version_export import VersionExportPage, VersionExportRequest
 
 T = TypeVar("T")
 Found = TypeVar("Found", Stat, FileVersion)
@@ -190,6 +192,25 @@ class Files:
         if retryable:
             raise retryable[0]
         return msgspec.structs.replace(page, entries=entries), info
+
+    async def export_versions(
+        self, request: VersionExportRequest, read: ReadOptions
+    ) -> tuple[VersionExportPage, ReadInfo]:
+        """Like ``export``, for ``Reader.export_versions``."""
+        require_history_access()
+        for path in request.only or [request.path]:
+            require_role("reader", path)
+        lost = set[int]()
+        query = partial(self.query, None, read, lambda reader: reader.export_versions(request, read.revision, lost))
+        page, info = await self._repair.read_with_repair(query, f"a version in {request.path}", lost)
+        retryable = list[ChunkUnavailable]()
+        for number, version in enumerate(page.versions):
+            if version.file is not None and version.file.recipes:
+                file = await self._add_missing_digests(version.file, StoreRevision(version.at), info, retryable)
+                page.versions[number] = msgspec.structs.replace(version, file=file)
+        if retryable:
+            raise retryable[0]
+        return page, info
 
     async def _add_missing_digests(
         self, entry: ExportedEntry, revision: StoreRevision, info: ReadInfo, retryable: list[ChunkUnavailable]

@@ -266,6 +266,10 @@ def _paths_changed_by_command(command: Command) -> Iterator[tuple[str, bool]]:
             yield command.path, False
         case commands.CommitFile() | commands.Append() | commands.Remove():
             yield command.path, True
+        case commands.ImportDirectory():
+            yield command.path, False
+        case commands.ImportMarker() | commands.ImportRemoval() | commands.AmendVersion():
+            yield command.path, True
         case commands.PatchFile() | commands.CommitChunk():
             yield command.file.path, True
         case commands.Rename():

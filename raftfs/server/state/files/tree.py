@@ -82,6 +82,7 @@ class FileTree:
         self.copied_entries = 0  # files, directories and pieces that the current command has copied
         self.revision_before_command = 0  # reads never see the revisions between this and the command's last one
         self.transaction: Transaction | None = None  # while its operations are being applied
+        self.is_importing = False  # while a version with ``CommitFile.imported`` is being written
         self.version_ids = VersionIdSource(db, meta)
         self.history_policies = HistoryPolicies(db)
         self.directory_times = DirectoryTimes(db, meta)
@@ -165,6 +166,8 @@ class FileTree:
             content_type=command.content_type,
             metadata=namespace.encode_record(record),
         )
+        if command.imported is not None:
+            new = new._replace(created_ms=command.imported.created_ms, modified_ms=command.imported.modified_ms)
         self.put_version(resolved, new, revision)
         return Result(resolved.write_result_code, revision, namespace.to_stat(command.path, new))
 
@@ -189,7 +192,7 @@ class FileTree:
         self, given: dict[str, str], content_type: str | None, old: VersionRow | None
     ) -> dict[str, str]:
         """Return the metadata of a file written over ``old``. Reject it if the inherited keys exceed the limits."""
-        if self.meta.format < Since.INHERIT_OWNER or self.is_replicating:
+        if self.meta.format < Since.INHERIT_OWNER or self.is_replicating or self.is_importing:
             return given
         metadata = metadata_after_write(given, content_type, old)
         if metadata is not given:
@@ -217,22 +220,27 @@ class FileTree:
 
     def _create_file_fast(self, command: CommitFile, chain: tuple[int, ...], name: str) -> Result:
         """Create a file in an existing directory: the fast path of ``commit_file`` for the most common case."""
-        meta, now, size = self.meta, self.meta.clock_ms, command.size
+        meta, size = self.meta, command.size
         revision, inode, content_type = meta.allocate_revision(), meta.allocate_inode(), command.content_type
         attributes = command.metadata and self.inherit_metadata(command.metadata, content_type, None)
         content = self.create_content_from_command(command)
         version_id = self.version_ids.next_id(command.path, revision)
         public_at = namespace.path_digest(command.path) if command.public else b""
         record = namespace.encode_record(VersionRecord(0, attributes, version_id, 0, public_at))
-        self._rows.add("version", (inode, revision, size, now, now, content, content_type, record))
+        created_ms = modified_ms = meta.clock_ms
+        if command.imported is not None:
+            created_ms = command.imported.created_ms
+            modified_ms = command.imported.modified_ms
+        self._rows.add("version", (inode, revision, size, created_ms, modified_ms, content, content_type, record))
         self._rows.add("dirent", (chain[-1], name, inode, revision))
         self._rows.names.add((chain[-1], name))
         self.quotas.add_usage_to_directories(chain, Usage(1, size))
         self.record_name_change(chain[-1])
         written = FileRevision(revision)
         stat = Stat(
-            command.path, False, inode, size, written, now, now, content_type, attributes, 0, version_id, command.public
-        )
+            command.path, False, inode, size, written, created_ms, modified_ms, content_type, attributes, 0, version_id,
+            command.public,
+        )  # fmt: skip
         return Result(Code.CREATED, revision, stat)
 
     def _check_source(self, source: SourceFile) -> None:

@@ -12,11 +12,9 @@ from raftfs.buckets import NULL_ID, MalformedSetting, Versioning, bucket_of
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Envelope, Transaction
 from raftfs.server.state.storage.schema import StateMeta
-from raftfs.server.state.storage.version_ids import load_versioning, make_version_id
+from raftfs.server.state.storage.version_ids import UNKNOWN_VERSIONING, load_versioning, make_version_id
 
 _BUCKETS_CACHED_MAX: Final = 4096
-_UNKNOWN_VERSIONING: Final = Versioning("Enabled", (0,))
-"""Stands in for malformed settings. It gives every version an ID of its own, so that none replaces another."""
 
 
 class VersionIdSource:
@@ -40,7 +38,7 @@ class VersionIdSource:
             try:
                 found = load_versioning(self._db, path)
             except MalformedSetting:
-                found = _UNKNOWN_VERSIONING
+                found = UNKNOWN_VERSIONING
             if len(self._cache) >= _BUCKETS_CACHED_MAX:
                 self._cache.clear()
             self._cache[bucket] = found

@@ -24,6 +24,7 @@ from raftfs.server.state.queries.path_history import name_bindings
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.forgotten import find_forgotten_entry, has_forgotten_entries, has_forgotten_rows
+from raftfs.server.state.storage.kept_versions import find_imported_version_at
 from raftfs.server.state.storage.namespace import PRUNED_INODE, VersionRow
 from raftfs.server.state.storage.retained_versions import find_last_retained_version, find_retained_version_at
 from raftfs.server.state.storage.revision_spans import effective_read_revision, last_revision_before_command
@@ -45,17 +46,24 @@ class Undeleter:
         check_path(target, self._meta.rules)
         if paths.ROOT in (command.path, target):
             raise Rejected(Code.INVALID, "the root directory cannot be undeleted or replaced")
-        try:
-            return self._restore(command, target)
-        except Pruned as error:
-            if (retained := self._find_retained_version(command)) is None:
-                raise Rejected(Code.PRUNED, f"{command.path} cannot be restored: {error.detail}") from None
+        retained = self._find_imported_version(command)
+        if retained is None:
+            try:
+                return self._restore(command, target)
+            except Pruned as error:
+                if (retained := self._find_retained_version(command)) is None:
+                    raise Rejected(Code.PRUNED, f"{command.path} cannot be restored: {error.detail}") from None
         resolved = self._tree.resolve(target, command.parents)
         require_target_replaceable(command.path, retained, target, resolved.present, replace=command.replace)
         restored = self._copier.copy_entry_within_quota(
             target, retained, resolved, public=is_public_at(target, retained)
         )
         return Result(resolved.write_result_code, self._meta.revision, namespace.to_stat(target, restored))
+
+    def _find_imported_version(self, command: Undelete) -> VersionRow | None:
+        if command.revision is None or not 0 < command.revision < self._meta.revision:
+            return None
+        return find_imported_version_at(self._db, command.path, command.revision)
 
     def _find_retained_version(self, command: Undelete) -> VersionRow | None:
         """Return the version that stands in for a pruned one: without a revision, the last that has ended."""

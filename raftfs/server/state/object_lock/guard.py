@@ -41,7 +41,7 @@ class ObjectLockGuard:
     def __init__(self, tree: FileTree, rows: InsertBuffer, standby: StandbyState) -> None:
         self._tree, self._rows, self._db, self._meta = tree, rows, tree.db, tree.meta
         self.directories = LockedDirectories(tree, standby)
-        self._versions = LockedVersions(tree, self.directories)
+        self.versions = LockedVersions(tree, self.directories)
 
     def wrap_handlers(self, handlers: Mapping[type, Handler]) -> dict[type, Handler]:
         """Return the command handlers with those of object lock, wrapped in its checks where needed."""
@@ -56,8 +56,8 @@ class ObjectLockGuard:
             **handlers,
             **{kind: partial(guard, handlers[kind]) for kind, guard in guards.items()},
             commands.SetLockConfiguration: self.directories.configure,
-            commands.SetRetention: self._versions.set_retention,
-            commands.SetLegalHold: self._versions.set_legal_hold,
+            commands.SetRetention: self.versions.set_retention,
+            commands.SetLegalHold: self.versions.set_legal_hold,
         }
 
     def _run_transaction(self, handler: Handler, command: commands.Transaction) -> Result:
@@ -86,8 +86,8 @@ class ObjectLockGuard:
 
     def _check_requested_lock(self, path: str, lock: ObjectLock | None) -> None:
         if lock is not None:
-            self._versions.require_enabled(path)
-            self._versions.check_retention(lock.retention)
+            self.versions.require_enabled(path)
+            self.versions.check_retention(lock.retention)
 
     def _put(
         self, apply: Callable[[], Result], path: str, lock: ObjectLock | None, *, replaces_trees: bool,
@@ -104,10 +104,10 @@ class ObjectLockGuard:
             added = dict(self._locked_files(path))
             for each in replaced:
                 if each not in added:
-                    self._versions.record_change(each, None, Protection())
+                    self.versions.record_change(each, None, Protection())
             for each, version in added.items():
-                protection = self._versions.protection_of_new_version(each, file_locks.get(each, lock))
-                self._versions.record_change(each, version, protection)
+                protection = self.versions.protection_of_new_version(each, file_locks.get(each, lock))
+                self.versions.record_change(each, version, protection)
         elif lock is not None:  # not raised, because an empty append may have consumed its upload
             return Result(Code.INVALID, before, detail=f"the request creates no version of {path} that could be locked")
         return result
@@ -119,10 +119,10 @@ class ObjectLockGuard:
         if present.is_directory:
             is_locked = path in self.directories.by_path
             return handler(self.directories.keep_versioning(command, present) if is_locked else command)
-        self._versions.check_metadata_change(command, present)
+        self.versions.check_metadata_change(command, present)
         result = handler(command)
         if (changed := self._find(path)) != present:
-            self._versions.record_change(path, changed, Protection())
+            self.versions.record_change(path, changed, Protection())
         return result
 
     def set_public(self, handler: Handler, command: commands.SetPublic) -> Result:
@@ -132,7 +132,7 @@ class ObjectLockGuard:
             return handler(command)
         result = handler(command)
         if (changed := self._find(path)) != present:
-            self._versions.record_change(path, changed, Protection())
+            self.versions.record_change(path, changed, Protection())
         return result
 
     # Deleting, moving, copying and restoring
@@ -148,13 +148,13 @@ class ObjectLockGuard:
         removed = self._count_locked_files(command.path) if is_removable else []
         result = handler(command)
         for path in removed:
-            self._versions.record_change(path, None, Protection())
+            self.versions.record_change(path, None, Protection())
         return result
 
     def _remove_locked_directories(self, handler: Handler, command: commands.Remove, directories: list[str]) -> Result:
         maximum = self._meta.rules.prune_rows_max
         rows = select_locked_rows(self._db, f"{BELOW_SQL} LIMIT :limit", top=command.path, limit=maximum + 1)
-        if len(rows) > maximum or any(self._versions.is_active(row.protection) for row in rows):
+        if len(rows) > maximum or any(self.versions.is_active(row.protection) for row in rows):
             raise Rejected(
                 Code.OBJECT_LOCKED,
                 f"{command.path} cannot be deleted while it has locked versions, including those of deleted files",
@@ -188,7 +188,7 @@ class ObjectLockGuard:
                 locks[new_path] = lock
         result = self._put(partial(handler, command), target, None, replaces_trees=command.replace, file_locks=locks)
         for path in moved:
-            self._versions.record_change(path, None, Protection())
+            self.versions.record_change(path, None, Protection())
         return result
 
     def _lock_of_unseen_version(self, path: str) -> ObjectLock | None:
@@ -236,7 +236,7 @@ class ObjectLockGuard:
         requested = sorted({revision for revision in command.revisions if 0 < revision <= self._meta.revision})
         rows = [row for revision in requested for row in rows_of_revision(self._db, path, revision)]
         for row in rows:
-            self._versions.require_deletable(row, bypass_governance=command.bypass_governance)
+            self.versions.require_deletable(row, bypass_governance=command.bypass_governance)
         before, result = self._meta.revision, handler(command)
         done = {one.revision: one for one in result.operations}
         for revision in requested:
@@ -249,7 +249,7 @@ class ObjectLockGuard:
             done.setdefault(revision, AppliedOperation(Code.OK, False, inode, size, revision))
             self._erase(row)
         if self._meta.revision != before and (present := self._find(path)) is not None:
-            self._versions.record_reinstatement(path, present)
+            self.versions.record_reinstatement(path, present)
         operations = [done[revision] for revision in sorted(done)]
         detail = result.detail or self._describe_locked_elsewhere(path, operations)
         return msgspec.structs.replace(result, operations=operations, detail=detail)

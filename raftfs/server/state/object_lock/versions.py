@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import chain, islice
 from typing import Final, NoReturn
 
+from raftfs.compatibility.formats import Since
 from raftfs.disk.file_attributes import CHANGEABLE_WHILE_LOCKED
 from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import Code, Result, SetLegalHold, SetMetadata, SetRetention
@@ -14,6 +15,7 @@ from raftfs.server.state.object_lock.directories import LockedDirectories
 from raftfs.server.state.queries.path_history import PathHistory, VersionSpan
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.kept_versions import KeptRow, find_kept_revision
 from raftfs.server.state.storage.locked_versions import (
     LockedRow,
     Protection,
@@ -97,7 +99,7 @@ class LockedVersions:
 
     def protection_of_new_version(self, path: str, lock: ObjectLock | None) -> Protection:
         directory, lock = self._directories.covering(path), lock or ObjectLock()
-        default = directory.default if directory else None
+        default = directory.default if directory and not self._tree.is_importing else None
         if lock.retention is not None or default is None:
             return self._to_protection(lock.retention, legal_hold=lock.legal_hold)
         now_ms, period_ms = self._meta.clock_ms, default.total_days * _DAY_MS
@@ -172,6 +174,32 @@ class LockedVersions:
             )
         return self._store(command.path, span, rows, old._replace(legal_hold=command.legal_hold))
 
+    def check_strengthening(self, path: str, span: VersionSpan, lock: ObjectLock) -> None:
+        """Reject a lock that is invalid, or whose retention is shorter or has a weaker mode than the present one."""
+        self.require_enabled(path)
+        self.check_retention(lock.retention)
+        rows = rows_of_data(self._db, path, origin_of(span.version))
+        if lock.retention is None or not rows:
+            return
+        old = rows[0].protection
+        is_weaker_mode = (old.mode, lock.retention.mode) == ("compliance", "governance")
+        if is_weaker_mode or lock.retention.until_ms < old.retain_until_ms:
+            self._require_no_retention(rows[-1], "its retention can only be extended", bypass_governance=False)
+
+    def strengthen(self, path: str, span: VersionSpan, lock: ObjectLock) -> None:
+        """Add a lock to the one that a version has, if any."""
+        rows = rows_of_data(self._db, path, origin_of(span.version))
+        protection = self._to_protection(lock.retention, legal_hold=lock.legal_hold)
+        if rows:
+            protection = self._combine(rows[0].protection, protection)
+        self._store(path, span, rows, protection)
+
+    def move(self, path: str, origin: int, until: int, position: int) -> None:
+        """Give the row of a noncurrent version the position that an import has given its kept row."""
+        for row in rows_of_data(self._db, path, origin):
+            if row.until == until:
+                self._update(row, since=position)
+
     def _find_version(self, path: str, revision: int | None) -> tuple[VersionSpan, list[LockedRow]]:
         """Return the version of a file with this revision (None: the current one), and the rows of its data."""
         self.require_enabled(path)
@@ -182,6 +210,7 @@ class LockedVersions:
         # The second search finds the versions of a long history, unless they were moved here.
         candidates = chain(
             map(history.span_of_locked_row, rows_of_revision(self._db, path, revision)),
+            map(history.entry_of_kept_row, self._imported_rows(path, revision)),
             *(
                 islice(history.iter_versions_and_deletions(path, before), self._meta.rules.undelete_rows_max)
                 for before in (None, revision + 1)
@@ -193,6 +222,10 @@ class LockedVersions:
         if not span.is_file:
             raise Rejected(Code.IS_A_DIRECTORY, f"{path} is a directory, and only versions of files can be locked")
         return span, rows_of_data(self._db, path, origin_of(span.version))
+
+    def _imported_rows(self, path: str, revision: int) -> list[KeptRow]:
+        row = find_kept_revision(self._db, path, revision) if self._meta.format >= Since.IMPORTED_VERSIONS else None
+        return [] if row is None or row.read_at is None else [row]
 
     def _store(self, path: str, span: VersionSpan, rows: list[LockedRow], protection: Protection) -> Result:
         if rows:
@@ -210,7 +243,8 @@ class LockedVersions:
     # Rows
 
     def _insert(self, path: str, span: VersionSpan, protection: Protection) -> None:
-        removal = (span.until, span.ended_ms) if span.removed else (None, None)
+        is_imported = span.since < span.revision  # its marker has another revision than ``until``
+        removal = (span.until, span.ended_ms) if span.removed and not is_imported else (None, None)
         row = (
             path,
             origin_of(span.version),

@@ -27,6 +27,8 @@ from raftfs.server.state.commands import (
     ConfigureBucket,
     Copy,
     Forget,
+    ImportDirectory,
+    ImportRemoval,
     MakeDirectory,
     PatchFile,
     Remove,
@@ -101,7 +103,9 @@ def describe_change(command: Command, result: Result) -> Change:
             kind = "created"
         case SetMetadata() | SetLockConfiguration() | ConfigureBucket() | SetPublic():
             kind = "metadata"
-        case Remove():
+        case ImportDirectory():
+            kind = "created" if code is Code.CREATED else "metadata"
+        case Remove() | ImportRemoval():
             kind = "removed"
         case Rename():
             kind, source = "renamed", command.source

@@ -72,6 +72,21 @@ class ExportPage(msgspec.Struct, frozen=True):
     revision: int
 
 
+class PageBudget:
+    """The estimated size of a response so far, and the bytes that need hashing for it."""
+
+    def __init__(self) -> None:
+        self.size = 0
+        self.hashed = 0
+
+    @property
+    def is_spent(self) -> bool:
+        return self.size >= limits.PAGE_BYTES_MAX or self.hashed >= limits.EXPORT_HASHED_BYTES_MAX
+
+    def add_entry(self, path: str, other_bytes: int) -> None:
+        self.size += _ENTRY_BYTES + len(path) + other_bytes
+
+
 class SubtreeExport(msgspec.Struct, frozen=True):
     """The parameters of an export of the subtree at ``path``.
 
@@ -94,6 +109,16 @@ class SubtreeExport(msgspec.Struct, frozen=True):
         Raises InvalidRequest if the cursor belongs to another export."""
         page = self._read_page(db, top, cursor, limit)
         return msgspec.structs.replace(page, entries=list(self._complete(db, page.entries)))
+
+    def read_file(self, db: StateConnection, version: VersionRow, offset: int, budget: PageBudget) -> ExportedEntry:
+        """Export a version of the file at ``path`` from byte ``offset`` on, as far as the ``budget`` allows."""
+        chunks_max = max(1, (self.page_bytes - budget.size) // _CHUNK_REF_BYTES)
+        hashed_max = limits.EXPORT_HASHED_BYTES_MAX - budget.hashed
+        entry, hashed = self._export_entry(db, [], version, offset, chunks_max, hashed_max)
+        budget.hashed += hashed
+        content_bytes = len(entry.chunks) * _CHUNK_REF_BYTES + len(entry.data or b"") * 4 // 3
+        budget.add_entry(self.path, len(version.metadata or b"") + content_bytes)
+        return entry
 
     def _complete(self, db: StateConnection, entries: list[ExportedEntry]) -> Iterator[ExportedEntry]:
         """Add what a copy cannot derive: the version IDs that S3 shows, and the directories' last changes of names."""
@@ -165,7 +190,7 @@ class SubtreeExport(msgspec.Struct, frozen=True):
         if cursor is None:
             yield [], top, 0
         elif cursor.offset:
-            version = self.find(tree, self._full_path(cursor.last))
+            version = self.find(tree, self._full_path(cursor.last)) if cursor.last else top
             if version is None or version.is_directory:
                 raise InvalidRequest("the cursor refers to a file that does not exist")
             yield cursor.last, version, cursor.offset

@@ -24,7 +24,13 @@ from raftfs.server.state.storage.forgotten import (
     has_forgotten_entries,
     has_forgotten_rows,
 )
-from raftfs.server.state.storage.kept_versions import KeptRow, find_kept_data, has_kept_versions, iter_kept_rows
+from raftfs.server.state.storage.kept_versions import (
+    KeptRow,
+    find_kept_data,
+    has_kept_versions,
+    iter_kept_rows,
+    read_revision_of,
+)
 from raftfs.server.state.storage.locked_versions import (
     LockedRow,
     has_locked_versions,
@@ -66,13 +72,15 @@ class PastVersion(msgspec.Struct, frozen=True):
 
 class Removal(msgspec.Struct, frozen=True):
     """The deletion of a file. ``revision`` is the first revision at which ``path`` did not exist. ``version_id``: the
-    stored ID of its delete marker, if it has one; see ``version_lookup.with_marker_id``."""
+    stored ID of its delete marker, if it has one; see ``version_lookup.with_marker_id``. ``position``: its place in
+    the history, if an import has given it another than ``revision``."""
 
     path: str
     revision: int
     removed_ms: int
     version_id: str = ""
     is_kept: bool = False
+    position: int | None = None
 
 
 class HistoryPage(msgspec.Struct, frozen=True):
@@ -232,12 +240,16 @@ class PathHistory:
             row = find_kept_data(self._db, path, entry.revision)
             return row is not None and row.is_marker
         row = None if entry.until is None else find_kept_data(self._db, path, origin_of(entry.version))
-        return row is not None and row.until == entry.until
+        if row is None or entry.until is None:
+            return False
+        # After a move, the entries with older metadata would come first.
+        return entry.until == row.until or (row.read_at is not None and entry.until < row.until)
 
     def entry_of_kept_row(self, row: KeptRow) -> VersionSpan | Removal:
         if row.is_marker:
-            return Removal(row.path, row.since, row.ended_ms, row.version_id, is_kept=True)
-        at = last_revision_before_command(self._db, row.until)
+            position = None if row.since == row.origin else row.since
+            return Removal(row.path, row.origin, row.ended_ms, row.version_id, is_kept=True, position=position)
+        at = read_revision_of(self._db, row)
         return VersionSpan(row.version, row.since, row.until, row.ended_ms, bool(row.removed), at, is_kept=True)
 
     def _removal(self, path: str, revision: int, removed_ms: int | None) -> Removal:
@@ -363,7 +375,7 @@ def history_position(one: VersionSpan | Removal | int) -> int:
     """Return the revision by which the items of a path's history are sorted."""
     if isinstance(one, int):
         return one
-    return one.since if isinstance(one, VersionSpan) else one.revision
+    return one.since if isinstance(one, VersionSpan) else one.position or one.revision
 
 
 def is_directory(db: sqlite3.Connection, inode: int) -> bool:

@@ -52,7 +52,8 @@ _DATA_COMMANDS: Final = frozenset({
     commands.CompactAppends, commands.CompactPatches, commands.Prune, commands.Expire, commands.Erase,
     commands.TruncateContent, commands.ReplaceChunk, commands.LeaseAcquire, commands.LeaseRenew, commands.LeaseRelease,
     commands.LockSet, commands.Delegate, commands.ReturnDelegation, commands.RecordTokenUse, commands.ReportBackup,
-    commands.ReportReplicationLag,
+    commands.ReportReplicationLag, commands.ImportMarker, commands.ImportRemoval, commands.ImportDirectory,
+    commands.AmendVersion,
 })  # fmt: skip
 
 

@@ -16,9 +16,10 @@ from raftfs.compatibility.formats import Since
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.contents import ContentRefCounts
 from raftfs.server.state.storage.namespace import VERSION_COLUMNS, VersionRow
+from raftfs.server.state.storage.revision_spans import last_revision_before_command
 from raftfs.server.state.storage.version_ids import prefix_of_alias
 
-_OWN_COLUMNS: Final = "id, path, since, until, ended_ms, removed, origin, version_id, due_ms"
+_OWN_COLUMNS: Final = "id, path, since, until, ended_ms, removed, origin, version_id, due_ms, read_at"
 
 
 class KeptRow(NamedTuple):
@@ -28,8 +29,10 @@ class KeptRow(NamedTuple):
     - ``origin``: the revision at which the data was written. It identifies the row within its path.
     - ``version_id``: never empty. For a version, the ID in its record is the same.
     - ``due_ms``: when the row expires by the policy that applied when it was last examined; None for never.
+    - ``read_at``: set if an import has inserted or moved the version. ``since`` is then only its position among the
+      entries of the path, and a read of the path finds the version at exactly this revision.
 
-    A marker has no content, and all its revisions are that of the deletion.
+    A marker has no content, and all its revisions are that of the deletion, except for a position from an import.
     """
 
     id: int | None
@@ -41,6 +44,7 @@ class KeptRow(NamedTuple):
     origin: int
     version_id: str
     due_ms: int | None
+    read_at: int | None
     version: VersionRow
 
     @property
@@ -93,8 +97,25 @@ def find_kept_version_at(db: sqlite3.Connection, path: str, revision: int) -> Ve
     """Return the kept version that the path had at ``revision``, if any."""
     if not supports_kept_versions(db):
         return None
-    row = _first_row(db, "path = :path AND since <= :at ORDER BY since DESC", path=path, at=revision)
+    newest = (
+        "SELECT id FROM kept_version INDEXED BY kept_by_span WHERE path = :path AND since <= :at"
+        " AND read_at IS NULL AND content IS NOT NULL ORDER BY since DESC LIMIT 1"
+    )
+    row = _first_row(db, f"id = ({newest})", path=path, at=revision)
     return row.version if row is not None and revision < row.until else None
+
+
+def find_imported_version_at(db: sqlite3.Connection, path: str, revision: int) -> VersionRow | None:
+    """Return the version whose ``read_at`` is this revision, if any. It takes precedence over the tree."""
+    if not supports_kept_versions(db):
+        return None
+    row = _first_row(db, "read_at = :at AND path = :path", path=path, at=revision)
+    return None if row is None else row.version
+
+
+def read_revision_of(db: sqlite3.Connection, row: KeptRow) -> int:
+    """Return a revision at which a read of the path finds this version."""
+    return last_revision_before_command(db, row.until) if row.read_at is None else row.read_at
 
 
 def iter_kept_rows(db: sqlite3.Connection, path: str, before: int) -> Iterator[KeptRow]:

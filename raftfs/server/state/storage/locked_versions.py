@@ -23,12 +23,18 @@ from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.contents import ContentRefCounts
+from raftfs.server.state.storage.kept_versions import find_kept_data, supports_kept_versions
 from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.revision_spans import last_revision_before_command
 from raftfs.server.state.storage.steady_time import is_tick_due, load_steady_ms
 from raftfs.server.state.storage.version_ids import prune_marker_ids, supports_version_ids
 
 BELOW_SQL: Final = "path > rtrim(:top, '/') || '/' AND path < rtrim(:top, '/') || '0'"  # "0" follows "/"
+_NEWEST_NOT_IMPORTED_SQL: Final = """id = (
+    SELECT id FROM (
+        SELECT id, origin FROM locked_version WHERE path = :path AND since <= :at ORDER BY since DESC LIMIT 100000) AS l
+    WHERE NOT EXISTS (SELECT 1 FROM kept_version WHERE origin = l.origin AND path = :path AND read_at IS NOT NULL))"""
+"""The revisions of an imported row are only a position; see ``KeptRow.read_at``."""
 
 
 class Protection(NamedTuple):
@@ -68,7 +74,9 @@ class LockedRow(NamedTuple):
 
     def read_revision(self, db: sqlite3.Connection, current: int) -> int:
         """Return a revision at which a read of the path finds this version."""
-        return current if self.until is None else last_revision_before_command(db, self.until)
+        if self.until is None:
+            return current
+        return _find_import_address(db, self) or last_revision_before_command(db, self.until)
 
 
 class LockedVersion(msgspec.Struct, frozen=True):
@@ -161,10 +169,18 @@ def find_locked_version_at(db: sqlite3.Connection, path: str, revision: int) -> 
     """Return the locked version that the path had at ``revision``, or else the one that was written then."""
     if not supports_object_lock(db):
         return None
-    before = select_locked_rows(db, "path = :path AND since <= :at ORDER BY since DESC LIMIT 1", path=path, at=revision)
+    clauses = "path = :path AND since <= :at ORDER BY since DESC LIMIT 1"
+    before = select_locked_rows(db, clauses, path=path, at=revision)
+    if before and _find_import_address(db, before[0]):
+        before = select_locked_rows(db, _NEWEST_NOT_IMPORTED_SQL, path=path, at=revision)
     found = [row for row in before if row.until is None or revision < row.until]
     found = found or rows_of_revision(db, path, revision) or rows_of_data(db, path, revision)
     return found[0].version if found else None
+
+
+def _find_import_address(db: sqlite3.Connection, row: LockedRow) -> int | None:
+    kept = find_kept_data(db, row.path, row.origin) if supports_kept_versions(db) else None
+    return None if kept is None else kept.read_at
 
 
 def is_version_locked(db: sqlite3.Connection, path: str, origin: int, now_ms: int, steady_ms: int) -> bool:

@@ -31,6 +31,8 @@ def record_changes_without_events(db: sqlite3.Connection, meta: StateMeta, comma
     match command:
         case commands.Forget() | commands.TagVersion() | commands.SetRetention() | commands.SetLegalHold():
             record_version_change(db, meta, command.path)
+        case commands.ImportMarker() | commands.ImportRemoval() | commands.AmendVersion():
+            record_version_change(db, meta, command.path)
         case commands.SetPublic() if command.version_id:
             record_version_change(db, meta, command.path)
         case commands.Expire():

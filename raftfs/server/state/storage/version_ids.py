@@ -7,11 +7,15 @@ of earlier releases hand out the revision in decimal instead, so that *alias* na
 from __future__ import annotations
 
 import sqlite3
+from typing import Final
 
 from raftfs.buckets import NO_ALIAS, Versioning, bucket_of, decode_versioning
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.copied_rows import last_copied_revision
+
+UNKNOWN_VERSIONING: Final = Versioning("Enabled", (0,))
+"""Stands in for malformed settings. It gives every version an ID of its own, so that none replaces another."""
 
 
 def supports_version_ids(db: sqlite3.Connection) -> bool:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Iterator
 from itertools import islice
+from typing import Final
 
 import msgspec
 
@@ -27,7 +28,7 @@ from raftfs.server.state.storage.kept_versions import (
     select_kept_rows,
     update_kept_row,
 )
-from raftfs.server.state.storage.locked_versions import origin_of
+from raftfs.server.state.storage.locked_versions import origin_of, rows_of_data
 from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.settings import load_settings
 from raftfs.server.state.storage.withheld_versions import (
@@ -35,6 +36,8 @@ from raftfs.server.state.storage.withheld_versions import (
     find_due_withheld_rows,
     insert_withheld_row,
 )
+
+_LOCK_RECHECK_MS: Final = 86_400_000
 
 
 def are_kept_versions_due(db: sqlite3.Connection, now_ms: int) -> bool:
@@ -71,6 +74,14 @@ class VersionKeeper:
         if entries and policy is not None and policy.versions is not None:
             self._delete_excess(path, policy.versions, 2 * limit)
         return len(entries), history_position(entries[-1]) if len(entries) == limit else None
+
+    def drop_row_of_current(self, path: str) -> None:
+        """Delete the row of a version that has become current again."""
+        current = namespace.find(self._db, path)
+        if current is None or current.is_directory:
+            return
+        if (row := find_kept_data(self._db, path, origin_of(current))) is not None:
+            self.delete(row)
 
     def _settle_current(self, path: str, versioning: Versioning) -> VersionRow | None:
         """Return the current file at a path, if any, after removing the rows that it supersedes."""
@@ -117,7 +128,7 @@ class VersionKeeper:
     def _supersede_null(self, row: KeptRow, versioning: Versioning) -> None:
         """Make way for a newer null version. As in S3, it replaces this one while versioning is suspended. Otherwise
         it is an old file that was moved here, which must not destroy a version."""
-        if row.is_marker or versioning.status == "Suspended":
+        if row.is_marker or (versioning.status == "Suspended" and not self._is_needed_by_lock(row)):
             self.delete(row)
             return
         renamed = _with_id(row, self._tree.version_ids.generate(row.origin))
@@ -129,7 +140,7 @@ class VersionKeeper:
         if isinstance(entry, Removal):
             revision = entry.revision
             marker = VersionRow(0, revision, 0, entry.removed_ms, entry.removed_ms, None, None, None)
-            row = KeptRow(None, path, revision, revision, entry.removed_ms, True, revision, "", None, marker)
+            row = KeptRow(None, path, revision, revision, entry.removed_ms, True, revision, "", None, None, marker)
             stored_id = entry.version_id
             version_id = versioning.marker_id(stored_id, revision)
         else:
@@ -138,13 +149,17 @@ class VersionKeeper:
             since = self._readable_since(path, entry)
             origin = origin_of(entry.version)
             row = KeptRow(
-                None, path, since, entry.until, entry.ended_ms, entry.removed, origin, "", None, entry.version
+                None, path, since, entry.until, entry.ended_ms, entry.removed, origin, "", None, None, entry.version
             )
             stored_id = namespace.decode_record(entry.version.metadata).version_id
             version_id = versioning.version_id(stored_id, origin)
         if not version_id and stored_id != NULL_ID:  # such as after its bucket was renamed
             version_id = stored_id
         row = _with_id(row, version_id or self._tree.version_ids.generate(row.origin))
+        return self.scheduled(row)
+
+    def scheduled(self, row: KeptRow) -> KeptRow:
+        """Return the row with the time at which it expires."""
         return row._replace(due_ms=self._due_ms(row))
 
     def _readable_since(self, path: str, span: VersionSpan) -> int:
@@ -189,7 +204,12 @@ class VersionKeeper:
             oldest_kept = found[0].since
         clauses += " ORDER BY since DESC LIMIT :limit"
         for row in select_kept_rows(self._db, clauses, path=path, oldest=oldest_kept, limit=limit):
-            self._expire(row)
+            if not self._is_needed_by_lock(row):
+                self._expire(row)
+
+    def _is_needed_by_lock(self, row: KeptRow) -> bool:
+        """An imported version is readable only through its kept row."""
+        return row.read_at is not None and bool(rows_of_data(self._db, row.path, row.origin))
 
     def delete_expired(self, limit: int) -> int:
         """Examine up to ``limit`` rows that are due, and return their number. The policy decides again for each, since
@@ -198,10 +218,12 @@ class VersionKeeper:
         rows = select_kept_rows(self._db, "due_ms <= :now ORDER BY due_ms, id LIMIT :limit", now=now_ms, limit=limit)
         for row in rows:
             due_ms = self._due_ms(row)
-            if due_ms is not None and due_ms <= now_ms:
-                self._expire(row)
-            else:
+            if due_ms is None or due_ms > now_ms:
                 update_kept_row(self._db, row, due_ms=due_ms)
+            elif self._is_needed_by_lock(row):
+                update_kept_row(self._db, row, due_ms=now_ms + _LOCK_RECHECK_MS)
+            else:
+                self._expire(row)
         withheld = find_due_withheld_rows(self._db, now_ms, limit - len(rows))
         for one in withheld:
             delete_withheld_row(self._db, self._tree.contents, one)

@@ -62,7 +62,10 @@ class VersionCommandHandler:
                 id_by_revision[found.entry.revision] = version_id
             if not revisions:
                 return Result(Code.OK, self._meta.revision)
+        before = self._meta.revision
         result = self._forget(replace(command, revisions=sorted(revisions), version_ids=[]))
+        if self._meta.revision != before:  # without a policy, the keeper does not look at the path
+            self._keeper.drop_row_of_current(command.path)
 
         done = {one.revision: one for one in result.operations}
         detail = result.detail

@@ -1,0 +1,53 @@
+"""The JSON objects of the export of versions. The rules of ``raftfs.models`` apply to them, too."""
+
+from __future__ import annotations
+
+from pydantic import Field
+
+from raftfs.models import Author, ObjectLock, _Response
+from raftfs.revisions import FileRevision, StoreRevision
+
+
+class ExportedVersion(_Response):
+    """A version of the file at ``path``, or a delete marker.
+
+    - ``position``: orders the entries of a path. A newer one has a higher position.
+    - ``contents_revision``: the same for all entries of one version, which has one for each change of its metadata.
+    - ``version_id``: the ID that S3 shows, if the bucket has versioning.
+    - ``is_hidden``: the deletion predates the bucket's versioning. S3 lists neither it nor an older "null" version.
+    - ``ended_ms``: when the version was replaced or deleted; null for the current version and for a marker.
+    - ``at``: the revision to request in order to read the version.
+
+    The other fields are as in ``ExportEntry``.
+    """
+
+    path: str
+    position: int
+    revision: FileRevision
+    modified_ms: int
+    is_marker: bool = False
+    is_hidden: bool = False
+    version_id: str | None = None
+    contents_revision: int = 0
+    at: StoreRevision = StoreRevision(0)
+    created_ms: int | None = None
+    ended_ms: int | None = None
+    size: int = 0
+    content_type: str | None = None
+    metadata: dict[str, str] = Field(default_factory=dict)
+    public: bool = False
+    author: Author | None = None
+    object_lock: ObjectLock | None = None
+    offset: int = 0
+    more: bool = False
+    chunks: list[tuple[str, int]] = Field(default_factory=list)
+    data: str | None = None
+
+
+class VersionExportPage(_Response):
+    """One page of versions, in the byte order of their paths and then newest first. To get the next page, pass ``next``
+    as the ``cursor`` parameter. A page may be empty without being the last."""
+
+    versions: list[ExportedVersion]
+    next: str | None
+    revision: StoreRevision

@@ -1,0 +1,272 @@
+"""The export of histories: the current file of each path, and the noncurrent versions and delete markers that S3 lists
+or that are kept or locked. Paths are in byte order, and the entries of a path are newest first."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Container, Iterator, Sequence
+from itertools import groupby
+from typing import Final, NamedTuple
+
+import msgspec
+
+from raftfs import limits, paths
+from raftfs.buckets import MalformedSetting, Versioning, bucket_of
+from raftfs.errors import InvalidRequest
+from raftfs.server.state.commands import Author, HistoryPolicy
+from raftfs.server.state.lock_records import ObjectLock
+from raftfs.server.state.queries.export import ExportedEntry, PageBudget, SubtreeExport
+from raftfs.server.state.queries.key_history import walk_historical_keys
+from raftfs.server.state.queries.listing import KeyWalk, TreeView, parse_cursor, serialize_cursor
+from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan, history_position
+from raftfs.server.state.queries.version_lookup import with_marker_id, with_version_id
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.authorship import load_authors
+from raftfs.server.state.storage.history_policies import find_history_policy, list_policies_in
+from raftfs.server.state.storage.locked_versions import origin_of, rows_of_data
+from raftfs.server.state.storage.packs import StateConnection
+from raftfs.server.state.storage.retained_versions import next_retained_path
+from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
+from raftfs.server.state.storage.version_ids import UNKNOWN_VERSIONING, load_versioning
+
+
+class _Cursor(msgspec.Struct, frozen=True, array_like=True):
+    """The next page starts at ``path``, with its entries beneath the position ``before`` (None: with the current file),
+    and at byte ``offset`` of the first."""
+
+    path: str
+    before: int | None = None
+    offset: int = 0
+
+
+_cursor_decoder: Final = msgspec.msgpack.Decoder(_Cursor)
+
+
+class ExportedVersion(msgspec.Struct, frozen=True):
+    """A ``file`` version, or a delete ``marker``. ``at``: the revision at which the version is readable. ``ended_ms``
+    is None for the current one. ``is_hidden``: the deletion predates the bucket's versioning, so it is no marker."""
+
+    position: int
+    file: ExportedEntry | None = None
+    marker: Removal | None = None
+    at: int = 0
+    ended_ms: int | None = None
+    lock: ObjectLock | None = None
+    is_hidden: bool = False
+
+
+class VersionExportPage(NamedTuple):
+    """``authors`` are by revision. A page may be short or empty without being the last."""
+
+    versions: list[ExportedVersion]
+    next: str | None
+    revision: int
+    authors: dict[int | None, Author]
+
+
+class VersionExportRequest(msgspec.Struct, frozen=True):
+    """Selects the subtree at ``path`` or, if there are any, the single paths ``only``, behind the path ``after``.
+    ``all_files``: also the paths with nothing but a current file without a lock. ``chunks``: list each version's
+    chunks. ``since``: as in ``SubtreeExport``."""
+
+    path: str
+    only: Sequence[str] = ()
+    after: str | None = None
+    all_files: bool = False
+    chunks: bool = False
+    since: int | None = None
+    cursor: str | None = None
+    limit: int = limits.EXPORT_PAGE_ENTRIES_DEFAULT
+
+
+class VersionExport:
+    """Reads one page. ``at`` and ``shown`` are as in ``SubtreeExport``; ``newest`` is the tree's revision."""
+
+    def __init__(
+        self, db: StateConnection, request: VersionExportRequest, at: int | None, shown: int, newest: int,
+        lost: Container[int],
+    ) -> None:  # fmt: skip
+        self._db = db
+        self._request = request
+        self._at = at
+        self._shown = shown
+        self._lost = lost
+        self._history = PathHistory(db, newest)
+        self._versioning = dict[str | None, Versioning]()
+        self._budget = PageBudget()
+        self._versions = list[ExportedVersion]()
+        self._scanned_rows = 0
+
+    def read(self) -> VersionExportPage:
+        """Raises Pruned, CorruptContent, and InvalidRequest for a bad cursor."""
+        cursor = self._fill_page()
+        revisions = [one.marker.revision for one in self._versions if one.marker]
+        revisions += [one.file.stat.revision for one in self._versions if one.file]
+        following = None if cursor is None else serialize_cursor(cursor)
+        return VersionExportPage(self._versions, following, self._shown, load_authors(self._db, revisions))
+
+    def _fill_page(self) -> _Cursor | None:
+        if self._request.cursor is not None:
+            start = parse_cursor(self._request.cursor, _cursor_decoder)
+        else:
+            start = _Cursor(self._request.after or "", before=1)  # no entry is beneath that position
+        is_valid = 0 <= start.offset <= limits.FILE_BYTES_MAX and 0 <= (start.before or 0) <= limits.REVISIONS_MAX
+        if not is_valid or (start.path and not self._request.only and not paths.is_inside(start.path, self._top)):
+            raise InvalidRequest(f"the cursor or the path to start behind does not belong to {self._top}")
+        for scanned, (path, is_file) in enumerate(self._iter_paths(start.path)):
+            if scanned > limits.PAGE_HISTORIES_MAX:
+                return _Cursor(path)
+            if is_file and (cursor := self._add_history(start if path == start.path else _Cursor(path))) is not None:
+                return cursor
+        return None
+
+    # Paths
+
+    @property
+    def _top(self) -> str:
+        return self._request.path
+
+    def _iter_paths(self, first: str) -> Iterator[tuple[str, bool]]:
+        """Yield the paths from ``first`` on, each with whether it may have a history. The others bound the work."""
+        if self._request.only:
+            return ((path, True) for path in sorted({*self._request.only}) if path >= first)
+        top = self._top
+        starts = [] if top == paths.ROOT or first > top else [(top, True)]
+        if first > top and not first.endswith("/"):
+            starts = [(first, True)]
+        merged = heapq.merge(starts, self._iter_retained_paths(first), self._iter_walked_paths(first))
+        return ((path, any(one[1] for one in same)) for path, same in groupby(merged, key=lambda one: one[0]))
+
+    def _iter_retained_paths(self, after: str) -> Iterator[tuple[str, bool]]:
+        top = self._top.rstrip("/")
+        after = max(after, f"{top}/")
+        while (found := next_retained_path(self._db, f"{after}\0", f"{top}0")) is not None:
+            yield found, True
+            after = found
+
+    def _iter_walked_paths(self, after: str) -> Iterator[tuple[str, bool]]:
+        """Yield the paths that are not necessarily retained. Most directories need no walk."""
+        if self._request.all_files or self._top != paths.ROOT:
+            if self._request.all_files or self._has_unkept_versions(self._top):
+                yield from self._walk(self._top, after)
+            return
+        name, slash, _ = after.removeprefix("/").partition("/")
+        if slash and self._has_unkept_versions(f"/{name}"):
+            yield from self._walk(f"/{name}", after)
+        for key, entry in KeyWalk(TreeView(self._db, self._at), recursive=False).entries(ROOT_INODE, "", name + slash):
+            yield f"/{key}", False
+            if entry.is_directory and self._has_unkept_versions(bucket := f"/{key}".rstrip("/")):
+                yield from self._walk(bucket, "")
+
+    def _walk(self, directory: str, after: str) -> Iterator[tuple[str, bool]]:
+        prefix = directory.rstrip("/") + "/"
+        start = after.removeprefix(prefix) if after.startswith(prefix) else ""
+        for key, stub in walk_historical_keys(self._db, directory, "", start):
+            yield prefix + key, not stub.is_directory
+
+    def _has_unkept_versions(self, directory: str) -> bool:
+        """Return True if S3 may list versions below a directory that only the history has."""
+        if self._versioning_of(f"{directory}/").status is None:
+            return False
+        policies = [find_history_policy(self._db, directory), *list_policies_in(self._db, directory)]
+        if any(one is None or one.policy != HistoryPolicy() for one in policies):
+            return True
+        return self._db.execute("SELECT 1 FROM keeping_job LIMIT 1").fetchone() is not None
+
+    def _versioning_of(self, path: str) -> Versioning:
+        bucket = bucket_of(path)
+        if bucket not in self._versioning:
+            try:
+                self._versioning[bucket] = load_versioning(self._db, path, self._at)
+            except MalformedSetting:
+                self._versioning[bucket] = UNKNOWN_VERSIONING
+        return self._versioning[bucket]
+
+    # Entries
+
+    def _add_history(self, start: _Cursor) -> _Cursor | None:
+        """Add the entries of a path. If the page is full, return where the next one starts."""
+        path = start.path
+        first = len(self._versions)
+        cursor = start
+        for entry in self._iter_entries(path, start.before):
+            is_full = len(self._versions) >= self._request.limit or self._budget.is_spent
+            if is_full or self._scanned_rows >= limits.PAGE_SCAN_ENTRIES_MAX:
+                return cursor
+            self._scanned_rows += 1
+            if not isinstance(entry, int):
+                reached = self._add_entry(path, entry, cursor.offset)
+                if reached is not None:
+                    return msgspec.structs.replace(cursor, offset=reached)
+                cursor = _Cursor(path, history_position(entry))
+            elif 0 < entry < (cursor.before or INTEGER_MAX):
+                cursor = msgspec.structs.replace(cursor, before=entry)
+        added = self._versions[first:]
+        is_plain = len(added) == 1 and added[0].file is not None and added[0].ended_ms is None and not added[0].lock
+        if is_plain and start == _Cursor(path) and not (self._request.all_files or self._request.only):
+            self._versions.pop()
+        return None
+
+    def _iter_entries(self, path: str, before: int | None) -> Iterator[VersionSpan | Removal | int]:
+        """Yield the current file at the exported revision, and then the older entries. As in ``PathHistory``, integers
+        are resume points, except for 0."""
+        current = namespace.find(self._db, path, self._at)
+        if current is not None and current.is_directory:
+            current = None
+        is_current_due = current is not None and before is None
+        is_versioned = self._versioning_of(path).status is not None
+        for entry in self._history.iter_versions_and_deletions(path, before or self._shown + 1):
+            if isinstance(entry, int):
+                yield 0 if is_current_due else entry
+                continue
+            if entry.revision > self._shown or (isinstance(entry, VersionSpan) and not entry.is_file):
+                yield 0 if is_current_due else history_position(entry)
+                continue
+            if current is not None and is_current_due:
+                is_current_due = False
+                is_same = isinstance(entry, VersionSpan) and origin_of(entry.version) == origin_of(current)
+                position = history_position(entry) if is_same else self._shown + 1  # it was deleted since
+                yield VersionSpan(current, position, None, None, False, self._shown)
+                if is_same:
+                    continue
+            if is_versioned or entry.is_kept or self._lock_of(path, entry) is not None:
+                yield self._as_ended(entry)
+            else:
+                yield history_position(entry)
+        if current is not None and is_current_due:
+            yield VersionSpan(current, self._shown + 1, None, None, False, self._shown)
+
+    def _as_ended(self, entry: VersionSpan | Removal) -> VersionSpan | Removal:
+        """A version can have become current again after the exported revision."""
+        if isinstance(entry, VersionSpan) and entry.ended_ms is None:
+            return entry._replace(ended_ms=entry.version.modified_ms)
+        return entry
+
+    def _lock_of(self, path: str, entry: VersionSpan | Removal) -> ObjectLock | None:
+        if isinstance(entry, Removal) or not self._history.has_locked_versions:
+            return None
+        rows = rows_of_data(self._db, path, origin_of(entry.version))
+        lock = rows[0].protection.to_lock() if rows else None
+        return None if lock == ObjectLock() else lock
+
+    def _add_entry(self, path: str, entry: VersionSpan | Removal, offset: int) -> int | None:
+        """Add an entry from byte ``offset`` on. If its chunks do not fit, return the offset that was reached."""
+        versioning = self._versioning_of(path)
+        position = history_position(entry)
+        if isinstance(entry, Removal):
+            self._budget.add_entry(path, 0)
+            marker = with_marker_id(entry, versioning)
+            is_hidden = versioning.status is not None and not marker.version_id
+            self._versions.append(ExportedVersion(position, marker=marker, is_hidden=is_hidden))
+            return None
+        if self._request.chunks:
+            offset = min(offset, entry.version.size)
+            export = SubtreeExport(path, self._at, self._shown, self._request.since, lost=self._lost)
+            file = export.read_file(self._db, entry.version, offset, self._budget)
+        else:
+            file = ExportedEntry(namespace.to_stat(path, entry.version))
+            self._budget.add_entry(path, len(entry.version.metadata or b""))
+        file = msgspec.structs.replace(file, stat=with_version_id(file.stat, versioning))
+        lock = self._lock_of(path, entry)
+        self._versions.append(ExportedVersion(position, file, None, entry.at, entry.ended_ms, lock))
+        return offset + sum(chunk.length for chunk in file.chunks) if file.more else None

@@ -1,0 +1,38 @@
+"""Single-node clusters in this process, with authentication."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+import pytest
+
+from raftfs import AsyncClient
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.config import AuthConfig
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.net.tokens import digest_of, make_token
+
+ROOT_TOKEN = make_token()
+
+
+class Clusters:
+    def __init__(self, directory: Path, stack: AsyncExitStack) -> None:
+        self._directory = directory
+        self._stack = stack
+
+    async def start(self, name: str, version: int = FORMAT_VERSION) -> AsyncClient:
+        auth = AuthConfig(root_tokens=[digest_of(ROOT_TOKEN).hex()])
+        cluster = InProcessCluster(self._directory / name, nodes=1, auth=auth, cluster_id=name, version=version)
+        await self._stack.enter_async_context(cluster)
+        return await self._stack.enter_async_context(AsyncClient(cluster.urls[0], token=ROOT_TOKEN))
+
+    async def connect(self, root: AsyncClient, token: str) -> AsyncClient:
+        return await self._stack.enter_async_context(AsyncClient(root.options.endpoints[0], token=token))
+
+
+@pytest.fixture
+async def clusters(tmp_path: Path) -> AsyncIterator[Clusters]:
+    async with AsyncExitStack() as stack:
+        yield Clusters(tmp_path, stack)
