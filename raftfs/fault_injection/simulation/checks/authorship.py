@@ -26,15 +26,18 @@ class AuthorshipChecker:
         self._rules: dict[str, list[tuple[LifecycleRule, c.Author]]] = {}  # by path, with their possible authors
 
     def observe(self, reader: Reader, envelope: c.Envelope, result: c.Result) -> None:
-        if isinstance(envelope.command, c.SetLifecycle) and result.code is c.Code.OK and not result.replayed:
-            self._observe_rules(reader, envelope.command, _expected_author(reader, envelope))
+        command = envelope.command
+        if result.code is c.Code.OK and not result.replayed:
+            if isinstance(command, c.SetLifecycle):
+                self._observe_rules(reader, command, _expected_author(reader, envelope))
+            elif isinstance(command, c.ImportLifecycle):
+                self._rules[command.path] = [(one, command.authors.get(one.id, _LIFECYCLE)) for one in command.rules]
         if result.replayed or result.revision <= self._revision:
             return
         revisions = range(self._revision + 1, result.revision + 1)
-        if len(revisions) >= limits.RECOVERY_GAP_REVISIONS:  # a promotion skips them after its changes
-            revisions = revisions[: -limits.RECOVERY_GAP_REVISIONS]
         self._revision = result.revision
-        command = envelope.command
+        if len(revisions) >= limits.RECOVERY_GAP_REVISIONS:  # skipped by a promotion or a restore, without changes
+            return
         if isinstance(command, c.Transaction) and command.authors:
             self._observe_given_authors(reader, command, result, revisions)
         elif isinstance(command, c.Expire):

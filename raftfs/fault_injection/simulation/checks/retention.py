@@ -107,6 +107,8 @@ class RetentionChecker:
                 self._settings |= command.values
             case c.TokenCreate() if token := self.reader.token(name=command.name):
                 self.tokens[token.id] = command.grants
+            case c.ImportToken() if token := self.reader.token(name=command.token.name):
+                self.tokens[token.id] = token.grants
             case c.SignIn() | c.CreatePersonalKey() if token := self.reader.token(digest=command.digest):
                 self.tokens[token.id] = token.grants
             case c.SetClock(time_ms=now_ms) if now_ms < self._clock_ms:
@@ -204,6 +206,9 @@ class RetentionChecker:
         lifetimes: dict[str, int] = {}
         if isinstance(command, c.SnapshotCreate):
             lifetimes = {command.name: command.expires_ms or 0} if command.locked else {}
+        elif isinstance(command, c.ImportSnapshot):
+            if command.snapshot.is_locked and command.snapshot.expires_at_ms is not None:
+                lifetimes = {command.snapshot.name: command.snapshot.expires_at_ms - self._clock_ms}
         elif self._settings.get("snapshot_locked"):
             keep_s = self._settings.get("snapshot_keep_s") or limits.SNAPSHOT_KEEP_S_DEFAULT
             lifetimes = dict.fromkeys(snapshots.keys() - self._snapshot_names, keep_s * 1000)

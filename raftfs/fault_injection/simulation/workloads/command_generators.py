@@ -477,6 +477,55 @@ def _share_create(s: CommandSource) -> c.ShareCreate:
     return c.ShareCreate(s.name(), stat.path, secret, secret, s.duration_ms(), "x", revision, bool(secret) or s.often())
 
 
+def _owner(s: CommandSource) -> c.Owner | None:
+    return s.pick(None, c.Owner(s.name(), s.name(), s.pick(0, -5)))
+
+
+def _expiry_ms(s: CommandSource) -> int:
+    """Return a time that has sometimes passed."""
+    return s.reader.clock_ms() + (s.duration_ms() if s.often() else -1)
+
+
+def _import_token(s: CommandSource) -> c.ImportToken:
+    token = replace(_token_create(s), expires_ms=None)
+    person = s.pick(None, c.Person("provider", s.name(), s.name()))
+    bindings = None
+    if person is not None and s.often():
+        bindings = [one.name for one in s.reader.bindings()]
+    return c.ImportToken(token, 1, _expiry_ms(s), s.pick(0, 2**42), person, bindings, None, _owner(s))
+
+
+def _import_share(s: CommandSource) -> c.ImportShare:
+    stat = s.stat()
+    secret = s.pick(None, s.rng.randbytes(32))
+    version = s.rarely((stat.modified_ms, stat.size))
+    return c.ImportShare(
+        s.name(), stat.path, secret, secret, s.name(), 1, _expiry_ms(s), version, True, None, not s.often(), _owner(s)
+    )
+
+
+def _import_history_policy(s: CommandSource) -> c.ImportHistoryPolicy:
+    """Only the policy of a deleted bucket has ended."""
+    command = _set_history_policy(s)
+    may_have_ended = buckets.is_bucket_path(command.path) and s.reader.stat(command.path) is None
+    ended_ms = s.pick(None, s.reader.clock_ms()) if may_have_ended else None
+    return c.ImportHistoryPolicy(command.path, command.policy or c.HistoryPolicy(), ended_ms)
+
+
+def _import_lifecycle(s: CommandSource) -> c.ImportLifecycle:
+    command = _set_lifecycle(s, s.pick("/", s.directory()))
+    authors = {rule.id: c.Author("token", "imported") for rule in command.rules if s.often()}
+    return c.ImportLifecycle(command.path, command.rules, authors, is_paused=not s.often())
+
+
+def _import_snapshot(s: CommandSource) -> c.ImportSnapshot:
+    command = _snapshot_create(s)
+    revision = s.reader.revision() if command.revision is None else command.revision
+    expires_at_ms = _expiry_ms(s) if s.often() else None
+    snapshot = c.Snapshot(command.name, revision, 1, expires_at_ms, command.locked, is_scheduled=not s.often())
+    return c.ImportSnapshot(snapshot, _owner(s))
+
+
 def _set_placement(s: CommandSource) -> c.SetPlacement:
     number = s.reader.placement().number
     table = c.SetPlacement(number, len(_MEMBERS), [_MEMBERS] * 256, ["removed"], "small" if number % 2 else "")
@@ -524,7 +573,16 @@ GENERATORS: Final[dict[type, Callable[[CommandSource], c.Command | Script]]] = {
     c.SnapshotDelete: lambda s: c.SnapshotDelete(_snapshot_name(s)),
     c.CreateScheduledSnapshot: lambda _: c.CreateScheduledSnapshot(),
     c.SetLifecycle: lambda s: _set_lifecycle(s, s.pick("/", s.directory())),
+    c.PauseLifecycle: lambda s: c.PauseLifecycle(s.pick("/", *_LOCKED), is_paused=not s.often()),
     c.Expire: _expire,
+    c.SkipCounters: lambda s: c.SkipCounters(s.pick(0, s.reader.revision())),
+    c.ImportBinding: lambda s: c.ImportBinding(_set_binding(s), s.pick(None, 1)),
+    c.ImportHistoryPolicy: _import_history_policy,
+    c.ImportLifecycle: _import_lifecycle,
+    c.ImportQuota: lambda s: c.ImportQuota(c.SetQuota(s.directory(), s.rarely(2), s.rarely(50)), s.often(), _owner(s)),
+    c.ImportShare: _import_share,
+    c.ImportSnapshot: _import_snapshot,
+    c.ImportToken: _import_token,
     c.SetSettings: _set_settings,
     c.SetClock: lambda s: c.SetClock(s.now_ms()),
     c.SwitchFormat: _switch_format,
