@@ -54,6 +54,7 @@ _COMMANDS_BY_HEADING: Final = {
         "rule": "commands.files.rules.app",
         "retention": "commands.files.retention.app",
         "backup": "commands.admin.backup.app",
+        "import": "commands.admin.migration.import_",
     },
     "Cluster administration": {
         "dev": "commands.servers.dev.app",

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from collections.abc import Callable, Iterator
-from contextlib import closing
+from contextlib import closing, contextmanager, nullcontext
 from typing import Any
 
+import boto3
 import pytest
 
 from tests.docs.conftest import ExampleFailed, ExampleRunner, code_blocks, require_mounts, unmount_below
 from tests.support.host_resources import require_aws, skip_unsupported
 from tests.support.repository import ROOT
+from tests.system.s3_clients import servers
 
 pytestmark = pytest.mark.cluster
 
@@ -54,13 +57,38 @@ TESTED_ELSEWHERE = {
     "docs/reference/python.md": "signatures, no examples",
 }
 
-START_FAKE_MINIO = """\
-raftfs dev up --port 7404 --nodes 1 --dir minio --auth --detach | grep -o 'export AWS.*' > minio.env
-. ./minio.env
-aws s3 mb s3://reports
-for month in q3 q4; do echo month,sum | aws s3 cp - s3://reports/2026/$month.csv; done
-export MINIO=$AWS_ENDPOINT_URL; unset AWS_ENDPOINT_URL"""
-"""The S3 gateway of a second cluster stands in for MinIO."""
+
+@contextmanager
+def minio_with_buckets(reader: ExampleRunner) -> Iterator[None]:
+    """Run the MinIO server that docs/migrate.md imports from, and name it in the variables that the page uses."""
+    directory = reader.folder / "minio"
+    directory.mkdir()
+    with servers.running(servers.minio, directory) as options, closing(boto3.client("s3", **options)) as s3:
+        s3.create_bucket(Bucket="reports")
+        s3.put_bucket_versioning(Bucket="reports", VersioningConfiguration={"Status": "Enabled"})
+        rule = {"ID": "old", "Status": "Enabled", "Filter": {}, "NoncurrentVersionExpiration": {"NoncurrentDays": 90}}
+        s3.put_bucket_lifecycle_configuration(Bucket="reports", LifecycleConfiguration={"Rules": [rule]})
+        for quarter in ("q3", "q4", "q4"):
+            s3.put_object(Bucket="reports", Key=f"2026/{quarter}.csv", Body=b"month,sum\n")
+        s3.create_bucket(Bucket="uploads")
+        statement = {
+            "Effect": "Allow",
+            "Principal": "*",
+            "Action": ["s3:GetObject", "s3:PutObject"],
+            "Resource": "arn:aws:s3:::uploads/*",
+        }
+        s3.put_bucket_policy(Bucket="uploads", Policy=json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+        for key in ("photo", "photo/thumb"):
+            s3.put_object(Bucket="uploads", Key=key, Body=b"image")
+        variables = {
+            "MINIO": options["endpoint_url"],
+            "MINIO_DATA": directory / "data",
+            "AWS_ACCESS_KEY_ID": servers.KEY,
+            "AWS_SECRET_ACCESS_KEY": servers.SECRET,
+        }
+        for name, value in variables.items():
+            reader.run_command(f"export {name}='{value}'", "", "MinIO's variables")
+        yield
 
 
 def require_copy_tools() -> None:
@@ -70,7 +98,7 @@ def require_copy_tools() -> None:
 
 
 REQUIREMENTS = {
-    "docs/migrate.md": (require_aws, require_mounts, require_copy_tools),
+    "docs/migrate.md": (require_mounts, require_copy_tools),
     "docs/how-to/mount.md": (require_mounts,),
     "docs/how-to/s3.md": (require_aws,),
 }
@@ -88,11 +116,8 @@ def test_examples_of_each_page_work_after_the_preceding_pages(name: str, reader:
     for require in REQUIREMENTS.get(name, ()):
         require()
     try:
-        if name == "docs/migrate.md":
-            reader.run_command(START_FAKE_MINIO, "...", "in the place of MinIO")
-        reader.run((ROOT / name).read_text(encoding="utf-8"), name)
-        if name == "docs/migrate.md":
-            reader.run_command("raftfs dev down --dir minio", "...", "in the place of MinIO")
+        with minio_with_buckets(reader) if name == "docs/migrate.md" else nullcontext():
+            reader.run((ROOT / name).read_text(encoding="utf-8"), name)
     except ExampleFailed:
         unmount_below(reader.folder)
         reader.stop_clusters()  # free the ports for the next page

@@ -144,6 +144,11 @@ def tags_to_metadata(tags: Mapping[str, str]) -> dict[str, str]:
     return {_TAGS_KEY: urlencode(tags)} if tags else {}
 
 
+def user_metadata_and_tags(metadata: Mapping[str, str]) -> dict[str, str]:
+    """Return file metadata without the checksums and the stored headers."""
+    return {key: value for key, value in metadata.items() if key == _TAGS_KEY or not key.startswith(_KEY_PREFIX)}
+
+
 def parts_to_metadata(parts: Sequence[tuple[int, Checksums]], upload: str) -> dict[str, str]:
     """Return the metadata of a multipart object: its upload id, its part sizes as ``SIZExCOUNT`` runs, and its
     concatenated part checksums. Sizes or checksums that take too much space are omitted; without sizes, clients cannot

@@ -55,8 +55,10 @@ def raftfs(directory: Path, port: int) -> list[str | Path]:
 
 
 @contextmanager
-def running(server: Callable[[Path, int], list[str | Path]], directory: Path) -> Iterator[dict[str, str]]:
-    """Run a server and yield the arguments for ``boto3.client``."""
+def running(
+    server: Callable[[Path, int], list[str | Path]], directory: Path, **variables: str
+) -> Iterator[dict[str, str]]:
+    """Run a server with these further environment variables, and yield the arguments for ``boto3.client``."""
     (port,) = free_ports(1)
     command = server(directory, port)
     if not os.path.exists(command[0]):
@@ -64,7 +66,7 @@ def running(server: Callable[[Path, int], list[str | Path]], directory: Path) ->
     environment = {
         "HOME": str(directory), "PATH": os.environ["PATH"], "MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET,
         "MINIO_UPDATE": "off", "MINIO_BROWSER": "off", "MINIO_CALLHOME_ENABLE": "off",
-        "RAFTFS_S3_KEY": KEY, "RAFTFS_S3_SECRET": SECRET,
+        "RAFTFS_S3_KEY": KEY, "RAFTFS_S3_SECRET": SECRET, **variables,
     }  # fmt: skip
     options = {
         "endpoint_url": f"http://127.0.0.1:{port}", "region_name": "us-east-1", "aws_access_key_id": KEY,

@@ -1,0 +1,211 @@
+"""One run of an import: for each bucket, its configuration and then its keys."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
+from contextlib import aclosing, contextmanager
+from difflib import get_close_matches
+from itertools import islice
+from pathlib import Path
+from typing import Final
+
+from raftfs import errors, limits
+from raftfs.client import AsyncClient
+from raftfs.migration import hidden_keys, target_bucket
+from raftfs.migration.copying import KeyCopier
+from raftfs.migration.directories import DirectoryCleaner
+from raftfs.migration.listing import list_buckets
+from raftfs.migration.objects import ObjectReader
+from raftfs.migration.pairing import KeyPair, pair_keys
+from raftfs.migration.report import Difference, ImportReport, ImportRun, Mode
+from raftfs.migration.settings import NOT_ENCRYPTED, OPTIONAL_SETTINGS, SourceBucket, read_bucket
+from raftfs.migration.source import S3Source, SourceError
+from raftfs.migration.target_bucket import TargetBucket
+from raftfs.migration.verification import KeyVerifier
+from raftfs.models.buckets import is_bucket_name
+from raftfs.portable.version_export import read_histories
+
+_HIDDEN_KEYS_NOTE: Final = (
+    "MinIO does not list a key such as photo/thumb while the key photo exists, so such keys were neither copied nor "
+    "compared. Only its drives reveal them: pass --minio-drive on a MinIO server."
+)
+_CORS_NOTE: Final = "MinIO allows all CORS origins by default, and raftfs none: set them if browsers use the buckets."
+_RULES_NOTE: Final = "Imported lifecycle rules are paused. After the cutover, run `raftfs rule resume`."
+
+
+async def import_buckets(
+    client: AsyncClient,
+    source: S3Source,
+    buckets: Sequence[str] = (),
+    *,
+    dry_run: bool = False,
+    verify: bool = False,
+    delete: bool = False,
+    overwrite: bool = False,
+    skip: Collection[str] = (),
+    minio_drives: Sequence[str | os.PathLike[str]] = (),
+    jobs: int = limits.IMPORT_JOBS_DEFAULT,
+    on_difference: Callable[[Difference], object] | None = None,
+    progress: Callable[[ImportReport], object] | None = None,
+) -> ImportReport:
+    """Copy these buckets, or all, from an open ``source``: their configuration, and every version and delete marker
+    with its ID, time, ETag, metadata, tags and lock. A repeated run copies only what has changed, so it also resumes an
+    interrupted one. Requires ``admin:/`` and data format 6. Check ``differences`` in the result.
+
+    - ``dry_run``: change nothing, but report what an import would leave out.
+    - ``verify``: change nothing, but compare the configuration, the versions and all data.
+    - ``delete``: also delete the imported versions that the source no longer has.
+    - ``overwrite``: treat what other clients have written to these buckets as if it had been imported.
+    - ``skip``: neither import nor compare these of ``OPTIONAL_SETTINGS``.
+    - ``minio_drives``: directories of MinIO's drives, in which to search for the keys that it does not list.
+    - ``jobs``: the number of concurrent requests to the source.
+    - ``on_difference``: called with each difference; the result has only their numbers and some examples.
+    - ``progress``: called with the report about once a second.
+
+    Raises Unavailable or Unauthorized if the source fails as a whole, NotFound for a bucket that it lacks, and the
+    cluster's errors, such as StorageFull.
+    """
+    if dry_run and verify:
+        raise errors.InvalidRequest("a run is either a dry run or a verification")
+    if unknown := sorted(set(skip).difference(OPTIONAL_SETTINGS)):
+        raise errors.InvalidRequest(f"cannot skip {unknown[0]!r}: the settings are {', '.join(OPTIONAL_SETTINGS)}")
+    if jobs < 1:
+        raise errors.InvalidRequest("jobs must be at least 1")
+    mode: Mode = "import"
+    if dry_run or verify:
+        mode = "verify" if verify else "dry-run"
+    run = ImportRun(source, client, mode, delete, overwrite, frozenset(skip), jobs, ImportReport(), on_difference)
+    selected = await _select_buckets(source, buckets)
+    drives = list(map(Path, minio_drives))
+    for name in selected:
+        for drive in drives:
+            hidden_keys.check_drive(drive, name)
+    await _check_cluster(run)
+    with _reporting_progress(run.report, progress):
+        for name, created_ms in selected.items():
+            run.report.bucket = name
+            run.report.buckets += 1
+            await _import_bucket(run, name, created_ms)
+            await _report_hidden_keys(run, name, drives)
+    run.report.bucket = ""
+    if not buckets:
+        for name in await target_bucket.list_imported_buckets(run):
+            if name not in selected:
+                run.add_difference("bucket", name, "the source no longer lists it; an import never deletes a bucket")
+    if source.is_minio and not drives:
+        run.add_note(_HIDDEN_KEYS_NOTE)
+    if source.is_minio and not await client.cluster_cors():
+        run.add_note(_CORS_NOTE)
+    return run.report
+
+
+async def _select_buckets(source: S3Source, names: Sequence[str]) -> dict[str, int | None]:
+    """Return the creation time of each bucket to import, if it is known."""
+    for name in names:
+        if not is_bucket_name(name):
+            raise errors.InvalidRequest(f"{name!r} is not the name of a bucket; only whole buckets can be imported")
+    try:
+        found = await list_buckets(source)
+    except SourceError as error:
+        if not error.is_denied:
+            raise errors.Unavailable(f"{source.url} does not list its buckets ({error}); is it an S3 API?") from None
+        if not names:
+            raise errors.Forbidden(f"{source.url} does not list its buckets ({error}): name them instead") from None
+        return dict.fromkeys(names)
+    if missing := [name for name in names if name not in found]:
+        message = f"{source.url} has no bucket {missing[0]}, or the access key may not see it"
+        for similar in get_close_matches(missing[0], found, n=1):
+            message += f"; did you mean {similar}?"
+        raise errors.NotFound(message)
+    return {name: found[name] for name in names or sorted(found)}
+
+
+async def _check_cluster(run: ImportRun) -> None:
+    """Fail before anything is created if versions could not be written."""
+    if run.mode == "import":
+        grants = (await run.target.whoami()).grants
+        if not any((grant.role, grant.prefix) == ("admin", "/") for grant in grants):
+            raise errors.Forbidden("an import requires admin:/, because it sets version IDs, times and locks")
+    await read_histories(run.target, ["/import"])  # raises UpgradeUnfinished
+
+
+async def _import_bucket(run: ImportRun, name: str, created_ms: int | None) -> None:
+    bucket = await read_bucket(run, name, created_ms)
+    if bucket is None:
+        return
+    target = TargetBucket(run, bucket)
+    reason = await target.claim()
+    if reason is None and not await target.reconcile(target_bucket.RESTRICTIONS):
+        reason = "it is skipped, because its versions depend on a setting that raftfs has rejected"
+    if reason is not None:
+        run.add_difference("bucket", name, reason)
+        return
+    await target.reconcile(target_bucket.BEFORE_OBJECTS)
+    if bucket.settings.get("lifecycle") and run.mode == "import":
+        run.add_note(_RULES_NOTE)
+    reader = ObjectReader(run, bucket)
+    try:
+        await _process_keys(run, bucket, reader)
+    except SourceError as error:
+        run.add_difference("bucket", name, f"it is incomplete, because the source rejects a request ({error})")
+        return
+    await DirectoryCleaner(run, bucket, reader).clean()
+    await target.reconcile(target_bucket.AFTER_OBJECTS)
+    if (bucket.is_encrypted or reader.has_seen_encryption) and "encryption" not in run.skipped:
+        run.add_difference("setting", f"{name} (encryption)", NOT_ENCRYPTED)
+
+
+async def _process_keys(run: ImportRun, bucket: SourceBucket, reader: ObjectReader) -> None:
+    async with aclosing(pair_keys(run, bucket)) as pairs:
+        if run.mode == "verify":
+            await _process_concurrently(pairs, reader, KeyVerifier(run, bucket, reader).process, run.jobs)
+        else:
+            async with KeyCopier(run, bucket, reader) as copier:
+                await _process_concurrently(pairs, reader, copier.process, run.jobs)
+
+
+async def _process_concurrently(
+    pairs: AsyncIterator[KeyPair], reader: ObjectReader, process: Callable[[KeyPair], Awaitable[None]], jobs: int
+) -> None:
+    taking = asyncio.Lock()
+
+    async def work() -> None:
+        while True:
+            async with taking:
+                pair = await anext(pairs, None)
+                if pair is None:
+                    return
+                await reader.check_permissions_once(pair.listed)
+            await process(pair)
+
+    try:
+        async with asyncio.TaskGroup() as group:
+            for _ in range(jobs):
+                group.create_task(work())
+    except ExceptionGroup as failures:
+        raise failures.exceptions[0] from None
+
+
+async def _report_hidden_keys(run: ImportRun, bucket: str, drives: Sequence[Path]) -> None:
+    reason = "MinIO does not list it, because another key is one of its parent directories; rename either of them"
+    for drive in drives:
+        keys = hidden_keys.find_hidden_keys(drive, bucket)
+        while found := await asyncio.to_thread(list[str], islice(keys, limits.S3_KEYS_MAX)):
+            for key in found:
+                run.add_difference("key", f"{bucket}/{key}", reason)
+
+
+@contextmanager
+def _reporting_progress(report: ImportReport, progress: Callable[[ImportReport], object] | None) -> Iterator[None]:
+    async def report_periodically() -> None:
+        while progress is not None:
+            await asyncio.sleep(limits.IMPORT_PROGRESS_S)
+            progress(report)
+
+    task = asyncio.create_task(report_periodically())
+    try:
+        yield
+    finally:
+        task.cancel()
