@@ -284,6 +284,11 @@ class PathHistory:
             yield self.span_of_locked_row(row)
             before = row.since
 
+    def find_locked_version_before(self, path: str, before: int) -> VersionSpan | None:
+        """Return the newest locked version of a path whose position is below ``before``, if any."""
+        row = next(iter_rows_of_path(self._db, path, before), None) if self.has_locked_versions else None
+        return None if row is None else self.span_of_locked_row(row)
+
     def span_of_locked_row(self, row: LockedRow) -> VersionSpan:
         is_removed, at = (
             row.until is not None and row.until == row.removed_at,

@@ -248,6 +248,10 @@ def _iter_ended(history: PathHistory, path: str, first: int, before: int | None)
     for entry in history.iter_versions_and_deletions(path, before):
         if isinstance(entry, int):
             if 0 < entry < first:
+                # A locked version that was reinstated has its old position, however recently it ended.
+                locked = history.find_locked_version_before(path, entry)
+                if locked is not None and locked.until is not None and locked.until >= first:
+                    yield locked
                 return
             continue
         end = entry.revision if isinstance(entry, Removal) else entry.until

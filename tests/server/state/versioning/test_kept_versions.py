@@ -24,7 +24,7 @@ from raftfs.server.state import (
     Undelete,
     encode,
 )
-from raftfs.server.state.commands import Expire, SetLifecycle
+from raftfs.server.state.commands import Expire, SetLegalHold, SetLifecycle, SetLockConfiguration
 from raftfs.server.state.lifecycle.scan import scan_stored_rules
 from raftfs.server.state.lifecycle.table import lifecycle_version
 from raftfs.server.state.lifecycle_records import LifecycleRule
@@ -253,3 +253,17 @@ def test_deleted_id_is_absent_from_a_long_history_only_if_every_version_is_kept(
     must(driver, SetHistoryPolicy("/b", None))
     write_versions(driver, "/b/other", 30)
     driver.assert_rejected(Forget("/b/other", [], version_ids=[second]), Code.INVALID)
+
+
+@pytest.mark.parametrize("undeletions", [1, 2, 3])
+def test_undeleted_version_outlasts_its_lock(driver, undeletions):
+    must(driver, SetLockConfiguration("/b", None))
+    written = driver.put("/b/f", b"locked").stat
+    must(driver, SetLegalHold("/b/f", None, True))
+    for _ in range(undeletions):
+        must(driver, Forget("/b/f", [], version_ids=[must(driver, Remove("/b/f")).marker_id]))
+    must(driver, Remove("/b/f"))
+    must(driver, SetLegalHold("/b/f", written.revision, False))
+    driver.put("/b/other", b"")
+    prune(driver)
+    assert read_version(driver, "/b/f", written.version_id) == b"locked"
