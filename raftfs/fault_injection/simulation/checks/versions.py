@@ -2,7 +2,7 @@
 
 - A version ID never names other bytes.
 - Under an unlimited history policy, a version stays readable until a ``Forget`` or an ``Expire`` reports its deletion.
-- A bucket's setting changes only by a ``ConfigureBucket`` that names it, or by a replicator.
+- A bucket's setting changes only by a ``ConfigureBucket`` that names it, by object lock, or by a replicator.
 - The reference counts of contents, and the totals of kept versions, match the rows that they count.
 """
 
@@ -168,6 +168,8 @@ def _may_change(command: c.Command, bucket: str, name: str) -> bool:
     for operation in _operations_of(command):
         match operation:
             case c.ConfigureBucket(path=path, names=names) if path == bucket and name in names:
+                return True
+            case c.SetLockConfiguration(path=path) if path == bucket and name == "versioning":  # it enables it
                 return True
             case c.Remove(path=path) | c.Rename(source=path) if path == bucket:
                 return True
