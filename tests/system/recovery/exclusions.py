@@ -22,9 +22,40 @@ AFTER_IMPORT = [
     Exclusion(
         ".*",
         r"headers\.(server|vary|accept-ranges|strict-transport-security|x-amz-id-2|x-content-type-options"
-        r"|x-xss-protection|x-ratelimit-.*|content-length)",
+        r"|x-xss-protection|x-ratelimit-.*|x-minio-error-.*|content-length|transfer-encoding)",
         "They describe the server and its formatting of XML. ContentLength and the bodies are compared.",
     ),
     Exclusion("S3 list_.*", r"(.*\.)?Owner\..*", "Both servers report one constant owner, which is their own name."),
-    Exclusion("S3 get_public_access_block .*", "Error|status", "MinIO does not implement it."),
+    Exclusion("S3 get_public_access_block .*", ".*", "MinIO does not implement it. The anonymous reads are compared."),
+    Exclusion(
+        ".*",
+        r"(.*\.)?(BucketRegion|ChecksumAlgorithm\.0|ChecksumType)"
+        r"|headers\.(x-amz-checksum-type|allow|last-modified|content-type)",
+        "raftfs adds these fields where MinIO omits them: in listings, with checksums, and for delete markers.",
+        only_in="copy",
+    ),
+    Exclusion(
+        r"S3 (get_object_retention .*|get_object .* null|head_object paused notes)",
+        r"VersionId|headers\.x-amz-version-id",
+        "MinIO does not repeat the ID null, or the ID of a version whose retention it returns.",
+        only_in="copy",
+    ),
+    Exclusion("S3 list_object_versions .*", "NextVersionIdMarker", "It is empty on the last page.", only_in="original"),
+    Exclusion(
+        r"S3 get_object \S+ \S+/ null",
+        r"ChecksumCRC32|headers\.x-amz-checksum-crc32",
+        "A key that ends in a slash is a directory, which has no checksum of its empty data.",
+        only_in="original",
+    ),
+    Exclusion(
+        r"S3 get_object documents contract-\d \S+",
+        r"Expiration|headers\.x-amz-expiration",
+        "raftfs announces the expiry only of current versions.",
+        only_in="original",
+    ),
+    Exclusion(
+        "S3 list_objects_v2 (documents|vault) /",
+        r"CommonPrefixes\..*|KeyCount",
+        "MinIO also lists the prefixes whose keys are all deleted. The listings without a delimiter are compared.",
+    ),
 ]

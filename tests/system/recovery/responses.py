@@ -6,7 +6,7 @@ import hashlib
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 ABSENT = "(absent)"
 _SHOWN_DIFFERENCES_MAX = 60
@@ -14,14 +14,20 @@ _SHOWN_DIFFERENCES_MAX = 60
 
 @dataclass(frozen=True)
 class Exclusion:
-    """Fields that must differ. Both patterns are regular expressions that match the whole name."""
+    """Fields that must differ. Both patterns are regular expressions that match the whole name. With ``only_in``, the
+    field may be absent from the other response, but may not have another value there."""
 
     request: str
     field: str
     reason: str
+    only_in: Literal["original", "copy"] | None = None
 
-    def covers(self, request: str, field: str) -> bool:
-        return bool(re.fullmatch(self.request, request) and re.fullmatch(self.field, field))
+    def covers(self, difference: Difference) -> bool:
+        if self.only_in == "original" and difference.after != ABSENT:
+            return False
+        if self.only_in == "copy" and difference.before != ABSENT:
+            return False
+        return bool(re.fullmatch(self.request, difference.request) and re.fullmatch(self.field, difference.field))
 
 
 class Difference(NamedTuple):
@@ -54,7 +60,7 @@ class Responses:
                 continue
             for field in before | after:
                 difference = Difference(request, field, before.get(field, ABSENT), after.get(field, ABSENT))
-                if difference.before != difference.after and not any(one.covers(request, field) for one in exclusions):
+                if difference.before != difference.after and not any(one.covers(difference) for one in exclusions):
                     found.append(difference)
         return found
 
