@@ -967,6 +967,8 @@ class Version(Entry):
     - ``moved_by``: who put the version at this path by a rename or a restore, if it was written earlier.
     - ``ended_by``: who replaced, moved or deleted it.
     - ``is_kept``: true if a history policy keeps it beyond the cluster's history.
+
+    For a noncurrent version that was imported, ``since`` only orders it among the others, and only ``at`` reads it.
     """
 
     since: StoreRevision

@@ -14,7 +14,7 @@ from raftfs.server.state.commands import HistoryPolicy, Stat
 from raftfs.server.state.queries.path_history import PastVersion, PathHistory, Removal, VersionSpan, history_position
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.history_policies import find_history_policy
-from raftfs.server.state.storage.kept_versions import find_kept_data, find_kept_id, has_keeping_jobs
+from raftfs.server.state.storage.kept_versions import KeptRow, find_kept_data, find_kept_id, has_keeping_jobs
 from raftfs.server.state.storage.locked_versions import origin_of, rows_of_data
 from raftfs.server.state.storage.version_ids import load_versioning, names_version
 
@@ -77,13 +77,19 @@ def find_versions(
     by_id = _group_by_id(db, history, path, entries, versioning)
     found = {}
     for requested in ids:
-        same = by_id.get(requested) or next((by_id[each] for each in by_id if names_version(requested, each)), [])
-        revisions = {one.revision for one in same}
         kept = find_kept_id(db, path, requested) if history.has_kept_versions else None
+        # An imported decimal ID can also be the alias of another version, which must then be left alone.
+        if requested in by_id or (kept is not None and kept.version_id == requested):
+            same = by_id.get(requested, [])
+            if kept is not None and kept.version_id != requested:
+                kept = None
+        else:
+            same = next((by_id[each] for each in by_id if names_version(requested, each)), [])
+        revisions = {one.revision for one in same}
         entry: VersionSpan | Removal
         if same and isinstance(same[0], VersionSpan) and same[0].until is None:
             entry = same[0]
-        elif kept is not None and not (same and history_position(same[0]) > kept.since):
+        elif kept is not None and not (same and _is_newer(same[0], kept)):
             entry = history.entry_of_kept_row(kept)
         elif same:
             entry = same[0]
@@ -97,6 +103,15 @@ def find_versions(
             revisions.update(row.version.rev_from for row in rows_of_data(db, path, origin_of(entry.version)))
         found[requested] = FoundVersion(entry, revisions)
     return found
+
+
+def _is_newer(entry: VersionSpan | Removal, kept: KeptRow) -> bool:
+    """An import may have moved the kept row beneath its own entry in the history."""
+    if isinstance(entry, Removal):
+        is_same = entry.revision == kept.origin
+    else:
+        is_same = entry.revision == kept.version.rev_from and entry.until == kept.until
+    return not is_same and history_position(entry) > kept.since
 
 
 def _are_all_versions_kept(db: sqlite3.Connection, path: str) -> bool:

@@ -1,0 +1,147 @@
+"""The commands that import versions, and what pruning, snapshots, rules and standbys do with their results."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftfs.server.state import (
+    Code,
+    CommitFile,
+    Forget,
+    MakeDirectory,
+    SnapshotCreate,
+    Transaction,
+    Undelete,
+)
+from raftfs.server.state.commands import (
+    AmendVersion,
+    Author,
+    Expire,
+    ImportDirectory,
+    Imported,
+    ImportMarker,
+    ImportRemoval,
+    SetLifecycle,
+)
+from raftfs.server.state.lifecycle.table import lifecycle_version
+from raftfs.server.state.lifecycle_records import LifecycleRule
+from raftfs.server.state.queries.version_export import VersionExportRequest
+from raftfs.server.state.standby_markers import StandbyMarker, StandbyMarkerChange
+from tests.server.state.reference_model.retention import check_references
+from tests.server.state.versioning.support import DAY_MS, must, prune, read_version, versioned_bucket
+
+KEY = "/b/a"
+AUTHOR = Author("token", "app")
+
+
+def old_version(position, data=b"old"):
+    return CommitFile(KEY, len(data), data, imported=Imported(1, 2, position, ended_ms=3))
+
+
+def with_id(version_id, operation):
+    return Transaction([], [operation], authors=[AUTHOR], version_ids=[version_id])
+
+
+def export(driver, limit=1):
+    """Return the IDs that the export has for the key, newest first."""
+    ids = []
+    cursor = None
+    while True:
+        page = driver.reader.export_versions(VersionExportRequest("/", all_files=True, cursor=cursor, limit=limit))
+        ids += [(one.marker or one.file.stat).version_id for one in page.versions]
+        if (cursor := page.next) is None:
+            return ids
+
+
+@pytest.fixture
+def imported(driver):
+    """Import a version and a marker beneath a current file. Return the revision before that."""
+    versioned_bucket(driver)
+    must(driver, Transaction([], [MakeDirectory("/other")], revision_floor=100))
+    must(driver, with_id("current", CommitFile(KEY, 3, b"new")))
+    before = driver.machine.revision
+    must(driver, with_id("old", old_version(10)))
+    must(driver, with_id("marker", ImportMarker(KEY, 11, 3)))
+    return before
+
+
+def test_import_changes_neither_the_tree_nor_its_past(driver, imported):
+    must(driver, SnapshotCreate("s"))
+    assert driver.read(KEY) == driver.read(KEY, imported) == driver.read(KEY, driver.machine.revision) == b"new"
+    assert driver.reader.stat(KEY, 10) is None, "a position is no revision of the file"
+    assert {change.path for event in driver.reader.events(imported) for change in event.changes} == {"/"}
+    assert driver.reader.events(imported)[-1].revision == driver.machine.revision
+
+
+def test_imported_entries_and_their_authors_survive_pruning_and_a_restart(driver, imported):
+    must(driver, CommitFile("/other/file", 0, b""))
+    prune(driver)
+    driver.reopen()
+    assert export(driver) == ["current", "marker", "old", ""]
+    assert [read_version(driver, KEY, each) for each in ("marker", "old")] == ["marker", b"old"]
+    page = driver.reader.export_versions(VersionExportRequest(KEY))
+    assert list(page.authors.values()) == [AUTHOR] * 3
+
+    must(driver, Undelete(KEY, driver.reader.find_version(KEY, "old").at, "/other/restored"))
+    assert driver.read("/other/restored") == b"old"
+    check_references(driver.reader)
+
+
+def test_position_and_id_must_be_free(driver, imported):
+    for position in (10, 11, imported, driver.machine.revision):
+        driver.assert_rejected(with_id("new", old_version(position)), Code.PRECONDITION_FAILED)
+        driver.assert_rejected(with_id("new", ImportMarker(KEY, position, 1)), Code.PRECONDITION_FAILED)
+    driver.assert_rejected(with_id("new", old_version(driver.machine.revision + 1)), Code.INVALID)
+    for version_id in ("current", "marker", "old"):
+        driver.assert_rejected(with_id(version_id, old_version(5)), Code.ALREADY_EXISTS)
+        driver.assert_rejected(with_id(version_id, ImportMarker(KEY, 5, 1)), Code.ALREADY_EXISTS)
+    driver.assert_rejected(AmendVersion(KEY, imported, position=5), Code.PRECONDITION_FAILED)
+    marker = driver.reader.find_version(KEY, "marker").revision
+    driver.assert_rejected(AmendVersion(KEY, marker, position=10), Code.PRECONDITION_FAILED)
+    driver.assert_rejected(AmendVersion(KEY, marker, position=12), Code.INVALID)
+    assert export(driver) == ["current", "marker", "old"]
+
+
+def test_deleted_version_is_no_longer_readable(driver, imported):
+    at = driver.reader.find_version(KEY, "old").at
+    must(driver, Forget(KEY, [], version_ids=["old"]))
+    prune(driver)
+    assert export(driver) == ["current", "marker"]
+    assert driver.read(KEY, at) == b"new", "the file that the path had at that revision"
+    check_references(driver.reader)
+
+
+@pytest.mark.parametrize("is_current", [False, True])
+def test_imported_decimal_id_takes_precedence_over_an_alias(driver, imported, is_current):
+    own = driver.put(KEY, b"own").stat
+    decimal = str(own.revision)
+    assert read_version(driver, KEY, decimal) == b"own"
+    must(driver, with_id(decimal, CommitFile(KEY, 4, b"copy") if is_current else old_version(5, b"copy")))
+    assert read_version(driver, KEY, decimal) == b"copy"
+    must(driver, Forget(KEY, [], version_ids=[decimal]))
+    assert export(driver) == [own.version_id, "current", "marker", "old"]
+
+
+def test_rules_count_from_the_original_times(driver, imported):
+    driver.now_ms = 10 * DAY_MS
+    recent = Imported(1, 2, position=12, ended_ms=driver.now_ms)
+    must(driver, with_id("recent", CommitFile(KEY, 1, b"r", imported=recent)))
+    must(driver, SetLifecycle("/b", [LifecycleRule("r", noncurrent_s=86_400)]))
+    must(driver, Expire("/b", driver.reader.run_query(lifecycle_version, "/b"), [], [KEY]))
+    assert export(driver) == ["current", "recent"]
+
+
+def test_standby_accepts_imports_only_from_its_replicator(driver, imported):
+    marker = StandbyMarker("source", ["/b"], 1)
+    must(driver, Transaction([], [], StandbyMarkerChange(0, marker)))
+    revision = driver.reader.find_version(KEY, "old").stat.revision
+    operations = [
+        old_version(5),
+        ImportMarker(KEY, 6, 1),
+        AmendVersion(KEY, revision, ended_ms=4),
+        ImportDirectory("/b/d", 1, 1),
+        ImportRemoval(KEY),
+    ]
+    for operation in operations:
+        driver.assert_rejected(Transaction([], [operation]), Code.READ_ONLY)
+    must(driver, Transaction([], operations, StandbyMarkerChange(1, marker)))
