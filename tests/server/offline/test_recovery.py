@@ -14,9 +14,11 @@ from raftfs import limits
 from raftfs.disk import fsync
 from raftfs.errors import ConfigError, Conflict, CorruptData, NotFound
 from raftfs.server.consensus import Configuration, Journal, MemberRecord, RejoinFile, decode_configuration
+from raftfs.server.consensus.log.entries import decode_entries
 from raftfs.server.data_directory import lock, read_identity
 from raftfs.server.offline.recovery import Recovery, finish, survivor
-from raftfs.server.state import Reader
+from raftfs.server.state import Envelope, Reader, StateMachine, encode
+from raftfs.server.state.commands import CommitFile, LeaseAcquire
 from tests.server.offline.stopped_nodes import MEMBERS, TERM, build_node, fully_applied_node, node_with_unapplied
 
 LAST = 13
@@ -280,3 +282,23 @@ def test_recovery_keeps_entries_that_may_be_uncommitted(tmp_path: Path) -> None:
     recover(data_dir)
     with closing(Journal(data_dir / "journal", commit_floor=None)) as journal:
         assert [journal.data(index) for index in range(1, LAST + 1)] == before
+
+
+def use_numbers(data_dir: Path) -> tuple[int, int]:
+    """Apply the rest of the log, and return the revision of the next write and the token of the next lease."""
+    with closing(StateMachine(data_dir / "state.db")) as machine:
+        with closing(Journal(data_dir / "journal", commit_floor=None)) as journal:
+            for entry in decode_entries(journal, machine.applied_index + 1, journal.last_index):
+                machine.apply(entry.index, entry.term, entry.commands, entry.configuration)
+            term = journal.last_term
+        commands = [encode(Envelope(one, 9_000)) for one in (CommitFile("/f", 0, b""), LeaseAcquire("/a", "me", 5000))]
+        written, acquired = machine.apply(machine.applied_index + 1, term, commands)
+    return written.revision, acquired.lease.token
+
+
+def test_recovery_skips_the_revisions_and_fencing_tokens_that_lost_members_may_have_used(tmp_path: Path) -> None:
+    lost = use_numbers(node_with_unapplied(tmp_path / "lost"))
+    data_dir = node_with_unapplied(tmp_path / "survivor")
+    recover(data_dir)
+    assert lost == (5, 1)
+    assert use_numbers(data_dir) == (5 + limits.RECOVERY_GAP_REVISIONS, 5 + limits.RECOVERY_GAP_REVISIONS)

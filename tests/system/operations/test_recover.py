@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from raftfs import limits
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.support.clusters import run_cluster, verify_converged, wait_until
@@ -249,6 +250,7 @@ def test_sole_survivor_is_recovered_into_a_cluster_of_three(tmp_path: Path) -> N
         recover(disaster)
         cluster.start(disaster.survivor)
         disaster.check_files()
+        assert status_of(disaster.url)["revision"] > disaster.before["revision"] + limits.RECOVERY_GAP_REVISIONS
         disaster.check_writes("alone")
         disaster.restore_disks("old")
         check_split_brain_isolation(disaster)
