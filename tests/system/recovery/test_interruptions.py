@@ -98,7 +98,7 @@ def run_out_of_space(command: Command, cluster: LocalCluster) -> None:
     with nearly_full(cluster.data_dir("n1")):
         done = command.attempt()
         assert done.returncode != 0, done.stdout
-        assert "full" in done.stderr, done.stderr
+        assert "accepts no new data" in done.stderr, done.stderr
         assert "Traceback" not in done.stderr, done.stderr
     with cluster.client() as root:
         wait_until("the node to notice the free space", lambda: not root.cluster_status().members[0].full)
