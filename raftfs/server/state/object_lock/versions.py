@@ -15,6 +15,7 @@ from raftfs.server.state.object_lock.directories import LockedDirectories
 from raftfs.server.state.queries.path_history import PathHistory, VersionSpan
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.forgotten import find_forgotten_entry
 from raftfs.server.state.storage.kept_versions import KeptRow, find_kept_revision
 from raftfs.server.state.storage.locked_versions import (
     LockedRow,
@@ -244,7 +245,8 @@ class LockedVersions:
 
     def _insert(self, path: str, span: VersionSpan, protection: Protection) -> None:
         is_imported = span.since < span.revision  # its marker has another revision than ``until``
-        removal = (span.until, span.ended_ms) if span.removed and not is_imported else (None, None)
+        has_marker = span.removed and not is_imported and not self._is_marker_hidden(path, span)
+        removal = (span.until, span.ended_ms) if has_marker else (None, None)
         row = (
             path,
             origin_of(span.version),
@@ -257,6 +259,12 @@ class LockedVersions:
         )
         self._db.execute(f"INSERT INTO locked_version VALUES (NULL{', ?' * len(row)})", row)
         self._tree.contents.add_reference(span.version.content)
+
+    def _is_marker_hidden(self, path: str, span: VersionSpan) -> bool:
+        """Return True if the history omits the deletion that ended a version. A locked row would show it again."""
+        if self._meta.format < Since.IMPORTED_VERSIONS or span.until is None:
+            return False
+        return find_forgotten_entry(self._db, path, span.until) is not None
 
     def _set_protection(self, path: str, origin: int, protection: Protection) -> None:
         for row in rows_of_data(self._db, path, origin):
