@@ -28,6 +28,7 @@ from pydantic import (
 from raftfs import amounts, limits
 from raftfs.disk import text_files
 from raftfs.errors import ConfigError as ConfigError
+from raftfs.errors import InvalidRequest
 from raftfs.models.validation import wrong_fields
 from raftfs.net.addresses import NEEDS_BRACKETS, lacks_brackets, names_this_machine
 from raftfs.net.addresses import in_the_clear as in_the_clear
@@ -378,6 +379,21 @@ class NodeConfig(PublicConfig):
     `raftfs node run --s3-url` overrides it."""
     s3_region: _Name | None = None
     """The `--region` of the S3 gateways, which the dashboard shows with `s3_url`."""
+    backup_recipients: list[str] = []
+    """Public keys from `raftfs backup keygen` or `age-keygen`. The node encrypts tokens, S3 keys, share links and
+    bindings to them for `raftfs backup create`, which then needs only `reader:/`. Set the same keys on all nodes."""
+
+    @field_validator("backup_recipients")
+    @classmethod
+    def _check_recipients(cls, recipients: list[str]) -> list[str]:
+        if not recipients:
+            return []
+        from raftfs import encryption  # its library is not installed on Windows, where clients import this module
+
+        try:
+            return [encryption.check_recipient(text) for text in recipients]
+        except InvalidRequest as error:
+            raise ValueError(error.detail) from None
 
     def _check(self) -> None:
         super()._check()

@@ -114,6 +114,7 @@ ROUTES: Final = {
     "follow/withhold": Route("/v1/follow/withhold", _POST_PATHS),
     "follow/release": Route("/v1/follow/release", _POST_PATHS),
     "backups": Route("/v1/backups", {"GET": RequiredAccess.ADMIN, "POST": RequiredAccess.PATHS}),
+    "backups/secrets": Route("/v1/backups/secrets", _by_path("GET")),
     "configuration": Route("/v1/configuration", _by_path("GET", "POST")),
     "counters": Route("/v1/counters", _POST_PATHS),
     "whoami": Route("/v1/whoami", _READ_AUTHENTICATED),

@@ -34,6 +34,8 @@ Section = Literal[
 """The parts of a ``Configuration``. A section can depend on earlier ones."""
 SECTIONS: Final[tuple[Section, ...]] = get_args(Section)
 SECRET_SECTIONS: Final[tuple[Section, ...]] = ("tokens", "links")
+ADMIN_SECTIONS: Final[tuple[Section, ...]] = ("bindings", *SECRET_SECTIONS)
+"""The sections that only administrators may read, and that a backup therefore gets in encrypted form."""
 
 _Digest = Annotated[str, Field(pattern="^[0-9a-f]{64}$")]
 _TimeMs = Annotated[int, Field(ge=0, le=limits.CLOCK_MS_MAX)]
@@ -278,6 +280,19 @@ class ConfigurationPage(_Response):
     stamp: str
     unchanged: bool = False
     next: str | None
+
+
+class SealedSecrets(_Response):
+    """The bindings, credentials and share links of a cluster, encrypted.
+
+    - ``recipients``: the age public keys whose private keys can decrypt them. If there are none, there is no data.
+    - ``counts``: the number of records in each section.
+    - ``data``: a ``Configuration`` as JSON, encrypted in the age format, in Base64.
+    """
+
+    recipients: list[str]
+    counts: dict[str, int]
+    data: str
 
 
 class ImportRequest(_Record):

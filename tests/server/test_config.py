@@ -31,6 +31,8 @@ def write_config(tmp_path: Path, values: dict[str, Any]) -> Path:
         ({"self": 1}, "self: unknown field"),
         ({"members": []}, "members: must have at least 1 item"),
         ({"public_url": "ftp://x"}, "public_url 'ftp://x' is not a URL"),
+        ({"backup_recipients": ["age1typo"]}, "backup_recipients: 'age1typo' is not an age public key"),
+        ({"backup_recipients": ["AGE-SECRET-KEY-1ABC"]}, "backup_recipients: a private key was given"),
         ({"s3_url": "s3.example.org"}, "s3_url 's3.example.org' is not a URL"),
         ({"times": {"heartbeat_ms": 400}}, "times: the timeouts must satisfy 3 * heartbeat_ms"),
         ({"times": {"heartbeat_ms": 4}}, "times.heartbeat_ms: must be at least 5"),

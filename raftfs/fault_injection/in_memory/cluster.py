@@ -3,6 +3,7 @@ machines and chunk stores are real; the in-memory log of :mod:`raftfs.fault_inje
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from pathlib import Path
 from types import TracebackType
@@ -74,6 +75,7 @@ class InProcessCluster:
     def __init__(
         self, path: Path, *, nodes: int = 3, deadline_s: float = 5.0, auth: AuthConfig | None = None,
         verify: str = "always", cluster_id: str = "test", version: int = FORMAT_VERSION,
+        backup_recipients: Sequence[str] = (),
     ) -> None:  # fmt: skip
         ids, ports = [f"n{i + 1}" for i in range(nodes)], free_ports(2 * nodes)
         members = [
@@ -93,6 +95,7 @@ class InProcessCluster:
                 request_deadline_s=deadline_s,
                 auth=auth,
                 verify=verify,
+                backup_recipients=list(backup_recipients),
             )
             for name in ids
         ]

@@ -340,6 +340,7 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ("follow/release", "POST"): [Row("/v1/follow/release", ADMIN, 200, {"path": "/team", "action": "restore"})],
     ("backups", "GET"): [Row("/v1/backups", ADMIN)],
     ("backups", "POST"): [Row("/v1/backups", READ_ALL, 204, _BACKUP)],
+    ("backups/secrets", "GET"): [Row("/v1/backups/secrets", READ_ALL)],
     ("cluster/doctor", "GET"): [Row("/v1/cluster/doctor", ADMIN)],
     ("whoami", "GET"): [Row("/v1/whoami", authenticated)],
     ("cluster", "GET"): [Row("/v1/cluster", authenticated)],

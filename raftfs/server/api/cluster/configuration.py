@@ -12,7 +12,7 @@ from raftfs import errors, limits, paths
 from raftfs.compatibility.formats import Since
 from raftfs.http import Request, Response, json_response
 from raftfs.models import configuration as models
-from raftfs.models.configuration import SECRET_SECTIONS, SECTIONS
+from raftfs.models.configuration import ADMIN_SECTIONS, SECRET_SECTIONS, SECTIONS
 from raftfs.net.tokens import HOLD_PREFIX
 from raftfs.server.api.cluster.configuration_records import bucket_record, import_command, to_record
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
@@ -37,7 +37,6 @@ _EXPORTS: Final[Mapping[str, Callable[[sqlite3.Connection, str, int], Iterator[t
     "snapshots": exports.export_snapshots,
     "quotas": exports.export_quotas,
 }
-_ADMIN_SECTIONS: Final = ("bindings", *SECRET_SECTIONS)
 
 _SECTIONS: Final = Parameter("sections", f"The sections to export, separated by commas: any of {', '.join(SECTIONS)}.")
 _STAMP: Final = Parameter(
@@ -61,7 +60,7 @@ class ConfigurationRoutes(RouteGroup):
         require_role("reader", paths.ROOT)
         sections = _parse_sections(request.query.get("sections") or "")
         if not has_role("admin", paths.ROOT):
-            sections = [section for section in sections if section not in _ADMIN_SECTIONS]
+            sections = [section for section in sections if section not in ADMIN_SECTIONS]
         read = partial(self._read_page, sections, request.query.get("cursor"), request.query.get("stamp"))
         page, _ = await self.service.files.query(paths.ROOT, ReadOptions(timeout_s=request.remaining_s()), read)
         if secrets := [section for section in SECRET_SECTIONS if section in page.configuration]:
