@@ -1,18 +1,21 @@
 """Cluster backups: created online, verified offline, and restored into a new or running cluster.
 
-``create`` reads the whole tree at one revision through a client and writes it to a deduplicated backup directory or a
-tar stream. Data is checked against its digest on download, on verification and before a restore. Start reading at
-``create``.
+``create`` reads the tree at one revision, its versions, snapshots and configuration (``raftfs.portable``) through a
+client, and writes them to a deduplicated backup directory or a tar stream. Data is checked against its digest on
+download, on verification and before a restore. Start reading at ``create`` and ``restore``.
 
-Must never happen: an unfinished backup looks finished, a backup mixes two revisions, corrupt data is restored, or a
-restore overwrites a file unless the caller requested it. This package never imports the server.
+Must never happen: an unfinished backup looks finished, a backup mixes two revisions, corrupt data is restored, a
+secret is stored in clear text, something is left out without a report, or a restore overwrites a file unless the caller
+requested it. This package never imports the server.
 """
 
 from pathlib import Path
 
 from raftfs.backup.create import Created, create, create_tar, create_tar_file
+from raftfs.backup.file_restore import Existing
 from raftfs.backup.manifest import Info
-from raftfs.backup.restore import Existing, Restored, restore, restore_paths
+from raftfs.backup.restore import restore, restore_paths, restore_secrets
+from raftfs.backup.result import Restored
 from raftfs.backup.retention import Policy, Pruned, list_backups, prune
 from raftfs.backup.store import BackupDirectory, Source
 from raftfs.backup.tar import TarSource
@@ -36,6 +39,7 @@ __all__ = [
     "prune",
     "restore",
     "restore_paths",
+    "restore_secrets",
     "verify",
 ]
 

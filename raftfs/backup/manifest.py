@@ -1,22 +1,29 @@
-"""The manifest of a backup: one line of JSON per directory and file, sorted by path. Reading and writing need little
-memory, regardless of the number of files. ``docs/design/clients.md`` describes the format."""
+"""The manifest of a backup, in JSON Lines: the current tree, sorted by path, and from format 2 on also documents, the
+histories of paths and the trees of snapshots. Reading and writing need little memory, regardless of the number of
+files. ``docs/design/clients.md`` describes the format."""
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, BinaryIO, Final, NamedTuple, TypeAlias
+from typing import Any, BinaryIO, Final, Literal, NamedTuple, TypeAlias
 
 import msgspec
 from blake3 import blake3
 
 from raftfs import limits, paths
-from raftfs.client.export_pages import TreeAuthor
+from raftfs.client.export_pages import TreeAuthor, TreeEntry
+from raftfs.disk.file_attributes import MTIME, time_text
 from raftfs.errors import CorruptData, DataTooNew, InvalidPath
+from raftfs.portable.versions import DirectoryRecord, VersionRecord, file_record
 from raftfs.wording import describe_decode_error
 
-FORMAT: Final = 1
+FORMAT: Final = 2
+"""Every release reads the headers of all manifests before it prunes, and stops at a format that it does not know. So
+the format must rise whenever a manifest can refer to objects in a new way."""
+_DOCUMENT_PIECE_CHARACTERS: Final = limits.MANIFEST_LINE_BYTES_MAX // 8  # an escaped character takes up to six bytes
 _HEX_DIGITS: Final = frozenset("0123456789abcdef")
 _TRAILER_MISMATCH: Final = "does not match the preceding lines: some of them are corrupt or missing"
 
@@ -53,9 +60,9 @@ class HeaderLine(_Line, frozen=True, tag="raftfs-backup"):
 
 
 class DirectoryLine(_Line, frozen=True, tag="directory"):
-    """The manifest line of a directory. The root directory comes first. ``lifecycle`` (its rules), ``object_lock``
-    (its default retention, which may be empty), ``history_policy`` and ``author`` have the fields of the HTTP API.
-    Older releases ignore them. The ``metadata`` of a bucket includes its configuration."""
+    """The manifest line of a directory. The root directory comes first. The ``metadata`` of a bucket includes its
+    configuration. Only format 1 has ``lifecycle`` (its rules) and ``object_lock`` (its default retention, which may be
+    empty), with the fields of the HTTP API."""
 
     path: str
     revision: int
@@ -65,13 +72,22 @@ class DirectoryLine(_Line, frozen=True, tag="directory"):
     lifecycle: list[dict[str, Any]] = []
     object_lock: dict[str, Any] | None = None
     author: TreeAuthor | None = None
-    history_policy: dict[str, Any] | None = None
     public: bool = False
+
+    def record(self) -> DirectoryRecord:
+        return DirectoryRecord(
+            path=self.path,
+            modified_ms=self.modified_ms,
+            created_ms=self.created_ms,
+            metadata=self.metadata,
+            public=self.public,
+            author=self.author,
+        )
 
 
 class FileLine(_Line, frozen=True, tag="file"):
-    """The manifest line of a file. With ``more``, its chunk list continues on the next line. Older releases neither
-    write nor read ``version_id`` and ``public``."""
+    """The manifest line of a file in a tree. With ``more``, its chunk list continues on the next line. Only format 1
+    has ``object_lock``; in format 2, a file with a lock also has a ``VersionLine``."""
 
     path: str
     revision: int
@@ -86,6 +102,64 @@ class FileLine(_Line, frozen=True, tag="file"):
     author: TreeAuthor | None = None
     version_id: str | None = None
     public: bool = False
+    etag: str = ""
+
+    def record(self) -> VersionRecord:
+        """Return the file's record, without its lock and its chunks."""
+        return VersionRecord(
+            path=self.path,
+            modified_ms=self.modified_ms,
+            version_id=self.version_id,
+            is_current=True,
+            created_ms=self.created_ms,
+            size=self.size,
+            content_type=self.content_type,
+            metadata=self.metadata,
+            etag=self.etag,
+            public=self.public,
+            author=self.author,
+        )
+
+
+class VersionLine(_Line, frozen=True, tag="version"):
+    """A version or a delete marker. These lines are in the byte order of their paths, and oldest first for each path.
+    ``chunks`` takes the place of the record's own list. With ``more``, it continues on the next line."""
+
+    record: VersionRecord
+    chunks: list[BackupChunk] = []
+    more: bool = False
+
+    @property
+    def path(self) -> str:
+        return self.record.path
+
+    @property
+    def size(self) -> int:
+        return self.record.size
+
+
+class SnapshotLine(_Line, frozen=True, tag="snapshot"):
+    """Starts the entries in which the tree at ``revision`` differs from that at the later revision ``base``, which is
+    the backup's own or that of an earlier line of this type."""
+
+    revision: int
+    base: int
+
+
+class AbsentLine(_Line, frozen=True, tag="absent"):
+    """A path that the base of a snapshot has, but the snapshot does not."""
+
+    path: str
+
+
+DocumentName = Literal["configuration", "secrets", "omissions"]
+
+
+class DocumentLine(_Line, frozen=True, tag="document"):
+    """A piece of a JSON document, which consists of the ``text`` of all lines with this name."""
+
+    name: DocumentName
+    text: str
 
 
 class ChunksLine(_Line, frozen=True, tag="chunks"):
@@ -102,10 +176,46 @@ class TrailerLine(_Line, frozen=True, tag="end"):
     directories: int
     size: int
     digest: str
+    versions: int = 0
 
 
 EntryLine: TypeAlias = DirectoryLine | FileLine
-Line: TypeAlias = HeaderLine | DirectoryLine | FileLine | ChunksLine | TrailerLine
+Difference: TypeAlias = DirectoryLine | FileLine | AbsentLine
+Item: TypeAlias = DirectoryLine | FileLine | VersionLine | SnapshotLine | AbsentLine | DocumentLine
+Line: TypeAlias = HeaderLine | Item | ChunksLine | TrailerLine
+
+
+def build_entry_line(entry: TreeEntry, chunks: list[BackupChunk]) -> EntryLine:
+    """Return the line for an entry of an export, whose data is in these ``chunks`` of the backup."""
+    if entry.type == "directory":
+        metadata = entry.metadata
+        # Bring an outdated mtime up to date. None is added, because S3 lists a directory with metadata as an object.
+        if entry.names_changed_ms and MTIME in metadata:
+            metadata = metadata | {MTIME: time_text(entry.names_changed_ms * 10**6)}
+        return DirectoryLine(
+            entry.path,
+            entry.revision,
+            entry.created_ms,
+            entry.modified_ms,
+            metadata,
+            author=entry.author,
+            public=entry.public,
+        )
+    return FileLine(
+        entry.path,
+        entry.revision,
+        entry.created_ms,
+        entry.modified_ms,
+        entry.size,
+        entry.content_type,
+        entry.metadata,
+        chunks,
+        entry.more,
+        author=entry.author,
+        version_id=entry.version_id,
+        public=entry.public,
+        etag=file_record(entry).etag,
+    )
 
 
 class _PathAndChunks(msgspec.Struct):
@@ -122,6 +232,12 @@ _decode_chunk_lists: Final = msgspec.json.Decoder(_PathAndChunks).decode_lines
 
 def encode_line(line: Line) -> bytes:
     return _encoder.encode(line) + b"\n"
+
+
+def decode_line(data: bytes) -> Line:
+    """Decode a line that is known to be valid."""
+    line: Line = _decode_line(data)
+    return line
 
 
 def path_sort_key(path: str) -> str:
@@ -148,10 +264,48 @@ class Info:
     history: str = ""
     """Identifies the history of the store that the backup belongs to. It is empty until the store is rolled back or
     replaced; after that, it is the name of the first backup of the new history."""
+    versions: int = 0
+    """The number of noncurrent versions and delete markers."""
 
 
-def build_backup_info(name: str, head: HeaderLine, files: int, directories: int, size: int) -> Info:
-    return Info(name, head.cluster_id, head.revision, head.created_ms, files, directories, size, head.history)
+def build_backup_info(name: str, head: HeaderLine, tail: TrailerLine) -> Info:
+    return Info(
+        name=name,
+        cluster_id=head.cluster_id,
+        revision=head.revision,
+        created_ms=head.created_ms,
+        files=tail.files,
+        directories=tail.directories,
+        size=tail.size,
+        history=head.history,
+        versions=tail.versions,
+    )
+
+
+class _Totals:
+    """What the trailer says about the lines before it. Files and directories count only in the current tree."""
+
+    def __init__(self) -> None:
+        self.hash = blake3()
+        self.is_in_tree = True
+        self.directories = 0
+        self._files = 0
+        self._size = 0
+        self._versions = 0
+
+    def count(self, item: Item) -> None:
+        if not isinstance(item, DirectoryLine | FileLine):
+            self.is_in_tree = False
+            if isinstance(item, VersionLine) and not item.record.is_current:
+                self._versions += 1
+        elif self.is_in_tree and isinstance(item, DirectoryLine):
+            self.directories += 1
+        elif self.is_in_tree and isinstance(item, FileLine):
+            self._files += 1
+            self._size += item.size
+
+    def trailer(self) -> TrailerLine:
+        return TrailerLine(self._files, self.directories, self._size, self.hash.hexdigest(), self._versions)
 
 
 class ManifestWriter:
@@ -159,24 +313,23 @@ class ManifestWriter:
 
     def __init__(self, file: BinaryIO, head: HeaderLine) -> None:
         self._file = file
-        self._hash = blake3()
+        self._totals = _Totals()
         self._lines: list[Line] = [head]
-        self.files = self.directories = self.size = 0
 
-    def add_directory(self, line: DirectoryLine) -> None:
-        self.directories += 1
-        self._lines.append(line)
-
-    def add_file(self, line: FileLine) -> None:
-        """Add a file with any number of chunks. If ``line.more`` is set, ``continue_chunk_list`` must add the rest."""
-        self.files += 1
-        self.size += line.size
+    def add(self, item: Item) -> None:
+        """Add a line with any number of chunks. If ``item.more`` is set, ``continue_chunk_list`` must add the rest."""
+        self._totals.count(item)
         step = limits.MANIFEST_LINE_CHUNKS_MAX
-        if len(line.chunks) <= step:
-            self._lines.append(line)
+        if isinstance(item, FileLine | VersionLine) and len(item.chunks) > step:
+            self._lines.append(msgspec.structs.replace(item, chunks=item.chunks[:step], more=True))
+            self.continue_chunk_list(item.chunks[step:], more=item.more)
         else:
-            self._lines.append(msgspec.structs.replace(line, chunks=line.chunks[:step], more=True))
-            self.continue_chunk_list(line.chunks[step:], more=line.more)
+            self._lines.append(item)
+
+    def add_document(self, name: DocumentName, data: bytes) -> None:
+        text = data.decode()
+        for at in range(0, len(text), _DOCUMENT_PIECE_CHARACTERS):
+            self.add(DocumentLine(name, text[at : at + _DOCUMENT_PIECE_CHARACTERS]))
 
     def continue_chunk_list(self, chunks: list[BackupChunk], *, more: bool) -> None:
         step = limits.MANIFEST_LINE_CHUNKS_MAX
@@ -186,12 +339,15 @@ class ManifestWriter:
     def flush(self) -> None:
         data = _encoder.encode_lines(self._lines)
         self._lines.clear()
-        self._hash.update(data)
+        self._totals.hash.update(data)
+        self._file.seek(0, os.SEEK_END)  # a backup reads its own tree again, to compare snapshots with it
         self._file.write(data)
 
-    def finish(self) -> None:
+    def finish(self) -> TrailerLine:
         self.flush()
-        self._file.write(encode_line(TrailerLine(self.files, self.directories, self.size, self._hash.hexdigest())))
+        trailer = self._totals.trailer()
+        self._file.write(encode_line(trailer))
+        return trailer
 
 
 class ManifestReader:
@@ -201,8 +357,9 @@ class ManifestReader:
         self._file = file
         self._name = name
         self._line_number = 0  # of the most recently read line, starting at 1
-        self._hash = blake3()
-        self._files = self._directories = self._size = 0
+        self._totals = _Totals()
+        self._last_version_path = ""
+        self._snapshot_revision: int | None = None  # of the snapshot whose entries are being read
         self._parent_names: list[str] = []  # path components of the current directory
         self._last_key: str | None = None  # sort key of the previous path; the next key must be greater
         self._bytes_left = 0  # bytes of the current file whose chunks have not been read yet
@@ -220,10 +377,9 @@ class ManifestReader:
 
     def info(self) -> Info:
         """Return the summary of the backup, once the whole manifest has been read."""
-        head = self.header
-        return build_backup_info(self._name, head, self._files, self._directories, self._size)
+        return build_backup_info(self._name, self.header, self._totals.trailer())
 
-    def lines(self) -> Iterator[DirectoryLine | FileLine | ChunksLine]:
+    def lines(self) -> Iterator[Item | ChunksLine]:
         """Yield all lines between the header and the trailer, then check the trailer against them."""
         more = False
         while not isinstance(line := self._read_and_hash_line(), TrailerLine):
@@ -231,8 +387,7 @@ class ManifestReader:
                 raise self._corruption_error("is not expected at this position")
             more = self._validate_and_count_line(line)
             yield line
-        counted = TrailerLine(self._files, self._directories, self._size, self._hash.hexdigest())
-        if more or not self._directories or self._raw != encode_line(counted):
+        if more or not self._totals.directories or self._raw != encode_line(self._totals.trailer()):
             raise self._corruption_error(_TRAILER_MISMATCH)
         if self._file.read(1):
             raise self._corruption_error("should be the last line, but is not")
@@ -252,19 +407,26 @@ class ManifestReader:
         for _, chunks in self.iter_file_chunk_lists():
             yield from (chunk for chunk in chunks if chunk.bundle)
 
-    def entries(self) -> Iterator[EntryLine]:
-        """Yield the directories and files, each file with its complete chunk list."""
-        pending: FileLine | None = None
+    def items(self) -> Iterator[Item]:
+        """Like ``lines``, but yield each file and version with its complete chunk list."""
+        pending: FileLine | VersionLine | None = None
         for line in self.lines():
             if isinstance(line, ChunksLine):
                 assert pending is not None, "lines() lets no other one begin with chunks"
                 pending.chunks.extend(line.chunks)
                 if not line.more:
                     yield msgspec.structs.replace(pending, more=False)
-            elif isinstance(line, FileLine) and line.more:
+            elif isinstance(line, FileLine | VersionLine) and line.more:
                 pending = line
             else:
                 yield line
+
+    def entries(self) -> Iterator[EntryLine]:
+        """Yield the directories and files of the current tree, and read no further."""
+        for item in self.items():
+            if not isinstance(item, DirectoryLine | FileLine):
+                return
+            yield item
 
     def _read_and_hash_line(self) -> Line:
         self._line_number += 1
@@ -276,19 +438,19 @@ class ManifestReader:
         except (msgspec.MsgspecError, UnicodeDecodeError) as error:
             raise self._corruption_error(f"is corrupt: {describe_decode_error(error)}") from None
         if not isinstance(line, TrailerLine):
-            self._hash.update(self._raw)
+            self._totals.hash.update(self._raw)
         return line
 
-    def _validate_and_count_line(self, line: DirectoryLine | FileLine | ChunksLine) -> bool:
+    def _validate_and_count_line(self, line: Item | ChunksLine) -> bool:
         """Validate a line against the preceding ones. Return True if more chunks of its file must follow."""
-        if isinstance(line, DirectoryLine | FileLine):
-            self._check_path_and_order(line)
-        if isinstance(line, DirectoryLine):
-            self._directories += 1
-            return False
-        if isinstance(line, FileLine):
-            self._files += 1
-            self._size += line.size
+        if not isinstance(line, ChunksLine):
+            self._totals.count(line)
+            if self._totals.is_in_tree and isinstance(line, DirectoryLine | FileLine):
+                self._check_path_and_order(line)
+            else:
+                self._check_item_after_tree(line)
+            if not isinstance(line, FileLine | VersionLine):
+                return False
             self._bytes_left = line.size
         for chunk in line.chunks:
             if not (is_digest(chunk.digest) and chunk.length > 0 and chunk.offset >= 0):
@@ -300,14 +462,34 @@ class ManifestReader:
             raise self._corruption_error("has chunks that do not add up to its size")
         return line.more
 
-    def _check_path_and_order(self, line: EntryLine) -> None:
-        """Check that a path is valid, sorts after the previous path, and has its parent directory in the manifest."""
+    def _check_item_after_tree(self, item: Item) -> None:
+        if isinstance(item, DocumentLine):
+            is_expected = True
+        elif isinstance(item, SnapshotLine):
+            base = self.header.revision if self._snapshot_revision is None else self._snapshot_revision
+            is_expected = item.revision < item.base == base
+            self._snapshot_revision = item.revision
+        elif isinstance(item, VersionLine):
+            self._check_path(item.path)
+            is_expected = self._snapshot_revision is None and item.path >= self._last_version_path
+            self._last_version_path = item.path
+        else:
+            self._check_path(item.path)
+            is_expected = self._snapshot_revision is not None
+        if not is_expected or self.header.format == 1:
+            raise self._corruption_error("is not expected at this position")
+
+    def _check_path(self, path: str) -> None:
         try:
-            is_valid = paths.normalize(line.path) == line.path
+            is_valid = paths.normalize(path) == path
         except InvalidPath:
             is_valid = False
         if not is_valid:
             raise self._corruption_error("has an invalid path")
+
+    def _check_path_and_order(self, line: EntryLine) -> None:
+        """Check that a path is valid, sorts after the previous path, and has its parent directory in the manifest."""
+        self._check_path(line.path)
         names, key = paths.components(line.path), path_sort_key(line.path)
         if (self._last_key is None) != (not names) or (self._last_key is not None and key <= self._last_key):
             raise self._corruption_error("is not sorted by path")
@@ -352,7 +534,7 @@ def peek_backup_info(file: BinaryIO, name: str) -> Info:
         tail = msgspec.json.decode(file.read().rstrip(b"\n").rpartition(b"\n")[2], type=TrailerLine)
     except (msgspec.MsgspecError, UnicodeDecodeError):
         raise CorruptData(f"the manifest of backup {name} is truncated or corrupt") from None
-    return build_backup_info(name, head, tail.files, tail.directories, tail.size)
+    return build_backup_info(name, head, tail)
 
 
 def chunks_in_unfinished_manifest(file: BinaryIO) -> Iterator[BackupChunk]:
@@ -362,5 +544,5 @@ def chunks_in_unfinished_manifest(file: BinaryIO) -> Iterator[BackupChunk]:
             line: Line = _decode_line(raw)
         except (msgspec.MsgspecError, UnicodeDecodeError):
             return
-        if isinstance(line, FileLine | ChunksLine):
+        if isinstance(line, FileLine | VersionLine | ChunksLine):
             yield from (chunk for chunk in line.chunks if chunk.bundle)

@@ -16,12 +16,13 @@ from typing import BinaryIO, Final, Protocol
 import msgspec
 
 from raftfs import limits
-from raftfs.backup.manifest import FORMAT, Info, is_digest, peek_backup_info
+from raftfs.backup.manifest import Info, is_digest, peek_backup_info
 from raftfs.disk import fsync
 from raftfs.disk.space import is_out_of_space
 from raftfs.errors import Conflict, CorruptData, DataTooNew, InvalidRequest, NotFound, StorageFull
 from raftfs.wording import describe_decode_error
 
+LAYOUT: Final = 1  # the version of the directory's layout; each manifest has a format of its own
 MARKER_FILE: Final = "raftfs-backups.json"
 OBJECTS_DIR: Final = "objects"
 BACKUPS_DIR: Final = "backups"
@@ -91,8 +92,8 @@ def parse_marker_file(data: bytes, where: str) -> DirectoryMarker:
         mark = msgspec.json.decode(data, type=DirectoryMarker)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise CorruptData(f"{where} is corrupt: {describe_decode_error(error)}") from None
-    if mark.raftfs_backups > FORMAT:
-        raise DataTooNew(f"{where} has format {mark.raftfs_backups}, but this release supports formats up to {FORMAT}")
+    if mark.raftfs_backups > LAYOUT:
+        raise DataTooNew(f"{where} has format {mark.raftfs_backups}, but this release supports formats up to {LAYOUT}")
     if mark.raftfs_backups < 1 or mark.encode() != data:
         raise CorruptData(f"{where} is corrupt")
     return mark
@@ -133,7 +134,7 @@ class BackupDirectory:
                     raise InvalidRequest(
                         f"{path} is not empty and is not a raftfs backup directory: choose another directory"
                     )
-                fsync.write_durably(marker, DirectoryMarker(FORMAT, cluster_id).encode())
+                fsync.write_durably(marker, DirectoryMarker(LAYOUT, cluster_id).encode())
             found = cls(path, exclusive=True)
             if found.mark.cluster_id != cluster_id:
                 found.close()

@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import IO, BinaryIO, Final, cast
 
 from raftfs import limits
-from raftfs.backup.manifest import FORMAT
 from raftfs.backup.store import (
     BACKUPS_DIR,
+    LAYOUT,
     MANIFEST_SUFFIX,
     MARKER_FILE,
     OBJECTS_DIR,
@@ -55,7 +55,7 @@ class TarWriter:
         self._object_index.execute("CREATE TABLE object (digest TEXT PRIMARY KEY, length INTEGER) WITHOUT ROWID")
         # Buffered in a temporary file, because the manifest is the last member of the archive.
         self.manifest = cast("BinaryIO", tempfile.TemporaryFile())  # noqa: SIM115 - closed by close()
-        self._write_member(MARKER_FILE, io.BytesIO(DirectoryMarker(FORMAT, cluster_id).encode()))
+        self._write_member(MARKER_FILE, io.BytesIO(DirectoryMarker(LAYOUT, cluster_id).encode()))
 
     def has_object(self, digest: str, length: int | None = None) -> bool:
         """Return True if the object was already written and has ``length``, if given."""

@@ -63,10 +63,12 @@ class ObjectReferences:
         """Add all objects that a manifest references, validating the manifest while reading it."""
         path = ""
         for line in reader.lines():
-            if not isinstance(line, manifest.DirectoryLine):
-                path = line.path if isinstance(line, manifest.FileLine) else path
-                for chunk in line.chunks:
-                    self._add_chunk(chunk, path)
+            if isinstance(line, manifest.FileLine | manifest.VersionLine):
+                path = line.path
+            elif not isinstance(line, manifest.ChunksLine):
+                continue
+            for chunk in line.chunks:
+                self._add_chunk(chunk, path)
 
     def _add_chunk(self, chunk: BackupChunk, path: str) -> None:
         self._db.execute(

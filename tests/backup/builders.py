@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from raftfs.client import AsyncClient
+from raftfs.client.checksums import without_checksums
 from raftfs.models import Entry
 
 CHUNK_BYTES = 4 * 1024 * 1024
@@ -31,7 +32,8 @@ async def write_sample_tree(client: AsyncClient, seed: int = 1) -> None:
 
 
 async def read_tree(client: AsyncClient, top: str = "/", revision: int | None = None) -> dict[str, Any]:
-    """Return everything that a restore must reproduce, read with ordinary client calls."""
+    """Return everything that a restore must reproduce, read with ordinary client calls. A complete restore also
+    stores the S3 ETags among the checksums."""
     found: dict[str, Any] = {}
     root = await client.stat(top, revision=revision)
     entries: list[Entry] = [root]
@@ -39,7 +41,7 @@ async def read_tree(client: AsyncClient, top: str = "/", revision: int | None = 
         entries += [entry async for entry in client.list(top, recursive=True, revision=revision)]
     for entry in entries:
         data = await client.read(entry.path, revision=revision) if entry.type == "file" else None
-        found[entry.path] = (entry.type, data, entry.content_type, entry.metadata)
+        found[entry.path] = (entry.type, data, entry.content_type, without_checksums(entry.metadata))
     return found
 
 

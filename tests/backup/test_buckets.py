@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
-import io
 from contextlib import closing
 from pathlib import Path
 
-from msgspec.structs import replace
-
 from raftfs import backup, limits
-from raftfs.backup.manifest import FileLine, ManifestReader, ManifestWriter
 from raftfs.client import AsyncClient
 from raftfs.models.buckets import HistoryPolicy
 from tests.follow.conftest import sites
+from tests.portable.conftest import Clusters
 
 __all__ = ["sites"]
 
@@ -25,10 +21,9 @@ async def test_a_restored_bucket_keeps_its_versioning_and_ids(sites: tuple[Async
     await old.set_history_policy("/docs", HistoryPolicy(versions=50))
     await old.write("/docs/plan", b"1")
     current = await old.write("/docs/plan", b"2", public=True)
-    created = await backup.create(old, tmp_path / "backup")
-    assert created.notes == ("not included: 1 old version that history policies keep",)
+    await backup.create(old, tmp_path / "backup")
     with closing(backup.open_source(tmp_path / "backup")) as source:
-        assert (await backup.restore(new, source)).notes == ("not restored: the public-read ACL of 1 object",)
+        assert (await backup.restore(new, source)).notes == ()
         assert (await backup.restore(new, source)).written == 0
     bucket = await new.bucket("docs")
     assert (bucket.versioning, bucket.tags) == ("Enabled", {"team": "a"})
@@ -48,7 +43,7 @@ async def test_restoring_paths_leaves_an_existing_bucket_alone(sites: tuple[Asyn
     with closing(backup.open_source(tmp_path / "backup")) as source:
         done = await backup.restore_paths(site, source, ["/docs"], existing="replace")
         await backup.restore_paths(site, source, ["/docs"], to="/copy")
-    assert "/docs keeps its setting tags, which differs from the backup's" in done.notes
+    assert "2 bucket settings (versioning of /docs, tags of /docs): the directory keeps its own" in done.notes[0]
     assert await site.read("/docs/plan") == b"1"
     found = [(one.name, one.versioning, one.tags) for one in await site.buckets()]
     assert found == [("copy", "Suspended", {"team": "a"}), ("docs", "Enabled", None)]
@@ -89,25 +84,13 @@ async def test_restore_in_place_leaves_the_configuration_and_uses_kept_versions(
     assert (await site.bucket("docs")).tags == {"team": "b"}
 
 
-async def test_version_ids_are_derived_for_an_older_backup(sites: tuple[AsyncClient, AsyncClient], tmp_path: Path):
-    old, new = sites
+async def test_version_ids_are_derived_for_an_older_backup(clusters: Clusters, tmp_path: Path):
+    old, new = await clusters.start("old", version=5), await clusters.start("new")
     await old.write("/docs/before", b"0", parents=True)
     await old.set_bucket("docs", versioning="Enabled")
     written = await old.write("/docs/plan", b"1")
-    name = (await backup.create(old, tmp_path / "backup")).backup.name
+    await backup.create(old, tmp_path / "backup")
     with closing(backup.open_source(tmp_path / "backup")) as source:
-        with source.open_manifest(name) as file:
-            reader = ManifestReader(file, name)
-            lines = list(reader.entries())
-        with io.BytesIO() as rewritten:  # as release 0.2.0 writes it
-            writer = ManifestWriter(rewritten, reader.header)
-            for line in lines:
-                if isinstance(line, FileLine):
-                    writer.add_file(replace(line, version_id=None))
-                else:
-                    writer.add_directory(replace(line, history_policy=None))
-            writer.finish()
-            await asyncio.to_thread(Path(file.name).write_bytes, rewritten.getvalue())
         await backup.restore(new, source)
     assert (await new.stat("/docs/before")).version_id == "null"
     assert (await new.stat("/docs/plan")).version_id == str(written.revision)

@@ -27,10 +27,7 @@ async def back_up_protected_tree(client: AsyncClient, directory: Path) -> backup
     await client.write("/logs/f", b"", parents=True)
     await client.set_lifecycle("/logs", RULES)
     await client.share("/logs", public=True, listing=False)
-    assert (await backup.create(client, directory)).notes == (
-        "not included: 1 old version that history policies keep",
-        "not included: 1 locked version of overwritten or deleted files",
-    )
+    assert (await backup.create(client, directory)).notes == ()
     return backup.open_source(directory)
 
 
@@ -38,12 +35,12 @@ async def locks(client: AsyncClient) -> dict:
     return {one.path: one.object_lock for one in (await client.locked_versions()).versions}
 
 
-async def test_full_restore_brings_back_the_locks_and_disabled_rules(tmp_path, client, other):
+async def test_restore_into_an_older_cluster_brings_back_the_locks_and_disabled_rules(tmp_path, client, clusters):
+    other = await clusters.start("older", version=5)
     with closing(await back_up_protected_tree(client, tmp_path / "backup")) as source:
         assert not backup.verify(source).findings
         for _ in range(2):
-            (note,) = (await backup.restore(other, source)).notes
-            assert note.endswith("`raftfs rule enable /logs date`")
+            assert (await backup.restore(other, source)).notes[-1].endswith("`raftfs rule enable /logs date`")
     assert await other.object_lock_configs() == await client.object_lock_configs()
     assert await locks(other) == await locks(client)
     assert sorted(await locks(other)) == ["/worm/a.held", "/worm/a/default"]
@@ -51,22 +48,34 @@ async def test_full_restore_brings_back_the_locks_and_disabled_rules(tmp_path, c
     assert await other.shares() == []
 
 
+async def test_complete_restore_pauses_the_rules_and_names_the_public_shares(tmp_path, client, other):
+    with closing(await back_up_protected_tree(client, tmp_path / "backup")) as source:
+        shares, rules = (await backup.restore(other, source)).notes
+    assert shares.startswith("restored 1 public share (/logs)")
+    assert rules.endswith("`raftfs rule resume`")
+    assert [(one.rules, one.paused) for one in await other.lifecycle_list()] == [(RULES, True)]
+
+
 async def test_restore_without_object_lock_is_the_way_out_of_compliance_mode(tmp_path, client, other):
     with closing(await back_up_protected_tree(client, tmp_path / "backup")) as source:
         done = await backup.restore(other, source, object_lock=False)
-    assert "not restored: the object lock of 1 directory and 2 files" in done.notes
+    assert [note for note in done.notes if note.endswith("--no-object-lock was given")] == [
+        "not restored: 1 object lock configuration (/worm): --no-object-lock was given",
+        "not restored: 3 locks (/worm/a.held, /worm/a/default, ...): --no-object-lock was given",
+    ]
     assert (await other.object_lock_configs(), await locks(other)) == ([], {})
     await other.remove("/worm", recursive=True)
 
 
-async def test_unfinished_restore_locks_nothing(tmp_path, client, other, caplog):
+async def test_unfinished_restore_into_an_older_cluster_locks_nothing(tmp_path, client, clusters, caplog):
+    other = await clusters.start("older", version=5)
     with closing(await back_up_protected_tree(client, tmp_path / "backup")) as source:
         await other.mkdir("/worm")
         await other.set_quota("/worm", files_max=1)
         with pytest.raises(errors.QuotaExceeded):
             await backup.restore(other, source)
         assert (await other.object_lock_configs(), await other.lifecycle_list()) == ([], [])
-        assert "the restore will lock 1 file in compliance mode" in caplog.text
+        assert "the restore will lock 1 version in compliance mode" in caplog.text
         await other.set_quota("/worm")
         await other.set_object_lock_config("/worm", "compliance", days=1)
         with pytest.raises(errors.Conflict, match="raftfs retention default /worm none"):
@@ -84,9 +93,11 @@ async def test_unfinished_restore_locks_nothing(tmp_path, client, other, caplog)
 async def test_restored_paths_get_locks_only_on_request_and_keep_their_rules(tmp_path, client):
     with closing(await back_up_protected_tree(client, tmp_path / "backup")) as source:
         before = await locks(client)
-        assert "--object-lock" in (await backup.restore_paths(client, source, ["/worm"], to="/copy")).notes[0]
-        assert "not restored to" in (await backup.restore_paths(client, source, ["/logs"], to="/logs2")).notes[0]
-        assert "can delete restored files" in (await backup.restore_paths(client, source, ["/logs"])).notes[0]
+        assert "--object-lock" in "".join((await backup.restore_paths(client, source, ["/worm"], to="/copy")).notes)
+        assert "not restored to another path" in "".join(
+            (await backup.restore_paths(client, source, ["/logs"], to="/logs2")).notes
+        )
+        assert "can delete restored files" in "".join((await backup.restore_paths(client, source, ["/logs"])).notes)
         assert [(one.path, one.rules) for one in await client.lifecycle_list()] == [("/logs", RULES)]
         assert await locks(client) == before
         await client.write("/copy/a/default", b"differs")

@@ -53,10 +53,7 @@ def encode_manifest(items: list[EntryLine], head: HeaderLine = HEADER) -> bytes:
     out = io.BytesIO()
     writer = ManifestWriter(out, head)
     for item in items:
-        if isinstance(item, DirectoryLine):
-            writer.add_directory(item)
-        else:
-            writer.add_file(item)
+        writer.add(item)
     writer.finish()
     return out.getvalue()
 
@@ -130,5 +127,5 @@ def test_inconsistent_manifest_is_rejected_despite_a_valid_digest(name: str) -> 
 
 
 def test_manifest_with_a_newer_format_raises_data_too_new() -> None:
-    with pytest.raises(DataTooNew, match="format 2"):
-        decode_manifest(encode_manifest(ITEMS, HeaderLine(2, "ours", 9, 0, "raftfs 9")))
+    with pytest.raises(DataTooNew, match="format 3"):
+        decode_manifest(encode_manifest(ITEMS, HeaderLine(3, "ours", 9, 0, "raftfs 9")))

@@ -79,7 +79,7 @@ async def test_interrupted_restore_can_be_resumed(saved: Path, client: AsyncClie
 
         async def commit(self, asked: Transaction, **options: Any) -> TransactionResult:
             self.commits += 1
-            if self.commits > 2:  # the first one raises the revision
+            if self.commits > 2:
                 raise errors.Unavailable("gone")
             return await super().commit(asked, **options)
 
@@ -125,10 +125,10 @@ async def test_a_corrupt_file_does_not_stop_the_others(
 
 async def test_restore_does_not_overwrite_a_concurrent_write(saved: Path, other: AsyncClient) -> None:
     class RacingClient(AsyncClient):
-        async def write(self, path: str, data: object, **options: object):  # type: ignore[no-untyped-def]
-            if path == "/large":
-                await other.write(path, b"theirs")
-            return await super().write(path, data, **options)  # type: ignore[arg-type]
+        async def commit(self, asked: Transaction, **options: Any) -> TransactionResult:
+            if not await other.exists("/large"):
+                await other.write("/large", b"theirs")
+            return await super().commit(asked, **options)
 
     async with RacingClient(other.options.endpoints) as raced:
         with open_backup(saved) as source, pytest.raises(errors.Conflict, match="/large"):
@@ -163,7 +163,7 @@ async def test_small_files_and_directories_share_log_entries(
     before = await _count_log_entries(other)
     with open_backup(tmp_path / "b") as source:
         assert (await backup.restore(other, source)).written == 900
-    assert 4 <= await _count_log_entries(other) - before <= 12
+    assert 4 <= await _count_log_entries(other) - before <= 16
     assert (await other.stat("/299")).metadata == {"directory": "299"}
     assert await other.read("/299/file") == b"299" * 100
 

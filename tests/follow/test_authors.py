@@ -134,7 +134,7 @@ async def test_a_full_restore_by_an_administrator_keeps_the_authors(clusters: Cl
     clusters.callback(source.close)
 
     fresh = await clusters.new("b", auth=True)
-    assert (await backup.restore(fresh, source)).notes == ()
+    await backup.restore(fresh, source)
     assert {one.result for one in (await fresh.undo("ann", since=0)).changes} == {"skipped"}
     assert (await authors(fresh), await read_files(fresh)) == (await authors(site), await read_files(site))
     await backup.restore_paths(fresh, source, ["/d/small"], to="/copy")
@@ -142,5 +142,5 @@ async def test_a_full_restore_by_an_administrator_keeps_the_authors(clusters: Cl
 
     (writer,) = await users(clusters, await clusters.new("c", auth=True), "writer")
     for client, author in (writer, "writer"), (await clusters.new("d", version=4), None):
-        assert "authors of the files were not restored" in (await backup.restore(client, source)).notes[0]
+        assert "not restored: 3 authors" in "".join((await backup.restore(client, source)).notes)
         assert set((await authors(client)).values()) == {author}

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -22,11 +23,13 @@ class Clusters:
         self._directory = directory
         self._stack = stack
 
-    async def start(self, name: str, version: int = FORMAT_VERSION) -> AsyncClient:
-        auth = AuthConfig(root_tokens=[digest_of(ROOT_TOKEN).hex()])
-        cluster = InProcessCluster(self._directory / name, nodes=1, auth=auth, cluster_id=name, version=version)
+    async def start(self, name: str, version: int = FORMAT_VERSION, **options: Any) -> AsyncClient:
+        """Return an administrator's client. ``options`` are those of ``InProcessCluster``."""
+        options = {"auth": AuthConfig(root_tokens=[digest_of(ROOT_TOKEN).hex()]), "cluster_id": name, **options}
+        cluster = InProcessCluster(self._directory / name, nodes=1, version=version, **options)
         await self._stack.enter_async_context(cluster)
-        return await self._stack.enter_async_context(AsyncClient(cluster.urls[0], token=ROOT_TOKEN))
+        token = ROOT_TOKEN if options["auth"] else None
+        return await self._stack.enter_async_context(AsyncClient(cluster.urls[0], token=token))
 
     async def connect(self, root: AsyncClient, token: str) -> AsyncClient:
         return await self._stack.enter_async_context(AsyncClient(root.options.endpoints[0], token=token))

@@ -1,4 +1,4 @@
-"""``raftfs backup``: create, verify, restore, list and prune backups of the whole tree."""
+"""``raftfs backup``: create, verify, restore, list and prune backups of a cluster, and create keys for them."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import sys
 from contextlib import closing
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -19,17 +19,13 @@ from raftfs_cli.terminal import exit_codes, output
 from raftfs_cli.terminal.progress import Quiet, open_progress_meter
 
 if TYPE_CHECKING:
-    from raftfs.backup import Created, Report, Restored
+    from raftfs.backup import Created, Existing, Report, Restored
     from raftfs.client import AsyncClient
 
 STDIO: Final = "-"
 TAR_SUFFIX: Final = ".tar"
-_NOT_IN_BACKUPS: Final = (
-    "a backup has no history, snapshots, tokens, bindings, quotas, shares, bucket policies, default CORS origins or "
-    "cluster settings, such as the snapshot schedule: set them up again"
-)
 
-app = typer.Typer(help="Back up and restore the whole file tree.")
+app = typer.Typer(help="Back up and restore a cluster: files, versions, snapshots and configuration.")
 
 Name = Annotated[str | None, typer.Option("--backup", metavar="NAME", help="Name of the backup. Default: the newest.")]
 BackupSource = Annotated[Path, typer.Argument(metavar="SRC", help="A backup directory or a .tar file.")]
@@ -42,10 +38,56 @@ WithObjectLock = Annotated[
         show_default=False,
     ),
 ]
+Paths = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--path",
+        metavar="PATH",
+        help="Restore only this path; the cluster need not be empty. Repeatable.",
+        callback=store_paths.strip_store_prefix,
+    ),
+]
+Destination = Annotated[
+    str | None,
+    typer.Option(
+        "--to",
+        metavar="PATH",
+        help="Restore the single --path to this path instead.",
+        callback=store_paths.strip_store_prefix,
+    ),
+]
+Replace = Annotated[bool, typer.Option("--replace", help="Overwrite existing files that differ from the backup.")]
+Skip = Annotated[bool, typer.Option("--skip", help="Keep existing files that differ from the backup.")]
+Snapshot = Annotated[
+    str | None, typer.Option(metavar="NAME", help="Restore each --path as it was in this snapshot of the backup.")
+]
+Identity = Annotated[
+    Path | None, typer.Option(metavar="FILE", help="The private key that decrypts the tokens, S3 keys and share links.")
+]
+OnlySecrets = Annotated[
+    bool, typer.Option("--only-secrets", help="Add only what --identity decrypts; the cluster need not be empty.")
+]
+NoHistory = Annotated[bool, typer.Option("--no-history", help="Leave out old versions, delete markers and snapshots.")]
 Jobs = Annotated[
     int,
     typer.Option("--jobs", "-j", min=1, max=limits.CLIENT_TRANSFERS_AT_ONCE_MAX, help="Number of parallel requests."),
 ]
+
+
+@app.command()
+def keygen(
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="A new file for the private key.")],
+    json: output.Json = False,
+) -> None:
+    """Create a key pair for the secrets in backups, and print its public key.
+
+    Give the public key to the nodes as backup_recipients, or to `raftfs backup create` as --recipient. Only `raftfs
+    backup restore --identity` needs FILE: keep it away from the cluster and the backups. The keys are those of age.
+    """
+    from raftfs import encryption
+
+    recipient = encryption.create_identity_file(file)
+    output.result({"recipient": recipient}, recipient)
 
 
 @app.command()
@@ -54,10 +96,23 @@ def create(
     target: Annotated[
         str, typer.Argument(metavar="DEST", help="A backup directory, a new .tar file, or - for a tar stream.")
     ],
+    recipient: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--recipient",
+            metavar="KEY",
+            help="Encrypt the secrets to this public key; requires admin:/. Repeatable. Default: the nodes' "
+            "backup_recipients.",
+        ),
+    ] = None,
     jobs: Jobs = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
     quiet: Quiet = False,
 ) -> None:
-    """Create a point-in-time backup of the whole file tree of a running cluster.
+    """Create a point-in-time backup of a running cluster.
+
+    It has the files, their versions and locks, the snapshots and the configuration. Tokens, S3 keys and share links
+    are encrypted to a public key (see `raftfs backup keygen`), or left out if there is none. Exits with status 1 if
+    the backup lacks old versions or snapshots because the cluster cannot read them.
 
     Backups to a directory are incremental and deduplicated: each one downloads only the data that the directory does
     not have yet. A .tar file holds one full backup. To resume an interrupted backup to a directory, run the command
@@ -69,23 +124,26 @@ def create(
         report = meter.add_transfer()
 
         async def work(client: AsyncClient) -> Created:
+            options: dict[str, Any] = {"recipients": recipient or (), "report": report, "concurrency": jobs}
             if target == STDIO:
                 if sys.stdout.isatty():
                     raise InvalidRequest(
                         "cannot write a tar stream to a terminal: redirect it to a file or pipe it to a program"
                     )
-                return await backup.create_tar(client, sys.stdout.buffer, report=report, concurrency=jobs)
+                return await backup.create_tar(client, sys.stdout.buffer, **options)
             if target.endswith(TAR_SUFFIX):
-                return await backup.create_tar_file(client, Path(target), report=report, concurrency=jobs)
-            return await backup.create(client, Path(target), report=report, concurrency=jobs)
+                return await backup.create_tar_file(client, Path(target), **options)
+            return await backup.create(client, Path(target), **options)
 
         with output.exit_on_broken_pipe():
             done = connection.run_with_client(work)
     _print_backup_summary(done, to_stdout=target == STDIO)
+    if done.unreadable:
+        raise typer.Exit(exit_codes.FAILURE)
 
 
 def _print_backup_summary(done: Created, *, to_stdout: bool) -> None:
-    info, added = done.backup, {"new_objects": done.new_objects, "new_bytes": done.new_bytes}
+    info = done.backup
     if done.diverged:
         output.say(
             "warning: the store was rolled back or replaced since the last backup. The new backup is complete and "
@@ -93,13 +151,26 @@ def _print_backup_summary(done: Created, *, to_stdout: bool) -> None:
         )
     for note in done.notes:
         output.say(f"note: {note}")
+    details = dataclasses.asdict(done)
+    del details["backup"]
+    contents = [
+        f"{plural(info.files, 'file')} and {plural(info.directories, 'directory', 'directories')}",
+        output.human_bytes(info.size),
+        *_describe_history(info.versions, done.snapshots),
+    ]
+    if done.recipients:
+        contents.append(f"secrets encrypted to {plural(len(done.recipients), 'key')}")
     output.result(
-        {**dataclasses.asdict(info), **added, "diverged": done.diverged, "notes": done.notes},
-        f"{info.name}: revision {info.revision} of cluster {info.cluster_id}, {plural(info.files, 'file')} and "
-        f"{plural(info.directories, 'directory', 'directories')}, {output.human_bytes(info.size)}; new: "
+        dataclasses.asdict(info) | details,
+        f"{info.name}: revision {info.revision} of cluster {info.cluster_id}, {', '.join(contents)}; new: "
         f"{output.human_bytes(done.new_bytes)} in {plural(done.new_objects, 'object')}",
         to_stderr=to_stdout,
     )
+
+
+def _describe_history(versions: int, snapshots: int) -> list[str]:
+    counts = {"old version": versions, "snapshot": snapshots}
+    return [plural(count, noun) for noun, count in counts.items() if count]
 
 
 @app.command()
@@ -139,28 +210,14 @@ def _verification_lines(source: Path, report: Report) -> list[str]:
 @connection.with_client_options
 def restore(
     source: BackupSource,
-    path: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--path",
-            metavar="PATH",
-            help="Restore only this path; the cluster need not be empty. Repeatable.",
-            callback=store_paths.strip_store_prefix,
-        ),
-    ] = None,
-    to: Annotated[
-        str | None,
-        typer.Option(
-            "--to",
-            metavar="PATH",
-            help="Restore the single --path to this path instead.",
-            callback=store_paths.strip_store_prefix,
-        ),
-    ] = None,
-    replace: Annotated[
-        bool, typer.Option("--replace", help="Overwrite existing files that differ from the backup.")
-    ] = False,
-    skip: Annotated[bool, typer.Option("--skip", help="Keep existing files that differ from the backup.")] = False,
+    path: Paths = None,
+    to: Destination = None,
+    replace: Replace = False,
+    skip: Skip = False,
+    snapshot: Snapshot = None,
+    identity: Identity = None,
+    only_secrets: OnlySecrets = False,
+    no_history: NoHistory = False,
     object_lock: WithObjectLock = None,
     backup: Name = None,
     jobs: Jobs = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
@@ -168,9 +225,11 @@ def restore(
 ) -> None:
     """Restore a backup to an empty cluster, or use --path to restore selected files to a cluster in use.
 
-    Existing files are overwritten only with --replace, and nothing is ever deleted. Every restored file is then
-    verified against the backup. To resume an interrupted restore, run the command again. Lifecycle rules are restored
-    as disabled.
+    With admin:/, a restore to an empty cluster includes versions, snapshots and configuration, and with --identity also
+    the credentials. Lifecycle rules stay paused until `raftfs rule resume`.
+
+    Existing files are overwritten only with --replace, and are never deleted. Every restored file is then verified
+    against the backup. To resume an interrupted restore, run the command again.
     """
     from raftfs import backup as backups
 
@@ -178,30 +237,57 @@ def restore(
         raise typer.BadParameter("--to, --replace and --skip require --path")
     if replace and skip:
         raise typer.BadParameter("--replace and --skip are mutually exclusive")
+    if snapshot is not None and not path:
+        raise typer.BadParameter("--snapshot requires --path")
+    if identity is not None and path:
+        raise typer.BadParameter("--identity cannot be used with --path, which restores no secrets")
+    if only_secrets:
+        if identity is None:
+            raise typer.BadParameter("--only-secrets requires --identity")
+        _restore_secrets(source, identity, backup)
+        return
     with (
         closing(backups.open_source(source)) as opened,
         open_progress_meter("restored", quiet=quiet, to_stdout=True) as meter,
     ):
-        report = meter.add_transfer()
+        options: dict[str, Any] = {"name": backup, "report": meter.add_transfer(), "concurrency": jobs}
 
         async def work(client: AsyncClient) -> Restored:
             if not path:
                 return await backups.restore(
-                    client, opened, name=backup, object_lock=object_lock is not False, report=report, concurrency=jobs
+                    client,
+                    opened,
+                    identity=identity,
+                    object_lock=object_lock is not False,
+                    history=not no_history,
+                    **options,
                 )
+            existing: Existing = "replace" if replace else "skip" if skip else "refuse"
             return await backups.restore_paths(
-                client, opened, path, to=to, existing="replace" if replace else "skip" if skip else "refuse",
-                name=backup, object_lock=object_lock, report=report, concurrency=jobs,
-            )  # fmt: skip
+                client, opened, path, to=to, existing=existing, snapshot=snapshot, object_lock=object_lock, **options
+            )
 
         done = connection.run_with_client(work)
-    for note in (*done.notes, *([] if path else [_NOT_IN_BACKUPS])):
+    _print_restore_summary(done)
+
+
+def _print_restore_summary(done: Restored) -> None:
+    for note in done.notes:
         output.say(f"note: {note}")
+    counts = [f"{done.written} written", f"{done.same} already present", f"{done.skipped} skipped"]
+    counts += _describe_history(done.versions, done.snapshots)
     output.result(
         done,
-        f"restored {done.backup.name}: {done.written} written, {done.same} already present, {done.skipped} "
-        f"skipped; verified against the backup at revision {done.revision}",
+        f"restored {done.backup.name}: {', '.join(counts)}; verified against the backup at revision {done.revision}",
     )
+
+
+def _restore_secrets(source: Path, identity: Path, name: str | None) -> None:
+    from raftfs import backup
+
+    with closing(backup.open_source(source)) as opened:
+        notes = connection.run_with_client(lambda client: backup.restore_secrets(client, opened, identity, name=name))
+    output.result({"notes": notes}, *(notes or ["the cluster already has all secrets of the backup"]))
 
 
 @app.command("list")

@@ -22,6 +22,7 @@ import pytest
 
 from raftfs import backup, errors
 from raftfs.client import AsyncClient, Client, Progress
+from raftfs.client.checksums import without_checksums
 from raftfs.testing import LocalCluster
 from raftfs_cli.terminal import exit_codes
 from tests.support.clusters import WAIT_S_MAX, run_cluster, wait_until
@@ -45,7 +46,7 @@ def read_tree(client: Client, revision: int | None = None) -> dict[str, Any]:
     found: dict[str, Any] = {}
     for entry in client.list("/", recursive=True, revision=revision):
         data = client.read(entry.path, revision=revision) if entry.type == "file" else None
-        found[entry.path] = (entry.type, data, entry.content_type, entry.metadata)
+        found[entry.path] = (entry.type, data, entry.content_type, without_checksums(entry.metadata))
     return found
 
 

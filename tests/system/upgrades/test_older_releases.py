@@ -25,12 +25,16 @@ from raftfs.errors import NoSuchRoute, StorageFull, UpgradeUnfinished
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.follow import follow
 from raftfs.testing import LocalCluster
+from tests.backup.builders import read_local_files
+from tests.portable.conftest import Clusters, clusters
 from tests.support.clusters import NO_ELECTIONS, wait_caught_up, wait_until
 from tests.support.http_requests import status_of
 from tests.support.next_release import Release
 from tests.support.repository import ROOT
 from tests.system.faults.test_full_disk import DISK_BYTES, small_disk
 from tests.system.upgrades.versioned_traffic import BUCKET, KEY_NAME, versioned_traffic
+
+__all__ = ["clusters"]
 
 RELEASES = {
     1: "a2d680543e5af8de965ee0ca49ddf0979a1dcec1",
@@ -74,7 +78,7 @@ async def copy_through_old_frontend(url: str, folder: Path) -> None:
     ):
         await follow(source, target, ["/small"], extras=["settings"], once=True)
         assert await target.read("/small") == b"new"
-        assert "the frontend is too old" in (await backup.create(source, folder / "backup")).notes[0]
+        assert "the frontend is too old" in "".join((await backup.create(source, folder / "backup")).notes)
         with closing(backup.open_source(folder / "backup")) as saved:
             assert (await backup.restore_paths(source, saved, ["/small"])).same == 1
 
@@ -231,6 +235,38 @@ def test_command_of_an_older_release_works_with_this_release(
         (tmp_path / "file").write_bytes(changed)
         run("put", tmp_path / "file", path)
         assert fs.read(path) == changed
+
+
+@pytest.mark.parametrize("format", FORMATS)
+async def test_backup_of_an_older_release_restores_and_its_prune_spares_newer_backups(
+    format: int, tmp_path: Path, clusters: Clusters
+) -> None:
+    old = extract_release(format, tmp_path / "old")
+    directory = tmp_path / "backups"
+    first, second = (random.Random(seed).randbytes(100_000) for seed in (1, 2))
+
+    async def run_old(*arguments: object) -> subprocess.CompletedProcess[str]:
+        command = [*old.program, "backup", *map(str, arguments)]
+        return await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True, check=False)
+
+    client = await clusters.start("a", auth=None)
+    new = await clusters.start("b")
+    await client.write("/docs/plan", first, parents=True)
+    done = await run_old("create", directory, "--endpoint", client.options.endpoints[0])
+    assert done.returncode == 0, done.stderr
+    await client.set_bucket("docs", versioning="Enabled")
+    for data in (second, b"third"):
+        await client.write("/docs/plan", data)
+    assert (await backup.create(client, directory)).new_bytes == len(second) + len(b"third")
+
+    before = read_local_files(directory)
+    done = await run_old("prune", directory, "--keep", 1)
+    assert "has format 2" in done.stderr
+    assert read_local_files(directory) == before
+    with closing(backup.open_source(directory)) as source:
+        assert backup.verify(source).findings == []
+        await backup.restore(new, source, name=source.names()[0])
+    assert await new.read("/docs/plan") == first
 
 
 @pytest.mark.deep

@@ -30,7 +30,7 @@ from tests.system.upgrades.recorded_data import (
     pattern,
 )
 
-RESTORED_FIELDS = ("path", "size", "content_type", "metadata", "object_lock")
+RESTORED_FIELDS = ("path", "size", "content_type", "metadata", "object_lock", "created_ms", "modified_ms")
 
 
 @pytest.fixture
@@ -114,10 +114,11 @@ def check_restored(url: str, facts: dict[str, Any]) -> None:
         for found, entry in zip(describe_tree(fs), facts["tree"], strict=True):
             expected = {field: entry[field] for field in RESTORED_FIELDS if field in entry}
             if entry["path"] == "/locked":  # its metadata names the revision at which versioning was enabled
-                del expected["metadata"]
+                del expected["metadata"], expected["modified_ms"]
             assert without_new_fields(found, expected) == expected
+        assert [one.paused for one in fs.lifecycle_list()] == [True]
         expected = {
-            "rules": [{**rule, "enabled": False} for rule in configuration["rules"]],
+            "rules": configuration["rules"],
             "lock_configs": configuration["lock_configs"],
         }
         assert without_new_fields(describe_configuration(fs), expected) == expected
