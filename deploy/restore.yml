@@ -18,6 +18,7 @@
 #   ansible-playbook -i inventories/example-3 restore.yml -e raftfs_restore_rehearse=true
 #
 # -e raftfs_restore_backup=NAME restores this backup instead of the newest one.
+# -e raftfs_restore_identity=/path/to/backup.key also restores tokens, S3 keys, share links and bindings.
 
 - name: Validate the inventory
   ansible.builtin.import_playbook: plays/inventory.yml

@@ -118,6 +118,8 @@ PROXY_VARIABLES = {
     for name, value in (("public_url", "https://files.example.org/store"), ("trusted_proxies", ["127.0.0.1", "::1"]))
 }
 
+RECIPIENT = "age1dv03c98q2uqguuzraysadhu93n0haf6256v0ndpfn6w9kf3sjytqmxz7t5"
+
 SOURCE_VARIABLES = {
     "raftfs_other_urls": ["https://192.0.2.9:7401"],
     "raftfs_other_ca": "/a.crt",
@@ -135,6 +137,7 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> dict[str, dict[str, str]]:
             **dict.fromkeys(SWITCHES, word),
             **PROXY_VARIABLES,
             **SOURCE_VARIABLES,
+            "raftfs_backup_recipients": [RECIPIENT],
             "raftfs_id": "n1",
             "raftfs_requests_per_s": "0",
         }
@@ -204,6 +207,11 @@ def test_proxy_settings_reach_nodes_and_frontends(made: dict[str, dict[str, str]
         found = tomllib.loads(made["off"][name])
         assert found["public_url"] == "https://files.example.org/store"
         assert found["trusted_proxies"] == ["127.0.0.1", "::1"]
+
+
+@pytest.mark.cluster
+def test_backup_recipients_reach_the_nodes(made: dict[str, dict[str, str]]) -> None:
+    assert tomllib.loads(made["off"]["node.toml.j2"])["backup_recipients"] == [RECIPIENT]
 
 
 @pytest.mark.cluster

@@ -55,6 +55,7 @@ raftfs_mount_dir: /mnt/raftfs
 raftfs_mount_path: /
 raftfs_mount_options: []
 
+raftfs_backup_recipients: []
 raftfs_backup_dir: /var/backups/raftfs
 raftfs_backup_mount: ""
 raftfs_backup_calendar: "*-*-* 02:30:00 UTC"
@@ -68,6 +69,7 @@ raftfs_backup_on_failure: ""
 
 raftfs_restore_from: "{{ raftfs_backup_dir }}"
 raftfs_restore_backup: ""
+raftfs_restore_identity: ""
 raftfs_restore_paths: ""
 raftfs_restore_to: ""
 raftfs_restore_existing: refuse

@@ -114,6 +114,13 @@ argument_specs:
         elements: str
         default: []
         description: IP addresses and networks of reverse proxies that the nodes trust to report the client's address.
+      raftfs_backup_recipients:
+        type: list
+        elements: str
+        default: []
+        description: >-
+          Public keys from `raftfs backup keygen`, to which the nodes encrypt the tokens, S3 keys, share links and
+          bindings in backups. If empty, backups omit them.
       raftfs_node_settings:
         type: dict
         default: {}
@@ -311,6 +318,12 @@ argument_specs:
         type: str
         default: ""
         description: Name of the backup to restore. If empty, the newest backup is restored.
+      raftfs_restore_identity:
+        type: str
+        default: ""
+        description: >-
+          File on the controller with the private key of one of the backup's raftfs_backup_recipients. It may be
+          encrypted with ansible-vault. If empty, tokens, S3 keys, share links and bindings are not restored.
       raftfs_restore_paths:
         type: str
         default: ""

@@ -17,9 +17,19 @@
     quiet: true
   when: raftfs_restore_verify | bool
 
-- name: Restore into the cluster
-  when: not raftfs_restore_rehearse | bool
+- name: Restore or rehearse
   block:
+    - name: Copy the private key to the host temporarily
+      ansible.builtin.copy:
+        src: "{{ raftfs_restore_identity }}"
+        dest: "{{ raftfs_lent_identity }}"
+        owner: root
+        group: root
+        mode: "0600"
+      changed_when: false
+      diff: false
+      when: raftfs_lent_identity in raftfs_restore_words
+
     - name: Copy the root token to the host temporarily
       ansible.builtin.copy:
         content: "{{ raftfs_root_token_now }}"
@@ -30,7 +40,7 @@
       changed_when: false
       no_log: true
       diff: false
-      when: not raftfs_insecure | bool
+      when: not raftfs_insecure | bool and not raftfs_restore_rehearse | bool
 
     - name: Restore the backup
       ansible.builtin.command:
@@ -38,17 +48,19 @@
       environment: "{{ raftfs_environment | combine({} if raftfs_insecure | bool else {'RAFTFS_TOKEN': '@' ~ raftfs_lent_token}) }}"
       register: raftfs_restored
       changed_when: (raftfs_restored.stdout | from_json).written > 0
+      when: not raftfs_restore_rehearse | bool
+
+    - name: Rehearse the restore
+      ansible.builtin.include_tasks: rehearse.yml
+      when: raftfs_restore_rehearse | bool and not ansible_check_mode
 
   always:
-    - name: Remove the root token from the host
+    - name: Remove the root token and the private key from the host
       ansible.builtin.file:
-        path: "{{ raftfs_lent_token }}"
+        path: "{{ item }}"
         state: absent
+      loop: ["{{ raftfs_lent_token }}", "{{ raftfs_lent_identity }}"]
       changed_when: false
-
-- name: Rehearse the restore
-  ansible.builtin.include_tasks: rehearse.yml
-  when: raftfs_restore_rehearse | bool and not ansible_check_mode
 
 - name: Show the result
   ansible.builtin.debug:
@@ -60,3 +72,10 @@
   vars:
     raftfs_done: "{{ raftfs_restored.stdout | from_json }}"
   when: not ansible_check_mode
+
+- name: Show what was left out or needs attention
+  ansible.builtin.debug:
+    msg: "{{ raftfs_notes }}"
+  vars:
+    raftfs_notes: "{{ (raftfs_restored.stdout | from_json).notes | default([]) }}"
+  when: not ansible_check_mode and raftfs_notes | length > 0

@@ -54,7 +54,8 @@ raftfs_applied_file: "{{ raftfs_etc }}/{{ raftfs_service | default('node') }}.ap
 # to restart. The other members are not among them, as their addresses are read from the log of the cluster.
 raftfs_node_taken_in: "{{ [raftfs_me, raftfs_cluster_id, raftfs_data_dir, raftfs_insecure | bool,
   raftfs_require_client_cert | bool, raftfs_root_sha256, raftfs_requests_per_s | int, raftfs_node_settings, raftfs_node_times]
-  + [raftfs_public_url, raftfs_trusted_proxies, raftfs_providers, raftfs_provider_digests] | select | list }}"
+  + [raftfs_public_url, raftfs_trusted_proxies, raftfs_backup_recipients, raftfs_providers, raftfs_provider_digests]
+  | select | list }}"
 
 # The files of the identity providers: their names in raftfs_etc, and the digests of their contents.
 raftfs_provider_copies: "{{ raftfs_providers | raftfs_provider_copies }}"
@@ -87,10 +88,12 @@ raftfs_restore_words: >-
   + raftfs_restore_paths.split(',') | select | map('regex_replace', '^', '--path=') | list
   + (['--to', raftfs_restore_to] if raftfs_restore_to else [])
   + (['--' ~ raftfs_restore_existing] if raftfs_restore_existing != 'refuse' else [])
+  + (['--identity', raftfs_lent_identity] if raftfs_restore_identity and not raftfs_restore_paths else [])
   + (['--backup', raftfs_restore_backup] if raftfs_restore_backup else []) }}
 
-# The file with a token for the restore. It is in memory (/run), and exists only during the restore.
+# The files with a token and a private key for the restore. They are in memory (/run), and exist only during the restore.
 raftfs_lent_token: /run/raftfs-restore.token
+raftfs_lent_identity: /run/raftfs-restore.key
 
 # Commands that read the data of a node run as the user that owns them: root would leave files of its own there, which would
 # keep the node from starting.
