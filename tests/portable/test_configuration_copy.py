@@ -10,9 +10,20 @@ import pytest
 from raftfs import AsyncClient, LifecycleRule, errors, limits
 from raftfs.buckets import PublicAccessBlock
 from raftfs.client import Transaction
+from raftfs.models import Grant
 from raftfs.models.buckets import HistoryPolicy
-from raftfs.models.configuration import BucketRecord, Configuration, PublicShareRecord, RulesRecord
-from raftfs.net.tokens import s3_token
+from raftfs.models.configuration import (
+    BindingRecord,
+    BucketRecord,
+    Configuration,
+    LinkRecord,
+    PersonalKeyRecord,
+    PersonRecord,
+    PublicShareRecord,
+    RulesRecord,
+    TokenRecord,
+)
+from raftfs.net.tokens import digest_of, make_token, s3_token
 from raftfs.portable.configuration import (
     PLAIN_SECTIONS,
     SECTIONS,
@@ -153,6 +164,34 @@ async def test_reader_gets_no_secrets_and_only_their_export_is_audited(
     assert secret.encode() in encode_configuration(secrets)
     assert secret.encode() not in encode_configuration(plain)
     assert secret not in repr(secrets)
+
+
+async def test_import_cannot_outlast_a_personal_key_or_exceed_its_bindings(clusters: Clusters) -> None:
+    target = await clusters.start("b")
+    await target.binding_set("staff", "sso", "groups", "staff", ["admin:/"])
+    token = make_token()
+    key = TokenRecord(
+        name="laptop",
+        grants=[Grant(role="admin", prefix="/")],
+        sha256=digest_of(token).hex(),
+        expires_ms=2**42,
+        personal_key=PersonalKeyRecord(person=PersonRecord(provider="sso", subject="1"), bindings=["staff"]),
+    )
+    unjustified = key.model_copy(update={"personal_key": key.personal_key.model_copy(update={"bindings": ["other"]})})
+    (reported,) = await copy(Configuration(tokens=[unjustified]), target)
+    assert "lacks the bindings" in reported
+    assert await copy(Configuration(tokens=[key]), target) == []
+
+    person = await clusters.connect(target, token)
+    binding = BindingRecord(name="own", provider="sso", claim="sub", value="1", grants=key.grants)
+    forever = TokenRecord(name="forever", grants=key.grants, sha256="0" * 64)
+    link = LinkRecord(path="/", sha256="1" * 64)
+    assert len(await copy(Configuration(bindings=[binding], tokens=[forever], links=[link]), person)) == 3
+    assert await target.shares() == []
+    await target.binding_delete("staff")
+    assert (await target.binding_list(), await target.token_list()) == ([], [])
+    with pytest.raises(errors.Unauthorized):
+        await person.whoami()
 
 
 async def test_shares_written_before_their_token_can_be_revoked_with_it(clusters: Clusters) -> None:

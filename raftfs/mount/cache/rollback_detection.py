@@ -1,7 +1,7 @@
 """Stops a mount when the store is recovered or restored to an earlier state, or replaced by another store.
 
-Such a store reuses revision numbers. The mount's caches and conditional saves compare revisions, so it would serve old
-data as current, and overwrite versions that it has never seen.
+Such a store can reuse revision numbers. The mount's caches and conditional saves compare revisions, so it would serve
+old data as current, and overwrite versions that it has never seen.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from contextvars import ContextVar
 from functools import cached_property
 from typing import Any, Final, TypeVar
 
+from raftfs import limits
 from raftfs.client.http.endpoints import LEADER_REQUEST
 from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.request import Request
@@ -124,6 +125,11 @@ class RollbackGuardedClient(MountClient):
         return self._position is not None and revision > self._position.revision
 
     def _advance_bookmark(self, position: Bookmark) -> None:
+        """Raises Diverged if the store has skipped revisions, as a recovery does, before the newest observed one was
+        verified. The store may have lost that revision, which it cannot reveal by being at a lower one."""
+        has_skipped = position.revision - self._newest_revision > limits.RECOVERY_GAP_REVISIONS // 2
+        if has_skipped and self._is_past_bookmark(self._newest_revision):
+            raise Diverged.at(self._newest_revision, position.revision)
         if self._position is None or position.revision >= self._position.revision:
             self._position = position
 

@@ -13,11 +13,15 @@ from pathlib import Path
 
 import pytest
 
-from raftfs import LocalCluster
+from raftfs import AsyncClient, LocalCluster
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import Diverged
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.models.configuration import Counters
 from raftfs.mount.cache.rollback_detection import VERIFY_INTERVAL_S, RollbackGuardedClient
 from raftfs.mount.content.unsaved_files import list_unsaved
+from raftfs.portable.configuration_writer import skip_counters
+from raftfs.portable.omissions import Omissions
 from tests.mount.conftest import MountProcess, skip_unless_mountable
 
 pytestmark = pytest.mark.cluster
@@ -75,6 +79,24 @@ async def test_the_loss_of_a_revision_that_the_watch_has_not_reported_is_detecte
             with pytest.raises(Diverged):
                 await store.write("/file", b"based on lost history", if_match=revision)
         assert fs.read("/file") == b"new history!"
+
+
+async def test_skipped_revisions_do_not_hide_the_loss_of_an_unverified_one(tmp_path):
+    async with (
+        InProcessCluster(tmp_path, nodes=1) as cluster,
+        AsyncClient(cluster.urls[0]) as fs,
+        RollbackGuardedClient(endpoints=cluster.urls[0]) as unaffected,
+        RollbackGuardedClient(endpoints=cluster.urls[0]) as ahead,
+    ):
+        revision = (await fs.write("/file", b"")).revision
+        await unaffected.read_entry("/file")
+        await ahead.read_entry("/file")
+        ahead.note_revision(revision + 1)  # as if from a member that is lost next
+        await skip_counters(fs, Counters(), Omissions())
+
+        await unaffected.verify_no_rollback(through_revision=revision + 1)
+        with pytest.raises(Diverged):
+            await ahead.verify_no_rollback(through_revision=revision + 1)
 
 
 def test_a_mount_neither_reads_nor_writes_after_a_rollback(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from raftfs.models.configuration import SECTIONS
 from tests.system.security.canary_cluster import TUS, Caller, Rule, needs
 
 Body = bytes | dict[str, Any] | None
@@ -79,6 +80,7 @@ _GRANT = {"name": "t<n>", "sha256": "<n><n>", "grants": [{"role": "reader", "pre
 _BINDING = {"provider": "a", "claim": "groups", "value": "staff", "grants": _GRANT["grants"]}
 _SHARE = {"path": "/team/f", "sha256": "<r><n>"}
 _BACKUP = {"destination": "zqBackupHost", "revision": 1, "files": 1, "bytes": 1, "duration_ms": 1}
+_RULES = [("PUT", "/v1/lifecycle/team", {"rules": [{"id": "<n>"}]})]
 _CLAIM = {"lease": "/team/lease", "token": "<lease>"}
 _DELEGATION = {"path": "/team/w/<n>", "number": 1, **_CLAIM}
 _NEW_LEASE = {"name": "/team/w/<n>", "holder": "x"}
@@ -254,6 +256,7 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ("lifecycle", "GET"): [Row("/v1/lifecycle/team", READ), Row("/v1/lifecycle/", READ_ALL)],
     ("lifecycle", "PUT"): [Row("/v1/lifecycle/team", WRITE, 200, {"rules": [{"id": "<n>"}]})],
     ("lifecycle", "POST"): [Row("/v1/lifecycle/team", READ, 200, {"rules": [{"id": "a", "expire_at_ms": 0}]})],
+    ("lifecycle", "PATCH"): [Row("/v1/lifecycle/team", MANAGE, 200, {"paused": False}, _RULES)],
     ("snapshots", "GET"): [Row("/v1/snapshots", any_grant)],
     ("snapshots", "POST"): [
         Row("/v1/snapshots", ADMIN, 201, {"name": "<n>"}),
@@ -341,6 +344,16 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ("backups", "GET"): [Row("/v1/backups", ADMIN)],
     ("backups", "POST"): [Row("/v1/backups", READ_ALL, 204, _BACKUP)],
     ("backups/secrets", "GET"): [Row("/v1/backups/secrets", READ_ALL)],
+    ("configuration", "GET"): [
+        Row(f"/v1/configuration?sections={','.join(SECTIONS)}", READ_ALL),
+        Row("/v1/configuration?sections=tokens,links&cursor=tokens:", READ_ALL),
+    ],
+    ("configuration", "POST"): [
+        Row("/v1/configuration", ADMIN, 204, {"tokens": _GRANT}),
+        Row("/v1/configuration", ADMIN, 204, {"links": _SHARE}),
+        Row("/v1/configuration", ADMIN, 204, {"history_policies": {"path": "/team/moved"}}),
+    ],
+    ("counters", "POST"): [Row("/v1/counters", ADMIN, 204, {"revision": 1})],
     ("cluster/doctor", "GET"): [Row("/v1/cluster/doctor", ADMIN)],
     ("whoami", "GET"): [Row("/v1/whoami", authenticated)],
     ("cluster", "GET"): [Row("/v1/cluster", authenticated)],

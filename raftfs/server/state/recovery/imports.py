@@ -85,9 +85,10 @@ class ConfigurationImporter:
         return self._meta.clock_ms if created_ms is None else created_ms
 
     def _reject_personal_key(self) -> None:
+        """What it imports has another owner and expiry, so it would outlast the key and the person's revocation."""
         caller = load_token(self._db, self._meta.token)
         if caller is not None and caller.person is not None and not caller.is_session:
-            raise Rejected(Code.FORBIDDEN, "a personal key cannot import credentials or bindings: use another token")
+            raise Rejected(Code.FORBIDDEN, "a personal key cannot import what grants access: use another token")
 
     # Bindings and tokens
 
@@ -214,6 +215,7 @@ class ConfigurationImporter:
     # Shares, quotas and snapshots
 
     def _import_share(self, command: ImportShare) -> Result:
+        self._reject_personal_key()
         check_path(command.path, self._meta.rules)
         self._check_times(command.created_ms, command.expires_at_ms)
         self._check_owner(command.owner)

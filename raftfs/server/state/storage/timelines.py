@@ -1,7 +1,7 @@
 """Timelines: they identify the history to which a revision belongs, so that clients can detect a rollback.
 
-A revision number alone is ambiguous: a cluster that was recovered, or restored from older disks, assigns the same
-numbers again. It cannot do so without an election, or a clock step if its memory was restored too. So the first change
+A revision number alone is ambiguous: a cluster that was restored from older disks, or recovered before format 6,
+assigns the same numbers again. That takes an election, or a clock step if its memory was restored too. The first change
 after either starts a new timeline. Its id is taken from the state hash, which covers every command and its timestamp,
 and therefore differs between any two histories. The first timeline covers all revisions from before the table existed.
 
