@@ -147,6 +147,12 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
         Row("/v1/export?revision=<revision>", READ_ALL),
         Row("/v1/export?path=/public", READ_ALL),
     ],
+    ("export/versions", "GET"): [
+        Row("/v1/export/versions?path=/team&all_files&chunks&data_since=0", READ),
+        Row("/v1/export/versions?paths=/team/f//vault/zqMovedTo&all_files", READ_ALL),
+        Row("/v1/export/versions?path=/team&paths=/vault/zqMovedTo&all_files", READ_ALL),
+        Row("/v1/export/versions?path=/public&all_files", READ_ALL),
+    ],
     ("export/written", "GET"): [
         Row("/v1/export/written?path=/team&until=<revision>", READ),
         Row("/v1/export/written?path=/public&until=<revision>", READ_ALL),
