@@ -566,6 +566,7 @@ class AccessControl:
             if token is not None:
                 created = {share.id for share in self._reader.shares_created_by_token(token)}
                 found = [share for share in found if share.id in created]
+        found.sort(key=lambda share: (share.path, share.created_ms))  # the ids of imported shares are in no order
         return [share for share in found if has_role("writer", share.path)]
 
     def s3_secret(self, name: str) -> str | None:

@@ -11,8 +11,37 @@ AFTER_RECOVERY = [
     Exclusion("API (tokens|people)", r".*\.last_used_ms", "Recording the responses uses the tokens."),
     Exclusion(
         "API .*",
-        r"body\.(.*\.)?(revision|contents_revision|since|until|at)|headers\.(etag|raftfs-revision)",
+        r"body\.(.*\.)?(revision|contents_revision|since|until|at|position|metadata\.s3:versioned)"
+        r"|headers\.(etag|raftfs-(revision|contents-revision|bucket-stamp))",
         "Revisions are local to a cluster, and must never repeat in another one.",
+    ),
+    Exclusion(
+        "API .*",
+        r"body\.(.*\.)?(inode|file_id)|headers\.raftfs-(inode|file-id)",
+        "They identify a file within one cluster. Mounts start again in another one.",
+    ),
+    Exclusion(
+        "API .*",
+        r"body\..*\.metadata\.s3:sums|headers\.raftfs-meta-s3%3asums",
+        "The S3 ETag of a file that S3 did not write is derived from its revision, so a copy has to store it.",
+        only_in="copy",
+    ),
+    Exclusion(
+        "API lifecycle",
+        r"body\.directories\.\d+\.(version|last_pass(\..*)?)",
+        "They count the changes of the rules in one cluster, and describe its last run of them.",
+    ),
+    Exclusion(
+        "API history .*",
+        r"body\.versions\.\d+\.ended_by\..*",
+        "A copy does not record who ended a version. It has the authors of the next version and of the deletion.",
+        only_in="original",
+    ),
+    Exclusion(
+        r"API version [1-9] of (/team/wiki/.*|/documents/contract-1)",
+        r"headers\.raftfs-(version-id|meta-s3%3atags)",
+        "Until a revision is pruned, the original shows the tree of that time. Then it shows the kept version with "
+        "its ID and its latest tags, as a copy always does. S3's responses are compared.",
     ),
     Exclusion("API .*", r"headers\.content-length", "Revisions have more digits. The bodies themselves are compared."),
 ]

@@ -185,6 +185,8 @@ class Team:
             response = send(url, "GET", target, headers=headers)
             is_json = response.headers.get("content-type", "").startswith("application/json")
             body = response.json if is_json else response.code or fingerprint(response.body)
+            if name == "people":  # sessions end with their cluster
+                body["tokens"] = [token for token in body["tokens"] if token["kind"] != "session"]
             responses.add(f"API {name}", {"status": response.status, "headers": response.headers, "body": body})
             return body
 
