@@ -25,6 +25,7 @@ from raftfs.server.state import commands as c
 from raftfs.server.state.lock_records import DefaultRetention, ObjectLock, Retention
 from raftfs.server.state.queries.path_history import PastVersion
 from raftfs.server.state.storage.patches import apply_patches
+from raftfs.server.state.versioning.importing import leaves_tree_unchanged
 
 DAY_MS: Final = 86_400_000
 _RULE: Final = "retention"
@@ -60,7 +61,10 @@ class RetentionChecker:
         self.counts = Counter[str]()
         """How often each command and each ``Command.field`` was accepted, and how many reads were checked."""
         self._versions: dict[int, Version] = {}  # by revision
+        self.inserted: list[c.Stat] = []  # the noncurrent versions that the last command has imported
         self._retagged: set[int] = set()  # the data, by its revision, of noncurrent versions whose tags were replaced
+        self._amended: set[int] = set()  # likewise, if all attributes were replaced while there was no lock
+        self._positioned: set[tuple[str, int]] = set()  # like ``promises``: the data whose ``since`` is no revision
         self._trees: dict[int, dict[str, c.Stat]] = {0: {}}  # the files at each revision
         self._snapshots: dict[str, tuple[int, float]] = {}  # name → (revision, end of its lock)
         self._snapshot_names: set[str] = set()
@@ -71,6 +75,7 @@ class RetentionChecker:
     def observe(self, envelope: c.Envelope, result: c.Result, true_ms: float) -> None:
         self._advance_time(envelope, true_ms)
         command = envelope.command
+        self.inserted = []
         if result.code >= c.Code.NOT_FOUND or result.replayed:
             return
         self._count_accepted(command)
@@ -79,7 +84,8 @@ class RetentionChecker:
             self._follow_configuration(one)
         self._follow_locks(command, result, envelope.token)
         if result.revision not in self._trees:
-            self._follow_tree(operations, result.revision)
+            self._follow_tree([one for one in operations if not leaves_tree_unchanged(one)], result.revision)
+        self._follow_imports(command, result)
         self._follow_snapshots(command, result)
 
     def _advance_time(self, envelope: c.Envelope, true_ms: float) -> None:
@@ -142,6 +148,50 @@ class RetentionChecker:
                     if found is not None and not found.legal_hold:
                         self._bypass(found, command, token)
 
+    def _follow_imports(self, command: c.Command, result: c.Result) -> None:
+        if isinstance(command, c.Transaction):
+            done = list(zip(command.operations, (one.revision for one in result.operations), strict=True))
+        else:
+            done = [] if result.stat is None else [(command, result.stat.revision)]
+        for operation, revision in done:
+            if isinstance(operation, c.AmendVersion):
+                self._follow_amendment(operation)
+            elif isinstance(operation, c.CommitFile) and leaves_tree_unchanged(operation):
+                self._follow_insertion(operation, revision)
+
+    def _follow_insertion(self, file: c.CommitFile, revision: int) -> None:
+        stat = self.reader.stat(file.path, StoreRevision(revision))
+        if stat is None or stat.revision != revision:  # a policy, or a newer null version, has deleted it already
+            if file.lock is not None and self._is_active(file.lock):
+                raise Violation(_RULE, f"{file} is locked, but not readable at revision {revision}")
+            return
+        self._versions[revision] = Version(stat, file.data or self.read(self.reader, file.path, revision))
+        self._positioned.add((file.path, revision))
+        self.inserted.append(stat)
+        self.counts["inserted version"] += 1
+        if file.lock is not None:
+            self._lock_new_version(stat, file.lock, None)
+
+    def _follow_amendment(self, command: c.AmendVersion) -> None:
+        if (version := self._versions.get(command.revision)) is None:  # a delete marker
+            return
+        stat = replace(version.stat, path=command.path)
+        key = (command.path, stat.contents_revision)
+        if command.position:
+            self._positioned.add(key)
+            if key in self.promises:  # the history now omits the entries with older metadata
+                self.promises[key].revision = None
+        if command.attributes is not None:
+            is_locked = key in self.promises and self._is_due(self.promises[key])
+            (self._retagged if is_locked else self._amended).add(stat.contents_revision)
+        if command.lock is not None and self._is_active(command.lock):
+            promise = self._promise_for(stat)
+            self._extend(promise, command.lock.retention)
+            promise.legal_hold |= command.lock.legal_hold
+
+    def _is_active(self, lock: ObjectLock) -> bool:
+        return lock.legal_hold or (lock.retention is not None and lock.retention.until_ms > self._clock_ms)
+
     def _bypass(self, promise: Promise, command: c.Forget | c.SetRetention, token: int) -> None:
         if command.bypass_governance and promise.mode == "governance" and self._is_administrator(token, command.path):
             promise.end_ms = 0
@@ -181,11 +231,12 @@ class RetentionChecker:
                 continue
             for top, default in self._defaults.items():
                 if paths.is_inside(path, top):
-                    self._lock_new_version(stat, _requested_lock(operations, path), default)
+                    is_exempt = any(_is_imported(one) for one in operations)
+                    self._lock_new_version(stat, _requested_lock(operations, path), None if is_exempt else default)
 
     def _data_in_command(self, operations: Sequence[c.Command], path: str) -> bytes | None:
         """Return the bytes of a new version if the command has them all. Otherwise its first read defines them."""
-        match operations[-1]:
+        match operations[-1] if operations else None:
             case c.CommitFile() as file if file.path == path:
                 return file.data
             case c.CommitChunk(file=file, chunk=chunk) if file.path == path:
@@ -268,7 +319,8 @@ class RetentionChecker:
     def _check_retained(self, reader: Reader, version: PastVersion, what: str) -> tuple[str, int, bytes]:
         if reader.object_lock(version.stat) is None:
             raise Violation(_RULE, f"{what} has no lock")
-        self._check_read(reader, version.stat, version.since, what)
+        if (version.stat.path, version.stat.contents_revision) not in self._positioned:
+            self._check_read(reader, version.stat, version.since, what)
         return self._check_read(reader, version.stat, version.at, what)
 
     def _check_snapshot(self, reader: Reader, name: str, revision: int) -> list[tuple[str, int, bytes]]:
@@ -300,6 +352,8 @@ class RetentionChecker:
         stat = replace(version.stat, path="", inode=0, version_id="", is_public=False)
         if stat.contents_revision in self._retagged:
             stat = replace(stat, metadata={key: value for key, value in stat.metadata.items() if key != TAGS_KEY})
+        if stat.contents_revision in self._amended:
+            stat = replace(stat, metadata={}, content_type=None)
         return Version(stat, version.data)
 
     def data_of(self, stat: c.Stat) -> bytes:
@@ -333,6 +387,11 @@ def _list_files(reader: Reader, revision: int) -> dict[str, c.Stat]:
     page = reader.list(paths.ROOT, limit=limits.PAGE_ENTRIES_MAX, recursive=True, revision=StoreRevision(revision))
     assert page.next is None, "the generators use few names"
     return {one.path: one for one in page.entries if not one.is_directory}
+
+
+def _is_imported(operation: c.Command) -> bool:
+    file = operation.file if isinstance(operation, c.PatchFile | c.CommitChunk) else operation
+    return isinstance(file, c.CommitFile) and file.imported is not None
 
 
 def _requested_lock(operations: Sequence[c.Command], path: str) -> ObjectLock | None:

@@ -3,6 +3,7 @@
 - A version ID never names other bytes.
 - Under an unlimited history policy, a version stays readable until a ``Forget`` or an ``Expire`` reports its deletion.
 - A bucket's setting changes only by a ``ConfigureBucket`` that names it, by object lock, or by a replicator.
+- An import of noncurrent entries leaves the files unchanged. The export of versions has whatever must stay, in order.
 - The reference counts of contents, and the totals of kept versions, match the rows that they count.
 """
 
@@ -10,8 +11,10 @@ from __future__ import annotations
 
 import sqlite3
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
+
+from msgspec.structs import replace
 
 from raftfs import buckets, limits, paths
 from raftfs.buckets import NULL_ID, MalformedSetting
@@ -23,7 +26,10 @@ from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
 from raftfs.server.state.files.standby import overlaps_replicated_paths
 from raftfs.server.state.queries.path_history import PastVersion
+from raftfs.server.state.queries.version_export import ExportedVersion, VersionExportRequest
 from raftfs.server.state.queries.version_lookup import with_version_id
+from raftfs.server.state.storage.kept_versions import has_keeping_jobs
+from raftfs.server.state.versioning.importing import leaves_tree_unchanged
 
 _REFERENCES: Final = (
     "SELECT content AS id FROM version UNION ALL SELECT content FROM version_past UNION ALL SELECT base FROM series"
@@ -39,6 +45,7 @@ _INCONSISTENCIES: Final = {
         "SELECT versions, bytes FROM withheld_total EXCEPT SELECT count(*), total(size) FROM withheld_version"
     ),
     "data that is kept twice": "SELECT path, origin FROM kept_version GROUP BY 1, 2 HAVING count(*) > 1",
+    "kept versions at the same position": "SELECT path, since FROM kept_version GROUP BY 1, 2 HAVING count(*) > 1",
     "kept versions with the same ID": "SELECT path, version_id FROM kept_version GROUP BY 1, 2 HAVING count(*) > 1",
 }
 """Queries that must find nothing."""
@@ -67,10 +74,18 @@ class VersionChecker:
         if isinstance(command, c.Forget | c.Expire):
             deleted = {self._origins.get(one.revision) for one in result.operations}
             self._kept = {key: stat for key, stat in self._kept.items() if stat.contents_revision not in deleted}
+        self._check_import(command)
         self._follow_moved_directories(command)
         self._follow_settings(command)
         self._is_active = self._reader.applied_position().format >= Since.KEPT_VERSIONS
         self._follow_files()
+
+    def _check_import(self, command: c.Command) -> None:
+        if isinstance(command, c.Transaction) and command.marker is not None:  # it may reveal earlier steps
+            return
+        has_changed_files = _revisions_of(self._files.files) != _revisions_of(self._current)
+        if has_changed_files and all(map(leaves_tree_unchanged, _operations_of(command))):
+            raise Violation("imported versions", f"{command} changed the current files")
 
     def _follow_moved_directories(self, command: c.Command) -> None:
         """A directory takes its policy along, so its current files need not stay at their old paths."""
@@ -96,7 +111,8 @@ class VersionChecker:
 
     def _follow_files(self) -> None:
         self._current = self._files.files
-        for path, stat in self._current.items():
+        for stat in [*self._files.inserted, *self._current.values()]:
+            path = stat.path
             self._origins[stat.revision] = stat.contents_revision
             self._kept[path, stat.contents_revision] = stat
             version_id = self._shown_id(stat)
@@ -131,6 +147,17 @@ class VersionChecker:
                 self._check_kept(reader, stat)
             for (path, version_id), data in self._data_by_id.items():
                 self._check_id(reader, path, version_id, data)
+            self._check_export(reader)
+
+    def _check_export(self, reader: Reader) -> None:
+        exported = list(_export_in_small_pages(reader))
+        order = [(path, -one.position) for path, one in exported]
+        if order != sorted(set(order)):
+            raise Violation("version export", f"the entries are repeated or out of order: {order}")
+        found = {(path, one.file.stat.contents_revision) for path, one in exported if one.file is not None}
+        for key, stat in self._kept.items():
+            if key not in found and not reader.run_query(has_keeping_jobs):
+                raise Violation("version export", f"{stat} is under an unlimited policy, but not exported")
 
     def _check_kept(self, reader: Reader, stat: c.Stat) -> None:
         history = reader.history(stat.path, limit=limits.PAGE_ENTRIES_MAX).entries
@@ -157,6 +184,23 @@ class VersionChecker:
             raise Violation(rule, f"{version} cannot be read: {error}") from None
         if found != data:
             raise Violation(rule, f"{version} reads as {found!r}, but was written as {data!r}")
+
+
+def _export_in_small_pages(reader: Reader) -> Iterator[tuple[str, ExportedVersion]]:
+    request = VersionExportRequest(paths.ROOT, all_files=True, limit=7)
+    while True:
+        page = reader.export_versions(request)
+        for one in page.versions:
+            named = one.marker if one.file is None else one.file.stat
+            assert named is not None
+            yield named.path, one
+        if page.next is None:
+            return
+        request = replace(request, cursor=page.next)
+
+
+def _revisions_of(files: dict[str, c.Stat]) -> dict[str, int]:
+    return {path: stat.revision for path, stat in files.items()}
 
 
 def _operations_of(command: c.Command) -> Sequence[c.Command]:

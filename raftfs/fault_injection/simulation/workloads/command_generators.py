@@ -161,7 +161,21 @@ class CommandSource:
             path, size, data, upload, f"text/{self.name()}", metadata, self.if_match(path),
             if_absent=self.rng.random() < 0.1, parents=True, lock=self.lock(path),
             public=self.is_new_option_set(), in_place=self.is_new_option_set(), private=self.is_new_option_set(),
+            imported=self.imported(path) if self.is_new_option_set() else None,
         )  # fmt: skip
+
+    def past_ms(self) -> int:
+        return max(0, self.reader.clock_ms() - self.pick(0, self.duration_ms()))
+
+    def position(self, path: str) -> int:
+        """Return a position at or next to one that the path's history has."""
+        page = self.reader.history(path, limit=30)
+        taken = [*(one.since for one in page.entries), *(one.position or one.revision for one in page.removals)]
+        return max(1, self.pick(*taken or [self.reader.revision()]) - self.pick(-1, 0, 1, 1, 2, 5))
+
+    def imported(self, path: str) -> c.Imported:
+        position = self.position(path) if self.often() else 0
+        return c.Imported(self.past_ms(), self.past_ms(), position, self.past_ms(), removed=not self.often())
 
     def upload(self, *chunks: bytes) -> Generator[c.Command, None, int]:
         """Upload some chunks, and return the id of the upload."""
@@ -181,8 +195,19 @@ def _inline_write(s: CommandSource) -> c.CommitFile:
     return file if s.often() else replace(file, sources=[c.SourceFile(source.path, source.revision)])
 
 
+def _import_versions(s: CommandSource) -> Script:
+    """Insert several versions into one history, which mostly succeeds."""
+    path = s.pick(s.stat().path, s.file_with_versions())
+    for _ in range(s.rng.randint(1, 3)):
+        data = s.data()
+        file = c.CommitFile(path, len(data), data, parents=True, lock=s.lock(path), imported=s.imported(path))
+        yield c.Transaction([], [file], version_ids=_supplied_ids(s, 1))
+
+
 def _commit_file(s: CommandSource) -> Script:
-    if s.often():
+    if s.is_new_option_set():
+        yield from _import_versions(s)
+    elif s.often():
         yield _inline_write(s)
     else:
         chunks = s.data(), s.pick(s.data(), b"a chunk that files share")
@@ -283,11 +308,39 @@ def _enable_lock(s: CommandSource) -> Script:
     yield from (c.MakeDirectory(command.path, parents=True, exist_ok=True), command)
 
 
+def _import_marker(s: CommandSource) -> c.ImportMarker:
+    path = s.file_with_versions()
+    return c.ImportMarker(path, s.position(path), s.past_ms())
+
+
+def _import_removal(s: CommandSource) -> c.ImportRemoval:
+    path = s.two_paths()[0]
+    return c.ImportRemoval(path, s.if_match(path))
+
+
+def _import_directory(s: CommandSource) -> c.ImportDirectory:
+    metadata = s.pick({}, {"key": s.name()}, {buckets.VERSIONING_KEY: "Suspended"})
+    return c.ImportDirectory(s.pick("/", s.file(), *_DIRECTORIES), s.past_ms(), s.past_ms(), metadata, not s.often())
+
+
+def _amend_version(s: CommandSource) -> c.AmendVersion:
+    path = s.file_with_versions()
+    revision = s.pick(*s.history(path))
+    attributes = c.VersionAttributes(f"text/{s.name()}", {s.pick("key", "s3:tags"): s.name()}, not s.often())
+    for one in s.reader.history(path, limit=30).entries:
+        if one.stat.revision == revision and s.often():  # a change that a lock allows
+            metadata = one.stat.metadata | {"s3:tags": s.name()}
+            attributes = replace(attributes, content_type=one.stat.content_type or "a/b", metadata=metadata)
+    position = s.pick(0, s.position(path))
+    return c.AmendVersion(path, revision, position, s.rarely(s.past_ms()), s.rarely(attributes), s.lock(path))
+
+
 OPERATION_GENERATORS: Final[dict[type, Callable[[CommandSource], c.Operation]]] = {
     c.CommitFile: _inline_write, c.Append: _inline_append, c.PatchFile: _patch_file, c.Remove: _remove,
     c.Rename: _rename, c.Copy: _copy, c.SetMetadata: _set_metadata, c.Undelete: _undelete,
     c.MakeDirectory: _make_directory, c.SetLockConfiguration: _configure_lock,
-    c.ConfigureBucket: _configure_bucket, c.SetPublic: _set_public,
+    c.ConfigureBucket: _configure_bucket, c.SetPublic: _set_public, c.AmendVersion: _amend_version,
+    c.ImportMarker: _import_marker, c.ImportRemoval: _import_removal, c.ImportDirectory: _import_directory,
 }  # fmt: skip
 
 
@@ -616,4 +669,5 @@ _WEIGHTS: Final[dict[type, int]] = {
     **dict.fromkeys((c.SetRetention, c.SetLegalHold, c.Expire, c.SetSettings, c.SnapshotCreate, c.TruncateContent), 4),
     **dict.fromkeys((c.CommitFile, c.Append, c.Forget, c.Prune, c.Transaction), 12),
     **dict.fromkeys((c.MakeDirectory, c.SetLockConfiguration, c.TokenCreate, c.TagVersion, c.SetHistoryPolicy), 2),
+    **dict.fromkeys((c.ImportMarker, c.ImportRemoval, c.ImportDirectory), 2),
 }
