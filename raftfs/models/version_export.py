@@ -15,6 +15,7 @@ class ExportedVersion(_Response):
     - ``contents_revision``: the same for all entries of one version, which has one for each change of its metadata.
     - ``version_id``: the ID that S3 shows, if the bucket has versioning.
     - ``is_hidden``: the deletion predates the bucket's versioning. S3 lists neither it nor an older "null" version.
+      With the parameter ``positions``, it can also stand for an entry that is neither kept nor locked.
     - ``ended_ms``: when the version was replaced or deleted; null for the current version and for a marker.
     - ``at``: the revision to request in order to read the version.
 

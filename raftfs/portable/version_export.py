@@ -109,12 +109,16 @@ async def read_histories(
     revision: StoreRevision | None = None,
     chunks: bool = False,
     data_since: int | None = None,
+    positions: bool = False,
 ) -> dict[str, KeyHistory]:
     """Return the history of each of these paths, with few requests. It is empty if the path has neither a file nor
-    versions. The arguments and errors are as for ``export_versions``."""
+    versions. With ``positions``, ``hidden`` also has the entries of the ordinary history that are not exported. The
+    other arguments and the errors are as for ``export_versions``."""
     found = {path: KeyHistory(path, []) for path in map(normalize, paths)}
     for group in _iter_groups(list(found)):
         query = _build_query(revision, chunks, data_since) | {"paths": "/".join(group)}
+        if positions:
+            query["positions"] = "true"
         async with aclosing(_iter_histories(client, query)) as histories:
             async for history in histories:
                 found[history.path] = history
@@ -255,7 +259,8 @@ def _to_history(entries: list[_Entry]) -> KeyHistory:
         else:
             record = _to_record(entry, version_id)
             versions.append(StoredVersion(record, entry.revision, entry.at, entry.position, entry.data))
-        seen_data.add(origin)
+        if not entry.is_hidden:
+            seen_data.add(origin)
         if version_id is not None:
             seen_ids.add(version_id)
     return KeyHistory(entries[0].path, versions[::-1], frozenset(hidden))

@@ -92,6 +92,10 @@ class _Key:
     changed: set[int] = field(default_factory=set)
     failed: set[int | None] = field(default_factory=set)
     undeletable: set[int] = field(default_factory=set)
+    collisions: int = 0
+    """The rounds in which a position was taken. A usual lookup omits the entries that only the ordinary history has."""
+    has_collided: bool = False
+    """In this round."""
 
 
 @dataclass(slots=True)
@@ -283,6 +287,10 @@ class VersionWriter:
             deletions = [(key, one) for key, plan in zip(keys, plans, strict=True) for one in _group_deletions(plan)]
             await for_each(deletions, lambda deletion: self._delete(*deletion), self._concurrency)
             for key, plan in zip(keys, plans, strict=True):
+                if key.has_collided:
+                    key.has_collided = False
+                    key.collisions += 1
+                    plan.is_final = False
                 if plan.is_final:
                     self._finish(key, plan)
             keys = [key for key, plan in zip(keys, plans, strict=True) if not plan.is_final]
@@ -296,7 +304,8 @@ class VersionWriter:
         unknown = [key for key in keys if key.present is None]
         # Without an ETag, only the chunks tell two files of the same time and size apart.
         chunks = any(one.chunks and not (one.etag or one.stored_etag) for key in unknown for one in key.records)
-        found = await read_histories(self._client, [key.path for key in unknown], chunks=chunks)
+        positions = any(key.collisions for key in unknown)
+        found = await read_histories(self._client, [key.path for key in unknown], chunks=chunks, positions=positions)
         if not self._options.revision and any(len(key.records) > 1 for key in keys):
             self._options = self._options._replace(revision=await self._client.revision())
         options = self._options._replace(now_ms=int(time.time() * 1000))
@@ -349,6 +358,7 @@ class VersionWriter:
 
     async def _apply(self, changes: Sequence[_Change]) -> None:
         """Commit the changes together. If that is rejected, halve them until the culprits are found."""
+        changes = [one for one in changes if not one.key.has_collided]
         if not changes:
             return
         is_streamed = any(one.content is not None and isinstance(one.content.data, SeekableBody) for one in changes)
@@ -360,7 +370,7 @@ class VersionWriter:
             if error.outcome == "unknown" or not (may_be_source or isinstance(error, _VERSION_ERRORS)):
                 raise
             if len(changes) == 1:
-                self._fail(changes[0].key, changes[0].step.number, error)
+                self._reject(changes[0], error)
                 return
             await self._apply(changes[: len(changes) // 2])
             await self._apply(changes[len(changes) // 2 :])
@@ -420,6 +430,13 @@ class VersionWriter:
             self.totals.deleted += len(versions)
 
     # Failures
+
+    def _reject(self, change: _Change, error: RaftfsError) -> None:
+        is_collision = isinstance(change.step, Insert | Amend) and isinstance(error, errors.PreconditionFailed)
+        if is_collision and not change.key.collisions:
+            change.key.has_collided = True
+        else:
+            self._fail(change.key, change.step.number, error)
 
     def _fail(self, key: _Key, number: int | None, error: RaftfsError) -> None:
         key.failed.add(number)

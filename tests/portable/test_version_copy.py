@@ -148,6 +148,17 @@ async def test_versions_go_beneath_and_between_those_that_exist(clusters: Cluste
     await assert_history(client, [*records[:3], replace(records[3], is_current=True)])
 
 
+async def test_versions_avoid_the_positions_of_the_ordinary_history(clusters: Clusters) -> None:
+    client = await clusters.start("a")
+    current = replace(version(3, is_current=True), version_id=None)
+    await write(client, [replace(current, modified_ms=9000)])
+    await write(client, [current], current="replace")
+    records = [replace(current, modified_ms=1000, is_current=False), current]
+    assert await write(client, records) == WriteTotals(written=1, written_bytes=4, same=1)
+    await assert_history(client, records)
+    assert [one.modified_ms for one in (await client.history(KEY)).versions] == [3000, 9000, 1000]
+
+
 async def test_null_and_decimal_ids_address_the_same_versions(clusters: Clusters) -> None:
     client = await start(clusters, "a")
     decimals = [version(number, str(number)) for number in range(2, 30)]  # these are also revisions here

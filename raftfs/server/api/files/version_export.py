@@ -33,6 +33,7 @@ class VersionExportRoute(RouteGroup):
             Parameter("paths", "List exactly these paths instead, joined with slashes: `/a/b//c`."),
             Parameter("after", "Start behind this path."),
             Parameter("all_files", "Also list the paths that have only a current file without a lock.", FLAG_SCHEMA),
+            Parameter("positions", "Also list the other entries of the history, as hidden markers.", FLAG_SCHEMA),
             Parameter("chunks", "Include the digests of each version's chunks.", FLAG_SCHEMA),
             Parameter(
                 "data_since", "With `chunks`, include the content of small versions above this revision.", int_schema()
@@ -50,6 +51,7 @@ class VersionExportRoute(RouteGroup):
             all_files=bool(query.get("all_files")),
             chunks=bool(query.get("chunks")),
             since=query.get("data_since"),
+            positions=bool(query.get("positions")),
             cursor=query.get("cursor"),
             limit=query.get("limit"),
         )

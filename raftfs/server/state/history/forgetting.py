@@ -30,6 +30,8 @@ from raftfs.server.state.queries.removed_names import find_removed_name
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.forgotten import add_forgotten_version, find_forgotten_entry
+from raftfs.server.state.storage.kept_versions import find_import_address
+from raftfs.server.state.storage.locked_versions import origin_of
 from raftfs.server.state.storage.namespace import VERSION_COLUMNS, VersionRow
 from raftfs.server.state.storage.revision_spans import first_revision_of_command, last_revision_before_command
 from raftfs.server.state.storage.schema import INTEGER_MAX
@@ -175,7 +177,10 @@ class VersionForgetter:
         keep_author(self._db, restored.rev_from)
         self._tree.link_entry(resolved, restored, revision)
         assert old.until is not None, "it was not there"
-        add_forgotten_version(self._db, path, old.revision, old.until, reinstated_at=revision, since=old.since)
+        # The position of an imported version can lie among the revisions of an older one, which it would then hide.
+        is_imported = find_import_address(self._db, path, origin_of(old.version)) is not None
+        since = revision if is_imported else old.since
+        add_forgotten_version(self._db, path, old.revision, old.until, reinstated_at=revision, since=since)
         return Result(resolved.write_result_code, revision, namespace.to_stat(path, restored))
 
     def _find_requested_versions(self, binding: NameBinding, requested: frozenset[int]) -> list[_VersionAtPath]:

@@ -34,6 +34,7 @@ from raftfs.server.state.storage.authorship import LIFECYCLE
 from raftfs.server.state.storage.batch_insert import InsertBuffer
 from raftfs.server.state.storage.forgotten import add_forgotten_version
 from raftfs.server.state.storage.kept_versions import delete_kept_row, find_kept_revision
+from raftfs.server.state.storage.locked_versions import delete_positioned_row
 from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.revision_spans import first_revision_of_command
 
@@ -162,6 +163,7 @@ class Expirer:
     def _delete_kept_row(self, path: str, revision: int) -> None:
         if (row := find_kept_revision(self._db, path, revision)) is not None:
             delete_kept_row(self._db, self._tree.contents, row)
+            delete_positioned_row(self._db, self._tree.contents, row)
 
     def _delete_version(self, path: str, span: VersionSpan, before: int, selection: Selection) -> None:
         assert span.until is not None, "it is noncurrent"

@@ -16,7 +16,7 @@ from raftfs.server.state.queries.path_history import PathHistory, VersionSpan
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.forgotten import find_forgotten_entry
-from raftfs.server.state.storage.kept_versions import KeptRow, find_kept_revision
+from raftfs.server.state.storage.kept_versions import KeptRow, find_import_address, find_kept_revision
 from raftfs.server.state.storage.locked_versions import (
     LockedRow,
     Protection,
@@ -135,7 +135,11 @@ class LockedVersions:
     def record_reinstatement(self, path: str, version: VersionRow) -> None:
         """Record that an old version is current again, at its original position in the history."""
         for row in rows_of_revision(self._db, path, version.rev_from)[-1:]:
-            self._update(row, inode=version.inode, until=None, ended_ms=None, removed_at=None, removed_ms=None)
+            is_imported = find_import_address(self._db, path, row.origin) is not None
+            since = self._meta.revision if is_imported else row.since  # from now on it must be a revision
+            self._update(row, since=since, until=None, ended_ms=None, removed_at=None, removed_ms=None)
+            # Its kept row may have got an ID or other tags.
+            self._update(row, inode=version.inode, content_type=version.content_type, metadata=version.metadata)
             release_marker_id(self._db, row.removed_at)
 
     def _combine(self, old: Protection, new: Protection) -> Protection:

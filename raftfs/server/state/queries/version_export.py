@@ -42,9 +42,13 @@ class _Cursor(msgspec.Struct, frozen=True, array_like=True):
 _cursor_decoder: Final = msgspec.msgpack.Decoder(_Cursor)
 
 
+class _Placeholder(Removal, frozen=True):
+    """Stands for an entry of which only the position is exported."""
+
+
 class ExportedVersion(msgspec.Struct, frozen=True):
     """A ``file`` version, or a delete ``marker``. ``at``: the revision at which the version is readable. ``ended_ms``
-    is None for the current one. ``is_hidden``: the deletion predates the bucket's versioning, so it is no marker."""
+    is None for the current one. ``is_hidden``: the entry is no marker, and only takes up its position."""
 
     position: int
     file: ExportedEntry | None = None
@@ -67,7 +71,8 @@ class VersionExportPage(NamedTuple):
 class VersionExportRequest(msgspec.Struct, frozen=True):
     """Selects the subtree at ``path`` or, if there are any, the single paths ``only``, behind the path ``after``.
     ``all_files``: also the paths with nothing but a current file without a lock. ``chunks``: list each version's
-    chunks. ``since``: as in ``SubtreeExport``."""
+    chunks. ``since``: as in ``SubtreeExport``. ``positions``: add a hidden marker for each entry of the ordinary
+    history that is not exported."""
 
     path: str
     only: Sequence[str] = ()
@@ -75,6 +80,7 @@ class VersionExportRequest(msgspec.Struct, frozen=True):
     all_files: bool = False
     chunks: bool = False
     since: int | None = None
+    positions: bool = False
     cursor: str | None = None
     limit: int = limits.EXPORT_PAGE_ENTRIES_DEFAULT
 
@@ -231,6 +237,8 @@ class VersionExport:
                     continue
             if is_versioned or entry.is_kept or self._lock_of(path, entry) is not None:
                 yield self._as_ended(entry)
+            elif self._request.positions:
+                yield _Placeholder(path, entry.revision, 0, position=history_position(entry))
             else:
                 yield history_position(entry)
         if current is not None and is_current_due:
@@ -256,7 +264,7 @@ class VersionExport:
         if isinstance(entry, Removal):
             self._budget.add_entry(path, 0)
             marker = with_marker_id(entry, versioning)
-            is_hidden = versioning.status is not None and not marker.version_id
+            is_hidden = isinstance(entry, _Placeholder) or (versioning.status is not None and not marker.version_id)
             self._versions.append(ExportedVersion(position, marker=marker, is_hidden=is_hidden))
             return None
         if self._request.chunks:

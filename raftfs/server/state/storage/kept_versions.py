@@ -113,6 +113,12 @@ def find_imported_version_at(db: sqlite3.Connection, path: str, revision: int) -
     return None if row is None else row.version
 
 
+def find_import_address(db: sqlite3.Connection, path: str, origin: int) -> int | None:
+    """Return the ``read_at`` of some data at a path, if it has one."""
+    row = find_kept_data(db, path, origin) if supports_kept_versions(db) else None
+    return None if row is None else row.read_at
+
+
 def read_revision_of(db: sqlite3.Connection, row: KeptRow) -> int:
     """Return a revision at which a read of the path finds this version."""
     return last_revision_before_command(db, row.until) if row.read_at is None else row.read_at

@@ -23,7 +23,7 @@ from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.contents import ContentRefCounts
-from raftfs.server.state.storage.kept_versions import find_kept_data, supports_kept_versions
+from raftfs.server.state.storage.kept_versions import KeptRow, find_import_address
 from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.revision_spans import last_revision_before_command
 from raftfs.server.state.storage.steady_time import is_tick_due, load_steady_ms
@@ -76,7 +76,7 @@ class LockedRow(NamedTuple):
         """Return a revision at which a read of the path finds this version."""
         if self.until is None:
             return current
-        return _find_import_address(db, self) or last_revision_before_command(db, self.until)
+        return find_import_address(db, self.path, self.origin) or last_revision_before_command(db, self.until)
 
 
 class LockedVersion(msgspec.Struct, frozen=True):
@@ -171,16 +171,20 @@ def find_locked_version_at(db: sqlite3.Connection, path: str, revision: int) -> 
         return None
     clauses = "path = :path AND since <= :at ORDER BY since DESC LIMIT 1"
     before = select_locked_rows(db, clauses, path=path, at=revision)
-    if before and _find_import_address(db, before[0]):
+    if before and find_import_address(db, path, before[0].origin):
         before = select_locked_rows(db, _NEWEST_NOT_IMPORTED_SQL, path=path, at=revision)
     found = [row for row in before if row.until is None or revision < row.until]
     found = found or rows_of_revision(db, path, revision) or rows_of_data(db, path, revision)
     return found[0].version if found else None
 
 
-def _find_import_address(db: sqlite3.Connection, row: LockedRow) -> int | None:
-    kept = find_kept_data(db, row.path, row.origin) if supports_kept_versions(db) else None
-    return None if kept is None else kept.read_at
+def delete_positioned_row(db: sqlite3.Connection, contents: ContentRefCounts, kept: KeptRow) -> None:
+    """Call this when a kept row is deleted. Without it, a position in a locked row would pass for a revision. The lock
+    has ended by then, or the same data has a newer row."""
+    if kept.read_at is not None:
+        for row in rows_of_data(db, kept.path, kept.origin):
+            if row.since == kept.since and row.until is not None:
+                delete_locked_row(db, contents, row)
 
 
 def is_version_locked(db: sqlite3.Connection, path: str, origin: int, now_ms: int, steady_ms: int) -> bool:

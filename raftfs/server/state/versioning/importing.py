@@ -55,7 +55,6 @@ from raftfs.server.state.storage.locked_versions import (
     is_version_locked,
     next_locked_path,
     origin_of,
-    rows_of_data,
     rows_of_revision,
 )
 from raftfs.server.state.storage.namespace import VersionRecord, VersionRow
@@ -333,13 +332,8 @@ class VersionImporter:
             if not newest or position >= history_position(newest[0]):
                 raise Rejected(Code.PRECONDITION_FAILED, f"position {position} is not beneath the current {path}")
         for entry in self._entries(history, path, position + 1, count=1):
-            if history_position(entry) == position and self._is_exported(path, entry):
+            if history_position(entry) == position:
                 raise Rejected(Code.PRECONDITION_FAILED, f"position {position} in the history of {path} is taken")
-
-    def _is_exported(self, path: str, entry: HistoryEntry) -> bool:
-        if entry.is_kept or self._tree.version_ids.versioning(path).status is not None:
-            return True
-        return isinstance(entry, VersionSpan) and bool(rows_of_data(self._db, path, origin_of(entry.version)))
 
     def _entries(self, history: PathHistory, path: str, before: int | None, count: int) -> list[HistoryEntry]:
         """Return up to ``count`` file versions and markers beneath a position, from a bounded number of rows."""
@@ -351,8 +345,7 @@ class VersionImporter:
         """Return the row of a noncurrent entry, adding one if only the history has the entry."""
         origin = entry.revision if isinstance(entry, Removal) else origin_of(entry.version)
         if (row := find_kept_data(self._db, path, origin)) is None:
-            new = self._keeper.new_row(path, entry, self._tree.version_ids.versioning(path))
-            insert_kept_row(self._db, self._tree.contents, new)
+            self._keeper.add_row(path, entry)
             row = find_kept_data(self._db, path, origin)
         assert row is not None
         return row

@@ -13,10 +13,11 @@ from typing import Final
 
 import msgspec
 
-from raftfs.buckets import NULL_ID, Versioning
+from raftfs.buckets import NULL_ID, MalformedSetting, Versioning
 from raftfs.server.state.files.standby import load_marker_for_path
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan, history_position
+from raftfs.server.state.queries.version_lookup import HistoryTooLong, find_versions
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.forgotten import find_forgotten_entry
 from raftfs.server.state.storage.kept_versions import (
@@ -28,7 +29,7 @@ from raftfs.server.state.storage.kept_versions import (
     select_kept_rows,
     update_kept_row,
 )
-from raftfs.server.state.storage.locked_versions import origin_of, rows_of_data
+from raftfs.server.state.storage.locked_versions import delete_positioned_row, origin_of, rows_of_data
 from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.settings import load_settings
 from raftfs.server.state.storage.withheld_versions import (
@@ -133,6 +134,25 @@ class VersionKeeper:
             return
         renamed = _with_id(row, self._tree.version_ids.generate(row.origin))
         update_kept_row(self._db, row, version_id=renamed.version_id, metadata=renamed.version.metadata)
+
+    def add_row(self, path: str, entry: VersionSpan | Removal) -> None:
+        """Keep an entry that has ended and has no row, whatever the policy, so that it can be changed."""
+        versioning = self._tree.version_ids.versioning(path)
+        row = self.new_row(path, entry, versioning)
+        if row.version_id == NULL_ID:
+            if not self._is_newest_null(row):  # S3 shows such a version only if it is locked, and with this ID
+                row = _with_id(row, str(row.origin))
+            elif (older := find_kept_id(self._db, path, NULL_ID)) is not None:
+                self._supersede_null(older, versioning)
+        insert_kept_row(self._db, self._tree.contents, row)
+
+    def _is_newest_null(self, row: KeptRow) -> bool:
+        rows_max = self._meta.rules.undelete_rows_max
+        try:
+            found = find_versions(self._db, self._meta.revision, row.path, [NULL_ID], rows_max)
+        except (HistoryTooLong, MalformedSetting):
+            return False
+        return NULL_ID in found and _origin(found[NULL_ID].entry) == row.origin
 
     def new_row(self, path: str, entry: VersionSpan | Removal, versioning: Versioning) -> KeptRow:
         """Return the row for an entry that has ended. Without versioning, it keeps its stored ID or gets a new one,
@@ -241,6 +261,7 @@ class VersionKeeper:
 
     def delete(self, row: KeptRow) -> None:
         delete_kept_row(self._db, self._tree.contents, row)
+        delete_positioned_row(self._db, self._tree.contents, row)
 
 
 def _iter_ended(history: PathHistory, path: str, first: int, before: int | None) -> Iterator[VersionSpan | Removal]:

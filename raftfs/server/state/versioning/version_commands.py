@@ -22,7 +22,6 @@ from raftfs.server.state.storage.kept_versions import (
     find_kept_data,
     find_kept_revision,
     has_kept_versions,
-    insert_kept_row,
     update_kept_row,
 )
 from raftfs.server.state.storage.locked_versions import origin_of
@@ -135,9 +134,9 @@ class VersionCommandHandler:
         the change goes into a kept row, which takes precedence."""
         amended = span.version._replace(metadata=namespace.encode_record(record))
         if amended != span.version:
-            row = self._keeper.new_row(path, span._replace(version=amended), self._tree.version_ids.versioning(path))
             if (present := find_kept_data(self._db, path, origin_of(amended))) is not None:
-                update_kept_row(self._db, present, metadata=row.version.metadata)
+                metadata = namespace.encode_record(replace(record, version_id=present.version_id))
+                update_kept_row(self._db, present, metadata=metadata)
             else:
-                insert_kept_row(self._db, self._tree.contents, row)
+                self._keeper.add_row(path, span._replace(version=amended))
         return Result(Code.OK, self._meta.revision, namespace.to_stat(path, amended))

@@ -9,7 +9,14 @@ from raftfs.server.state import (
     CommitFile,
     Forget,
     MakeDirectory,
+    ObjectLock,
+    Remove,
+    Rename,
+    SetHistoryPolicy,
+    SetLockConfiguration,
+    SetSettings,
     SnapshotCreate,
+    TagVersion,
     Transaction,
     Undelete,
 )
@@ -32,6 +39,7 @@ from tests.server.state.versioning.support import DAY_MS, must, prune, read_vers
 
 KEY = "/b/a"
 AUTHOR = Author("token", "app")
+HOLD = ObjectLock(legal_hold=True)
 
 
 def old_version(position, data=b"old"):
@@ -120,6 +128,37 @@ def test_imported_decimal_id_takes_precedence_over_an_alias(driver, imported, is
     assert read_version(driver, KEY, decimal) == b"copy"
     must(driver, Forget(KEY, [], version_ids=[decimal]))
     assert export(driver) == [own.version_id, "current", "marker", "old"]
+
+
+def test_tagging_a_locked_version_beneath_a_newer_null_version_keeps_both_ids(driver):
+    must(driver, MakeDirectory("/b"))
+    must(driver, SetLockConfiguration("/b"))
+    must(driver, SetHistoryPolicy("/b", None))
+    old = str(must(driver, with_id("null", CommitFile(KEY, 3, b"old", lock=HOLD))).revision)
+    must(driver, with_id("null", CommitFile("/b/moved", 3, b"new")))
+    must(driver, Rename("/b/moved", KEY, replace=True))
+    must(driver, Remove(KEY))
+    for version_id in ("null", old):
+        must(driver, TagVersion(KEY, version_id, "k=v"))
+    assert [read_version(driver, KEY, each) for each in ("null", old)] == [b"new", b"old"]
+    check_references(driver.reader)
+
+
+def test_imported_version_that_becomes_current_does_not_hide_an_older_locked_one(driver):
+    must(driver, MakeDirectory("/b"))
+    must(driver, SetLockConfiguration("/b"))
+    must(driver, SetHistoryPolicy("/b", None))
+    must(driver, with_id("oldest", CommitFile(KEY, 6, b"oldest", lock=HOLD)))
+    must(driver, Transaction([], [], revision_floor=100))
+    must(driver, with_id("current", CommitFile(KEY, 3, b"new")))
+    must(driver, with_id("between", CommitFile(KEY, 3, b"old", lock=HOLD, imported=Imported(1, 2, 50, 3))))
+    must(driver, TagVersion(KEY, "between", "k=v"))
+    must(driver, Forget(KEY, [], version_ids=["current"]))
+    assert driver.reader.find_version(KEY, "between").stat.metadata == {"s3:tags": "k=v"}
+    must(driver, SetSettings({"history_age_s": 0}))
+    prune(driver)
+    assert export(driver) == ["between", "oldest"]
+    assert [read_version(driver, KEY, each) for each in ("between", "oldest")] == [b"old", b"oldest"]
 
 
 def test_rules_count_from_the_original_times(driver, imported):
