@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any
 
 ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
-FOLLOW_OPTIONS = ("--rate", "--jobs", "--with", "--timeout", "--no-direct")
+FOLLOW_OPTIONS = ("--rate", "--jobs", "--with", "--without", "--timeout", "--no-direct")
 PROVIDER_FILES = ("ca", "keys_file")
 NOT_FOUND = 3
 """The exit code of ``raftfs follow --status`` for a cluster that has never followed another one."""

@@ -8,8 +8,10 @@ had, or data that only one cluster has is overwritten.
 
 from raftfs.follow.bandwidth_limit import ScheduledRateLimit
 from raftfs.follow.lag import measure_lag
+from raftfs.follow.left_out import list_left_out
 from raftfs.follow.replication_and_failover import detach, fail_back, follow, forget_target, promote, switch_over
 from raftfs.follow.target import read_status
+from raftfs.follow.withheld_versions import purge_withheld, restore_withheld
 from raftfs.models.replication import FailedPath, FollowStatus, Lag, Marker
 
 __all__ = [
@@ -22,9 +24,12 @@ __all__ = [
     "fail_back",
     "follow",
     "forget_target",
+    "list_left_out",
     "measure_lag",
     "promote",
+    "purge_withheld",
     "read_status",
+    "restore_withheld",
     "switch_over",
 ]
 

@@ -12,11 +12,12 @@ from raftfs import paths
 from raftfs.client import AsyncClient
 from raftfs.follow import advice
 from raftfs.follow.batch import is_replicated
+from raftfs.follow.extras import ExtrasRequest
 from raftfs.follow.failures import SkippedFileList
 from raftfs.follow.source_check import OriginCheck, is_empty_or_from_source, is_marker_source, verify_source
 from raftfs.follow.step import undo_unpublished_changes
 from raftfs.follow.target import Standby, read_status
-from raftfs.models.replication import FollowStatus, Marker
+from raftfs.models.replication import Copied, FollowStatus, Marker
 from raftfs.revisions import StoreRevision
 
 log = logging.getLogger(__name__)
@@ -35,7 +36,7 @@ class StandbyReplicationSetup:
         self._source, self._target, self._roots = source, target, [*roots]
         self.request = advice.FollowArgs.from_clients(source, target.client, roots)
 
-    async def create_or_verify_marker(self, *, accepts_loss: bool = False) -> None:
+    async def create_or_verify_marker(self, extras: ExtrasRequest, *, accepts_loss: bool = False) -> None:
         """Create the marker of a new standby, or complete one from an older release. Raises Conflict if the standby
         must not be changed, and the errors of ``verify_source``."""
         target = self._target
@@ -44,7 +45,9 @@ class StandbyReplicationSetup:
             if (path := await self._find_conflicting_path(self._roots)) is not None:
                 was_source = source.marker is not None and not source.is_read_only
                 raise advice.target_not_empty_error(self.request, path, was_source=was_source)
-            await target.commit(self._initial_marker(source))
+            marker = self._initial_marker(source)
+            copied = Copied(extras=extras.for_new_standby(has_format_6=target.has_format_6))
+            await target.commit(marker, copied=copied, progress=target.with_own_versions(marker))
             await target.reload()
             await self._warn_of_missing_roots()
         marker = await self.verify(accepts_loss=accepts_loss)
@@ -90,15 +93,17 @@ class StandbyReplicationSetup:
         if target.status.is_hidden:
             await undo_unpublished_changes(target, target.marker)
         goal = marker.goal if marker.revision is None else marker.revision if added else None
-        incomplete = {"revision": None, "time_ms": None} if added else {}
+        incomplete = {"revision": None, "time_ms": None, "version_cursor": None} if added else {}
         failures = SkippedFileList(self._roots, target.status.failures).entries if target.status.failures else None
         await target.commit(
-            marker.model_copy(update={"paths": self._roots, "goal": goal} | incomplete), failures=failures
+            marker.model_copy(update={"paths": self._roots, "goal": goal} | incomplete),
+            failures=failures,
+            progress=target.with_own_versions(marker) if added else None,
         )
         log.info("the target now replicates %s instead of %s", ", ".join(self._roots), ", ".join(marker.paths))
         await self._warn_of_missing_roots()
 
-    async def reseed(self) -> None:
+    async def reseed(self, extras: ExtrasRequest) -> None:
         """Restart replication from this source, whatever the standby contains or replicated before. Readers see the old
         files until the copy is complete, and a snapshot preserves them afterwards."""
         target = self._target
@@ -116,7 +121,10 @@ class StandbyReplicationSetup:
             await self._snapshot_old_files(before)
         # Snapshots replicated from another source become the standby's own; otherwise they would be deleted.
         copied = None if is_marker_source(old, source) else target.status.copied.model_copy(update={"snapshots": {}})
-        await target.commit(self._initial_marker(source), is_hidden=has_files, copied=copied)
+        if old is None:
+            copied = Copied(extras=extras.for_new_standby(has_format_6=target.has_format_6))
+        marker = self._initial_marker(source)
+        await target.commit(marker, is_hidden=has_files, copied=copied, progress=target.with_own_versions(marker))
         await target.reload_and_verify_marker()
         if target.status.shown != before:  # a client has written in the meantime
             await self._snapshot_old_files(target.status.shown)

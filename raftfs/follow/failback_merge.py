@@ -16,7 +16,7 @@ from raftfs.client import AsyncClient, Transaction
 from raftfs.client.api.chunk_lists import chunks_with_offsets
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeAuthor, TreeEntry
-from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree, diff_trees, is_same_entry
+from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree, diff_trees
 from raftfs.disk.file_attributes import undo_inherited
 from raftfs.errors import (
     AlreadyExists,
@@ -31,6 +31,7 @@ from raftfs.errors import (
     UpgradeUnfinished,
 )
 from raftfs.follow.contents import UNREADABLE_ERRORS, SourceReader, upload_missing_chunks
+from raftfs.follow.etags import is_same_except_etag, with_etag_of
 from raftfs.follow.failures import path_too_long_message
 from raftfs.follow.target import has_format_6, read_status
 from raftfs.models import Author
@@ -68,7 +69,7 @@ class FailbackMerge:
         for root in roots:
             base = self._common or RemoteTree(self._promoted, await self._promoted.revision())
             files: list[EntryDiff] = []
-            async with aclosing(diff_trees(self._old_tree, base, root)) as found:
+            async with aclosing(diff_trees(self._old_tree, base, root, is_same_except_etag)) as found:
                 async for new, old, revision in found:
                     either = new or old
                     assert either is not None
@@ -244,8 +245,9 @@ class FailbackMerge:
 
     async def _is_same_ignoring_chunking(self, new: TreeEntry, tree: RemoteTree, theirs: TreeEntry) -> bool:
         """Return True if two files differ at most in their chunk boundaries."""
-        if is_same_entry(new, theirs):
+        if is_same_except_etag(new, theirs):
             return True
+        new = with_etag_of(new, theirs)
         if (new.type, new.size, new.content_type, new.metadata) != (
             theirs.type, theirs.size, theirs.content_type, theirs.metadata,
         ) or [length for _, length in new.chunks] == [length for _, length in theirs.chunks]:  # fmt: skip

@@ -53,7 +53,7 @@ class SkippedFileList:
         self._roots = roots
         self._entries: dict[str, FailedPath] = {}
         for entry in entries:
-            self._insert_within_size_limit(entry.path, entry.reason, entry.files)
+            self.add_entry(entry)
 
     @property
     def entries(self) -> list[FailedPath]:
@@ -62,6 +62,9 @@ class SkippedFileList:
     def add(self, path: str, reason: str) -> None:
         log.error("%.5000s is NOT replicated: %s", path, reason)
         self._insert_within_size_limit(path, reason, 1)
+
+    def add_entry(self, entry: FailedPath) -> None:
+        self._insert_within_size_limit(entry.path, entry.reason, entry.files)
 
     def discard(self, path: str) -> None:
         """Remove the entry of a file that is about to be replicated again."""

@@ -4,7 +4,7 @@ before each connection the replicator checks that the source still has the histo
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, suppress
 from typing import Final
 
@@ -88,8 +88,11 @@ async def events_until(source: AsyncClient, marker: Marker, goal: StoreRevision)
                     return
 
 
-async def read_ahead(stream: AsyncGenerator[list[WatchEvent], None]) -> AsyncGenerator[list[WatchEvent], None]:
-    """Read ``stream`` in the background, and yield as one list all events that arrived while the caller was busy."""
+async def read_ahead(
+    stream: AsyncGenerator[list[WatchEvent], None], has_other_work: Callable[[], bool] = lambda: False
+) -> AsyncGenerator[list[WatchEvent], None]:
+    """Read ``stream`` in the background, and yield as one list all events that arrived while the caller was busy. Do
+    not wait for events while the caller ``has_other_work``."""
     waiting, changes = list[WatchEvent](), 0
     arrived, taken = asyncio.Event(), asyncio.Event()
 
@@ -108,7 +111,7 @@ async def read_ahead(stream: AsyncGenerator[list[WatchEvent], None]) -> AsyncGen
     reading.add_done_callback(lambda _: arrived.set())
     try:
         while True:
-            if not reading.done():
+            if not reading.done() and not has_other_work():
                 await arrived.wait()
             if reading.done() and not waiting:
                 reading.result()

@@ -106,6 +106,7 @@ async def retry_skipped_files(reader: SourceReader, target: Standby) -> None:
     """Try again to copy the files that replication skipped earlier from the source to the standby. Raises Pruned."""
     async with pinned_revision(reader.source, target.marker.revision):
         skipped = [one.path for one in target.failures().entries]
+        await target.mark_uncompared(skipped if target.copies_versions else [])
         await _update_subtrees_by_diff(reader, target, skipped, target.copy_marker_with(goal=None), Removers())
 
 
@@ -176,7 +177,16 @@ async def _add_changes_to_step(
             await _diff_dirty_path(reader, target, step, item) if new is None else EntryDiff(new, None, item.revision)
         )
 
+    async def look_up_copy(change: Change) -> None:
+        with suppress(Pruned, NotADirectory):
+            entry = await RemoteTree(reader.source, step.goal or StoreRevision(0)).entry(change.path)
+            if entry is not None and entry.revision == change.revision:
+                step.copies[entry.revision] = entry
+
     await for_each(dirty, look_up, reader.jobs)
+    if target.copies_versions:
+        copies = [one for one in items if isinstance(one, Change) and (one.change, one.type) == ("copied", "file")]
+        await for_each(copies, look_up_copy, reader.jobs)
     for at, item in enumerate(items):
         if isinstance(item, Change):
             await step.add(item)

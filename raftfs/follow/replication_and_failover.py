@@ -23,8 +23,8 @@ from raftfs.errors import (
 from raftfs.follow import advice, snapshots
 from raftfs.follow.bandwidth_limit import BandwidthLimiter, ScheduledRateLimit
 from raftfs.follow.batch import normalize_roots
-from raftfs.follow.cluster_settings import EXTRAS
 from raftfs.follow.contents import SourceReader
+from raftfs.follow.extras import ExtrasRequest
 from raftfs.follow.failures import count_skipped_files
 from raftfs.follow.feed import has_marker_revision
 from raftfs.follow.free_space import remove_extraneous
@@ -53,14 +53,15 @@ async def follow(
     source: AsyncClient, target: AsyncClient, tops: Iterable[StorePath] = ("/",), *,
     rates: Sequence[ScheduledRateLimit] = (), jobs: int = _DEFAULT_JOBS, extras: Collection[str] | None = None,
     compare: bool = False, once: bool = False, change_paths: bool = False, reseed: bool = False,
-    delete_before: bool = False,
+    delete_before: bool = False, without: Collection[str] = (),
 ) -> Marker:  # fmt: skip
     """Replicate the paths ``tops`` from ``source`` to ``target`` until the target is promoted, then return its marker.
     Wait while another replicator holds the lease or a cluster is unreachable.
 
     - ``rates``: bandwidth limits for file contents. ``jobs``: the number of concurrent transfers.
-    - ``extras``: which of "tokens", "bindings", "quotas", "settings" and "policies" to replicate as well; None keeps
-      the previous choice. Lifecycle rules and object lock are always replicated.
+    - ``extras``: which of "bindings", "personal-keys", "policies", "quotas", "scheduled-snapshots", "settings",
+      "shares" and "tokens" to replicate as well, or "all". None keeps the previous choice; a new standby has none.
+      ``without``: replicate all of them except these.
     - ``compare``: start by comparing the trees, accepting that the source has lost changes.
     - ``once``: return when the target has caught up with the source's current revision.
     - ``change_paths``: replace the replicated paths. Files at dropped paths remain and become writable.
@@ -71,18 +72,19 @@ async def follow(
     cluster or other paths, or with ``once`` if it is promoted and lacks changes. Raises Diverged if the source has lost
     changes, and errors that a retry cannot resolve, such as Forbidden.
     """
-    if unknown := sorted(set(extras or ()) - set(EXTRAS)):
-        raise InvalidRequest(f"{', '.join(unknown)} cannot be replicated; choose from: {', '.join(EXTRAS)}")
+    requested = ExtrasRequest(extras, without)
     if compare + change_paths + reseed + delete_before > 1:
         raise InvalidRequest("choose only one of compare, change_paths, reseed and delete_before")
     chosen, reader = normalize_roots(tops), SourceReader(source, BandwidthLimiter(rates), jobs)
     standby = await retry_until_result(lambda: Standby.load(target))
     await retry_until_result(lambda: _require_admin(target))
-    replicator = Replicator(reader, standby, chosen, extras, accepts_loss=compare)
+    if secret := sorted({"bindings", "personal-keys", "shares", "tokens"}.intersection(extras or ())):
+        await retry_until_result(lambda: _require_admin(source, f"replicate {' and '.join(secret)}"))
+    replicator = Replicator(reader, standby, chosen, requested, accepts_loss=compare)
     enrollment = replicator.enrollment
     try:
         if reseed or (_is_promoted(standby) and await enrollment.can_reinitialize_standby()):
-            await _reload_and_run_under_lease(standby, enrollment.reseed)
+            await _reload_and_run_under_lease(standby, lambda: enrollment.reseed(requested))
         elif _is_promoted(standby) and (change_paths or delete_before):
             raise advice.target_promoted_error(enrollment.request)
         elif change_paths or delete_before:
@@ -165,12 +167,12 @@ async def _is_caught_up_and_unmodified(
         return False
 
 
-async def _require_admin(cluster: AsyncClient) -> bool:
-    """Raise Forbidden up front, rather than on the first change, if the client may not change the marker."""
+async def _require_admin(cluster: AsyncClient, purpose: str = "change the replication state") -> bool:
+    """Raise Forbidden up front, rather than on the first change, if the client is no administrator."""
     me = await cluster.whoami()
     if not any((grant.role, grant.prefix) == ("admin", paths.ROOT) for grant in me.grants):
         raise Forbidden(
-            "cannot change the replication state: "
+            f"cannot {purpose}: "
             f"this requires the permission admin:/ at {cluster.options.endpoints[0]}, which {me.name} does not have"
         )
     return True
@@ -303,7 +305,8 @@ async def switch_over(source: AsyncClient, target: AsyncClient, *, jobs: int = _
     if standby.status.failures and not old.status.is_read_only:
         raise advice.files_skipped_error(advice.FollowArgs.from_clients(source, target, roots), standby.status.failures)
     await _demote_old_source(standby, old, force=True)  # the replicator has just verified the source
-    replicator = Replicator(SourceReader(source, BandwidthLimiter(()), jobs), standby, roots, None, accepts_loss=False)
+    reader = SourceReader(source, BandwidthLimiter(()), jobs)
+    replicator = Replicator(reader, standby, roots, ExtrasRequest(), accepts_loss=False)
 
     async def finish() -> None:
         await replicator.run(await source.revision())

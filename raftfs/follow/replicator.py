@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import math
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from contextlib import AsyncExitStack, aclosing, suppress
 from typing import Final
 
@@ -23,18 +23,23 @@ from raftfs.errors import (
     UploadNotFound,
 )
 from raftfs.follow import advice, feed, free_space, replay, snapshots
-from raftfs.follow.batch import split_into_batches
-from raftfs.follow.cluster_settings import ClusterConfigReplicator
+from raftfs.follow.batch import replicated_changes, split_into_batches
+from raftfs.follow.configuration import WAITS_FOR_FILES, ConfigurationReplicator
 from raftfs.follow.contents import SourceReader
 from raftfs.follow.enrollment import StandbyReplicationSetup
+from raftfs.follow.extras import ExtrasRequest
 from raftfs.follow.failback_merge import FailbackMerge
 from raftfs.follow.failures import SkippedFileRetrySchedule
 from raftfs.follow.lag import periodic_lag_reports, report_lag
-from raftfs.follow.protection import ProtectionReplicator, read_protection
+from raftfs.follow.left_out import to_left_out
+from raftfs.follow.legacy_locks import LegacyLockReplicator
 from raftfs.follow.source_check import is_marker_source
 from raftfs.follow.step import undo_unpublished_changes
 from raftfs.follow.target import Standby, read_status
-from raftfs.models import SnapshotEntry
+from raftfs.follow.versions import VersionReplicator
+from raftfs.models import SnapshotEntry, WatchEvent
+from raftfs.models.replication import FailedPath
+from raftfs.portable.omissions import Omissions
 from raftfs.revisions import StoreRevision
 
 log = logging.getLogger(__name__)
@@ -43,25 +48,25 @@ _IDLE_SAVE_INTERVAL_S: Final = 60.0  # advance the marker even if only other pat
 
 
 class Replicator:
-    """Replicates the paths ``roots`` and the ``extras`` (tokens, quotas, settings) to a standby, under the caller's
-    lease. With ``accepts_loss``, it first compares the trees, even if the source has lost replicated changes."""
+    """Replicates the paths ``roots`` and the ``extras`` to a standby, under the caller's lease. With
+    ``accepts_loss``, it first compares the trees, even if the source has lost replicated changes."""
 
     def __init__(
         self,
         reader: SourceReader,
         target: Standby,
         roots: Sequence[str],
-        extras: Collection[str] | None,
+        extras: ExtrasRequest,
         *,
         accepts_loss: bool,
     ) -> None:
         self._reader, self._target, self._roots, self._requested_extras = reader, target, [*roots], extras
         self.accepts_loss = self._must_compare = accepts_loss
-        self._snapshots, self._extras = (
-            snapshots.SnapshotReplicator(reader, target),
-            ClusterConfigReplicator(reader.source, target),
-        )
-        self._protection = ProtectionReplicator(reader, target)
+        self._snapshots = snapshots.SnapshotReplicator(reader, target)
+        self._configuration = ConfigurationReplicator(reader.source, target)
+        self._versions = VersionReplicator(reader, target)
+        self._legacy_locks = LegacyLockReplicator(reader, target)
+        self._logged = set[tuple[str, str]]()  # the kinds and reasons of omissions
         self.enrollment = StandbyReplicationSetup(reader.source, target, roots)
         self._retries = SkippedFileRetrySchedule(reader.source)
         self._is_full = False  # the last attempt failed for lack of space
@@ -98,13 +103,15 @@ class Replicator:
                 await free_space.apply_deletions_first(RemoteTree(reader.source, goal), target)
 
     async def may_lack_snapshots_or_config(self) -> bool:
-        """Return True unless the standby is known to have the source's snapshots, extras, rules and locks."""
+        """Return True unless the standby is known to have the source's versions, snapshots and configuration."""
+        copied = self._target.status.copied
+        if self._target.has_format_6 or copied.extras or self._requested_extras.resolve([]):
+            return True
         for site in (self._reader.source, self._target.client):
             with suppress(UpgradeUnfinished):  # an old frontend
-                if any(await read_protection(site, self._roots)):
+                if await site.lifecycle_list() or await site.object_lock_configs():
                     return True
-        copied, listed = self._target.status.copied, await snapshots.list_user_snapshots(self._reader.source)
-        if copied.extras or self._requested_extras or copied.snapshots != {one.name: one.revision for one in listed}:
+        if copied.snapshots != {one.name: one.revision for one in await self._snapshots.list_selected()}:
             return True
         return not copied.snapshots.keys() <= {one.name for one in await self._target.client.snapshot_list()}
 
@@ -112,7 +119,8 @@ class Replicator:
         await self._target.reload()
         if self._target.status.marker is not None and self._target.marker.is_promoted:
             return False
-        await self.enrollment.create_or_verify_marker(accepts_loss=self.accepts_loss)
+        await self.enrollment.create_or_verify_marker(self._requested_extras, accepts_loss=self.accepts_loss)
+        await self._versions.check_support()
         return True
 
     async def _catch_up_and_stream_changes(self, until: StoreRevision | None) -> None:
@@ -120,26 +128,28 @@ class Replicator:
         if target.marker.is_returning:
             await self._run_failback()
         copied = target.status.copied
-        if self._requested_extras is not None and (extras := sorted(self._requested_extras)) != copied.extras:
+        if (extras := self._requested_extras.resolve(copied.extras)) != copied.extras:
             await target.commit(target.marker, copied=copied.model_copy(update={"extras": extras}))
         name = target.status.cluster_id
         for report in target.status.lags:  # a report about an earlier source would keep an alert firing forever
             if report.target == name and report.source != target.marker.source:
                 await report_lag(target.client, report.source, name, None)
-        async with periodic_lag_reports(
-            reader.source, target.client, name, lambda: target.marker, lambda: target.status.failures
-        ):
-            await self._extras.replicate()
-            await self._protection.remove_outdated_defaults()
+        async with periodic_lag_reports(reader.source, target.client, name, lambda: target.marker, self._list_failures):
+            await self._configuration.replicate(target.marker.revision)
+            await self._report_omissions()
+            await self._configuration.remove_outdated_defaults()
             if self._is_full and not self.accepts_loss:
                 await self._free_standby_space()
                 await self._skip_intermediate_revisions("the target was full")
             while True:
                 if self._must_compare or target.status.is_hidden or target.marker.revision is None:
                     await self._catch_up_by_tree_diff()
+                elif self._versions.needs_start:
+                    await self._complete_files_of_earlier_release()
                 self._is_full = False
                 try:
-                    return await self._stream_source_changes(until)
+                    if await self._stream_source_changes(until):
+                        return
                 except Pruned as error:
                     await self._skip_intermediate_revisions(f"the source no longer retains one of them: {error}")
                 except UploadNotFound:  # the upload has expired, or another replicator has consumed it
@@ -147,6 +157,20 @@ class Replicator:
                 except replay.TREE_MISMATCH_ERRORS as error:
                     log.warning("comparing the trees, because a change cannot be applied to the target: %s", error)
                     self._must_compare = True
+
+    def _list_failures(self) -> list[FailedPath]:
+        return [*(self._target.status.failures or ()), *self._target.progress.missing_versions]
+
+    async def _complete_files_of_earlier_release(self) -> None:
+        """Give the files the IDs and ETags that a replicator of an earlier release could not copy."""
+        log.info("comparing the trees, because versions were not replicated so far")
+        try:
+            await replay.update_standby_by_full_diff(self._reader, self._target, self._target.marker.revision)
+        except Pruned:
+            self._must_compare = True
+            await self._catch_up_by_tree_diff()
+        else:
+            await self._versions.start()
 
     async def _free_standby_space(self) -> None:
         """Free space on a full standby: delete the uploads and partly replicated files that the source has deleted."""
@@ -163,7 +187,7 @@ class Replicator:
 
     async def _next_snapshot_revision(self) -> StoreRevision | None:
         """Return the revision of the oldest source snapshot that the standby has not reached."""
-        return self._first_pending_snapshot_revision(await snapshots.list_user_snapshots(self._reader.source))
+        return self._first_pending_snapshot_revision(await self._snapshots.list_selected())
 
     def _first_pending_snapshot_revision(self, listed: Sequence[SnapshotEntry]) -> StoreRevision | None:
         marker = self._target.marker
@@ -197,8 +221,12 @@ class Replicator:
             there = {one.name: one.revision for one in await reader.source.snapshot_list()}
             copies = {one: there.get(one, 0) for one in source.copied.snapshots}  # the standby has these snapshots too
             copied = source.copied.model_copy(update={"snapshots": copies})
-            await target.commit(target.copy_marker_with(is_returning=False, goal=common), is_hidden=True, copied=copied)
+            marker = target.copy_marker_with(is_returning=False, goal=common)
+            progress = target.with_own_versions(marker)
+            progress.copies = {} if source.progress is None else source.progress.copies
+            await target.commit(marker, is_hidden=True, copied=copied, progress=progress)
             await replay.update_standby_by_full_diff(reader, target, common)
+            await self._versions.start()
         with suppress(SnapshotNotFound, Forbidden):
             await reader.source.snapshot_delete(f"promoted-at-r{source.shown}")
 
@@ -214,16 +242,20 @@ class Replicator:
         if may_resume and marker.goal is not None and marker.goal <= await reader.source.revision():
             with suppress(Pruned):
                 await replay.update_standby_by_full_diff(reader, target, marker.goal)
+                await self._versions.start()
                 return
+        if self.accepts_loss and marker.version_cursor is not None:  # it may point into the lost changes
+            await target.commit(target.copy_marker_with(version_cursor=None))
         while True:
-            listed = await snapshots.list_user_snapshots(reader.source)
+            listed = await self._snapshots.list_selected()
             goal = self._first_pending_snapshot_revision(listed)
-            await self._protection.remove_outdated_defaults()
+            await self._configuration.remove_outdated_defaults()
             await replay.update_standby_by_full_diff(reader, target, goal, accepts_loss=self.accepts_loss)
             self.accepts_loss = self._must_compare = False
             self._retries.restart_backoff_timer()
             await self._snapshots.replicate(listed, target.marker.revision or StoreRevision(0))
             if goal is None:
+                await self._versions.start()
                 log.info("the target has caught up to revision %d of the source", target.marker.revision)
                 return
 
@@ -243,21 +275,26 @@ class Replicator:
             )
             self._must_compare = True
 
-    async def _stream_source_changes(self, until: StoreRevision | None) -> None:
+    async def _stream_source_changes(self, until: StoreRevision | None) -> bool:
+        """Return True once the standby is promoted or has caught up, and False if the trees must be compared first."""
         reader, target = self._reader, self._target
         reached, saved_s, checked_s = target.marker.revision or StoreRevision(0), time.monotonic(), -math.inf
         ahead = feed.events_after(reader.source, reached, target.marker.time_ms, target.marker.timeline)
-        async with aclosing(feed.read_ahead(ahead)) as stream, self._protection.replicating_locks():
+        stream = feed.read_ahead(ahead, lambda: self._versions.has_backlog)
+        async with aclosing(stream), self._legacy_locks.replicating_locks():
             async for events in stream:
                 if is_due := time.monotonic() > checked_s + limits.LAG_REPORT_S / 2:
                     await target.reload_and_verify_marker()
                     if target.marker.is_promoted:
-                        return
+                        return True
+                    await self._versions.check_support()
+                    if self._versions.needs_start:
+                        return False
                     retained, checked_s = (await target.client.cluster_settings()).history_versions, time.monotonic()
-                    kept = await self._protection.find_kept_directories()
+                    kept = await self._find_kept_directories()
                 # Listed after the events were read, so that snapshots taken between two of them are included.
-                listed = await snapshots.list_user_snapshots(reader.source)
-                await self._protection.remove_outdated_defaults()
+                listed = await self._snapshots.list_selected()
+                await self._configuration.remove_outdated_defaults()
                 await self._snapshots.replicate(listed, reached)
                 stops = {one.revision for one in listed}
                 prepared = await replay.prepare_events(reader, target, events)
@@ -274,9 +311,45 @@ class Replicator:
                 if (until is None or is_done) and self._retries.is_due(target.status.failures or ()):
                     with self._retries.timed_retry_attempt():
                         await replay.retry_skipped_files(reader, target)
-                if is_due or is_done:
-                    await self._extras.replicate()
-                    await self._protection.replicate_configuration(None if is_done else reached)
                 if is_done:
-                    await self._protection.replicate_locks()
-                    return
+                    await self._finish_catching_up(listed, reached)
+                    return True
+                if is_due or self._versions.has_backlog or _changes_any(events, self._configuration.locked):
+                    await self._configuration.replicate(reached)  # it decides where versions are compared
+                    await self._report_omissions()
+                    with suppress(Pruned):  # the next attempt reads a later revision
+                        await self._versions.advance(reached, self._configuration.versioned)
+        raise AssertionError("a watch has no end")
+
+    async def _finish_catching_up(self, listed: list[SnapshotEntry], reached: StoreRevision) -> None:
+        await self._configuration.replicate(reached, is_final=True)
+        self._snapshots.retry_failures()
+        await self._snapshots.replicate(listed, reached)
+        await self._report_omissions()
+        await self._versions.catch_up(reached, self._configuration.versioned)
+        await self._legacy_locks.replicate_locks()
+        await self._report_omissions()
+
+    async def _find_kept_directories(self) -> list[str] | None:
+        """Return the source's directories with history policies; None if the standby cannot have any."""
+        if not self._target.has_format_6:
+            return None
+        policies = []
+        with suppress(UpgradeUnfinished):  # an old frontend
+            policies = await self._reader.source.history_policies()
+        return [one.path for one in policies]
+
+    async def _report_omissions(self) -> None:
+        """Store on the standby what it lacks apart from files and versions, and log each cause once."""
+        omissions = Omissions()
+        for part in (self._configuration, self._snapshots, self._versions, self._legacy_locks):
+            omissions.extend(part.omissions)
+        for one in omissions:
+            if (one.what, one.reason) not in self._logged and one.reason != WAITS_FOR_FILES:
+                self._logged.add((one.what, one.reason))
+                log.warning("not replicated: %s", one)
+        await self._target.save_progress(configuration=to_left_out(omissions))
+
+
+def _changes_any(events: Sequence[WatchEvent], directories: Sequence[str]) -> bool:
+    return bool(directories) and any(replicated_changes(event, directories) for event in events)

@@ -11,19 +11,21 @@ import msgspec
 from raftfs import limits
 from raftfs.buckets import NULL_ID
 from raftfs.client import Held, Slice, Transaction
+from raftfs.client.checksums import CHECKSUMS_KEY
 from raftfs.client.export_pages import TreeAuthor, TreeEntry
 from raftfs.client.synchronization.tree_comparison import EntryDiff, RemoteTree, diff_trees, is_same_entry
 from raftfs.errors import ChunkUnavailable, InvalidPath, ObjectLocked, RaftfsError
 from raftfs.follow.bandwidth_limit import BandwidthLimiter
-from raftfs.follow.batch import Removers
+from raftfs.follow.batch import Removers, is_replicated
 from raftfs.follow.contents import SourceReader, StagedContent, upload_missing_chunks
+from raftfs.follow.etags import with_etag, with_etag_of
 from raftfs.follow.failures import path_too_long_message
 from raftfs.follow.locked_directories import LockedDirectories
 from raftfs.follow.target import Standby
 from raftfs.models import Author, Change
 from raftfs.models.replication import Marker
 from raftfs.models.transactions import RevertOperation, WriteOperation
-from raftfs.revisions import StoreRevision
+from raftfs.revisions import FileRevision, StoreRevision
 
 _FETCH_GROUP_ITEMS: Final = 250  # queued changes whose contents are fetched together
 _FETCH_GROUP_BYTES: Final = 1024**3  # also the commit interval of a step that is split anyway
@@ -36,17 +38,20 @@ _UNDELETABLE_DIRECTORY: Final = "the target has a directory with locked versions
 class ReplicationStep:
     """Collects the changes that advance the standby to a later source revision, and commits them atomically for
     readers. ``goal``: that revision, at which the next replicator completes an interrupted step. ``newest_ms``: the
-    latest modification time written. ``failures``: all skipped files of the standby; ``skipped`` counts this step's."""
+    latest modification time written. ``failures``: all skipped files of the standby; ``skipped`` counts this step's.
+    ``copies``: by their revisions, the source's entries for the files that queued changes copy."""
 
     def __init__(self, reader: SourceReader, target: Standby, goal: StoreRevision | None) -> None:
-        self._reader, self._target, self._goal = reader, target, goal
+        self._reader, self._target, self.goal = reader, target, goal
         self.initial_tree = target.newest_tree
         self._locked = LockedDirectories(self.initial_tree)
         self._rewritten: set[str] = set()  # queued files that get a new version, although only their attributes differ
         self.newest_ms = self.skipped = 0
         self.removers = Removers()
+        self.copies: dict[FileRevision | None, TreeEntry] = {}
         self.failures = target.failures()
         self._is_undo = reader.source is target.client and target.status.identity is not None  # needs format 5
+        self._is_exact = target.copies_versions and reader.source is not target.client
         self._queued: list[Change | EntryDiff] = []
         self._queued_bytes, self._is_split = 0, target.status.is_hidden or target.marker.revision is None
         self._start_transaction()
@@ -68,13 +73,27 @@ class ReplicationStep:
                 return None
             if entry.type == "file" and entry.path in self._locked.undeletable:
                 return self._skip_file(entry.path, _UNDELETABLE_DIRECTORY, ObjectLocked)
-            if entry.type == "file" and item.old and await self._locked.may_forbid_attributes(entry, item.old):
-                self._rewritten.add(entry.path)
+            if entry.type == "file":
+                item = item._replace(new=await self._prepare_file(entry, item.old))
         self._queued.append(item)
         self._queued_bytes += item.new.size if isinstance(item, EntryDiff) and item.new is not None else 0
         if len(self._queued) >= _FETCH_GROUP_ITEMS or self._queued_bytes >= _FETCH_GROUP_BYTES:
             await self._stage_queued_items()
         return None
+
+    async def _prepare_file(self, new: TreeEntry, old: TreeEntry | None) -> TreeEntry:
+        """Return the entry that the copy of a file gets, and note whether object lock requires a new version for it."""
+        if self._is_exact:
+            new = with_etag(new)
+        if old is None or not await self._locked.may_forbid_attributes(new, old):
+            return new
+        with_old_etag = with_etag_of(new, old)  # an ETag is not worth a second locked version
+        if self._needs_write(EntryDiff(new, old, StoreRevision(0))):
+            return new
+        if not await self._locked.may_forbid_attributes(with_old_etag, old):
+            return with_old_etag
+        self._rewritten.add(new.path)
+        return new
 
     def _skip_file(self, path: str, reason: str, kind: type[RaftfsError]) -> None:
         """Record a file as skipped, or raise the exception class ``kind`` if the standby's data format cannot record
@@ -95,6 +114,9 @@ class ReplicationStep:
 
     def is_replicated(self, new: TreeEntry, old: TreeEntry) -> bool:
         """Return True if the standby's entry ``old`` needs no change to be a copy of ``new``."""
+        if self._is_exact:
+            new = with_etag(new)
+            old = with_etag(old)
         has_same_flag = self._wants_public(new, old) == old.public
         return is_same_entry(new, old) and has_same_flag and not self._has_other_id(new, old)
 
@@ -126,7 +148,7 @@ class ReplicationStep:
         self._start_transaction()
         self._is_split = True
         is_hidden = target.status.is_hidden or target.marker.revision is not None
-        await target.commit(target.copy_marker_with(goal=self._goal), txn, is_hidden=is_hidden, dates=dates)
+        await target.commit(target.copy_marker_with(goal=self.goal), txn, is_hidden=is_hidden, dates=dates)
 
     async def _stage_queued_items(self) -> None:
         waiting, self._queued, self._queued_bytes = self._queued, [], 0
@@ -168,11 +190,17 @@ class ReplicationStep:
         return old.modified_ms != new.modified_ms and not (is_same_version and self._target.has_format_6)
 
     async def _add_rename_copy_or_removal(self, change: Change) -> None:
+        copy = self.copies.get(change.revision) if change.change == "copied" else None
+        count = 1 if copy is None else 2
         await self._commit_if_transaction_full(
-            1, len(msgspec.json.encode((change.path, change.source, change.version_id)))
+            count, count * len(msgspec.json.encode((change.path, change.source, change.version_id)))
         )
         self.failures.apply_path_change(change)
         repeat_change(self._txn, change, self._target)
+        if copy is not None:
+            if (metadata := with_etag(copy).metadata) != copy.metadata:
+                self._txn.set_metadata(change.path, {CHECKSUMS_KEY: metadata[CHECKSUMS_KEY]})
+            self._dates.append((len(self._txn.operations) - 1, copy.created_ms, copy.modified_ms))
 
     async def _add_directory_or_attributes(self, new: TreeEntry, old: TreeEntry | None) -> None:
         """Add a directory, or the content type and metadata of a file whose contents are unchanged."""
@@ -218,6 +246,8 @@ class ReplicationStep:
             self._composed_files += 1
         if self._target.has_format_6 and new.version_id:
             self._txn.set_version_id(new.version_id)
+        if self._is_exact and is_replicated(path, self._target.locked_at_source):
+            self._txn.set_imported(new.created_ms, new.modified_ms)  # it gets the source's lock instead of the default
         self._file_bytes += new.size
 
     async def _commit_if_transaction_full(self, operations: int, json_bytes: int) -> None:

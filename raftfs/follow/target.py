@@ -4,18 +4,21 @@ so only one of two concurrent replicators or repeated attempts can apply a chang
 from __future__ import annotations
 
 import logging
-from collections.abc import Sequence
-from typing import Self
+from collections.abc import Collection, Sequence
+from typing import Final, Self
 
 from raftfs.client import AsyncClient, Transaction
 from raftfs.client.http.request import Request
 from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.errors import NoSuchRoute, NotFound, PreconditionFailed, UpgradeUnfinished
+from raftfs.follow.batch import is_replicated
 from raftfs.follow.failures import SkippedFileList
-from raftfs.models.replication import Copied, FailedPath, FollowStatus, Marker, MarkerChange
+from raftfs.models.replication import Copied, DirectoryTimes, FailedPath, FollowStatus, Marker, MarkerChange, Progress
 from raftfs.revisions import StoreRevision
 
 log = logging.getLogger(__name__)
+
+_UNCOMPARED_CHARACTERS_MAX: Final = 32 * 1024  # for all paths, because they are part of a transaction
 
 
 async def read_status(client: AsyncClient) -> FollowStatus:
@@ -34,11 +37,18 @@ async def has_format_6(client: AsyncClient) -> bool:
 
 class Standby:
     """A client for a standby cluster, with the cluster's ``status`` as of the last ``reload`` or ``commit``.
-    ``has_format_6``: the last ``reload`` has found that it stores version IDs, public flags and history policies."""
+
+    - ``has_format_6``: the last ``reload`` has found that it stores version IDs, public flags and history policies.
+    - ``copies_versions``: both clusters support ``follow.versions``.
+    - ``locked_at_source``: the source's directories with object lock, if the standby has any default retention.
+    """
 
     def __init__(self, client: AsyncClient, status: FollowStatus) -> None:
         self.client, self.status = client, status
         self.has_format_6 = False
+        self.copies_versions = False
+        self.locked_at_source: list[str] = []
+        self._unstored_progress = Progress()  # before data format 6
         self._has_warned_of_public_files = False
 
     @classmethod
@@ -62,6 +72,36 @@ class Standby:
         if self.status.marker is None:
             raise NotFound(f"the cluster {self.status.cluster_id} is not a standby, and never has been")
         return self.status.marker
+
+    @property
+    def progress(self) -> Progress:
+        return self.status.progress or self._unstored_progress
+
+    async def save_progress(self, **changes: object) -> None:
+        """Change fields of ``progress``, unless they have these values already."""
+        progress = self.progress.model_copy(update=changes)
+        if self.status.progress is None:
+            self._unstored_progress = progress
+        elif progress != self.progress:
+            await self.commit(self.marker, progress=progress)
+
+    def with_uncompared(self, trees: Collection[str]) -> Progress:
+        """Return a copy of ``progress`` which says that all versions in these subtrees must be compared."""
+        roots = self.marker.paths
+        waiting = [path for path, after in self.progress.uncompared.items() if not after]
+        uncompared = self.progress.uncompared | {path: "" for path in trees if not is_replicated(path, waiting)}
+        uncompared = {path: after for path, after in uncompared.items() if is_replicated(path, roots)}
+        if sum(map(len, uncompared)) > _UNCOMPARED_CHARACTERS_MAX:
+            uncompared = dict.fromkeys(roots, "")
+        return self.progress.model_copy(update={"uncompared": uncompared})
+
+    async def mark_uncompared(self, trees: Collection[str]) -> None:
+        if trees:
+            await self.save_progress(uncompared=self.with_uncompared(trees).uncompared)
+
+    def with_own_versions(self, marker: Marker) -> Progress:
+        """Return a copy of ``progress`` which says that the versions so far have not come from the marker's source."""
+        return self.progress.model_copy(update={"own_until": self.status.newest, "own_turn": marker.turn})
 
     @property
     def newest_tree(self) -> RemoteTree:
@@ -94,20 +134,23 @@ class Standby:
     async def commit(
         self, marker: Marker, txn: Transaction | None = None, *, is_hidden: bool | None = None,
         copied: Copied | None = None, dates: Sequence[tuple[int, int, int]] = (),
-        failures: list[FailedPath] | None = None,
+        failures: list[FailedPath] | None = None, progress: Progress | None = None,
+        directories: list[DirectoryTimes] | None = None,
     ) -> None:  # fmt: skip
-        """Commit ``txn`` and the new marker atomically. The status fields ``is_hidden``, ``copied`` and ``failures``
-        are unchanged if None. Raises PreconditionFailed if another replicator has changed the marker."""
+        """Commit ``txn`` and the new marker atomically. The status fields ``is_hidden``, ``copied``, ``failures`` and
+        ``progress`` are unchanged if None. Raises PreconditionFailed if another replicator has changed the marker."""
         before, txn = self.status, txn or Transaction()
         is_hidden = before.is_hidden if is_hidden is None else is_hidden
+        if before.progress is None:
+            progress = None
         txn.marker = MarkerChange(
             if_match=before.version, marker=marker, is_hidden=is_hidden, copied=copied, dates=[*dates],
-            failures=failures,
+            failures=failures, progress=progress, directories=directories,
         )  # fmt: skip
         newest = (await self.client.commit(txn)).revision
         self.status = before.model_copy(update={
             "marker": marker, "version": before.version + 1, "is_hidden": is_hidden, "newest": newest,
             "shown": before.shown if is_hidden else newest, "copied": copied or before.copied,
             "is_read_only": is_hidden or not marker.is_promoted,
-            "failures": before.failures if failures is None else failures,
+            "failures": before.failures if failures is None else failures, "progress": progress or before.progress,
         })  # fmt: skip

@@ -26,9 +26,9 @@ class Marker(_Response):
     - ``source_identity``: the ``identity`` of the source cluster.
     - ``timeline``: the timeline of ``revision``, or of ``goal`` during the initial copy. This field and
       ``source_identity`` are null while either cluster uses data format 4.
-    - ``version_cursor``: the position in the source's ``GET /v1/follow/changes`` up to which permanent deletions, tags
-      and locks are replicated. Null unless both clusters use data format 6. A replicator of an earlier release resets
-      it, so that the next one compares everything.
+    - ``version_cursor``: the revision and the position in the source's ``GET /v1/follow/changes`` up to which versions
+      and their locks are compared. Null unless both clusters use data format 6. A replicator of an earlier release
+      resets it, so that the next one compares everything.
     - ``turn``: increases by one each time the two clusters swap roles.
     - ``is_returning``: true if this cluster used to be the source and may have changes that the other cluster lacks.
     - ``is_promoted``: true if this cluster has been promoted and is no longer a standby.
@@ -101,12 +101,12 @@ class Progress(_Response):
     - ``uncompared``: the paths at and below which versions may differ from the source's. Each is mapped to the last
       path that has been compared, or to "".
     - ``missing_versions``: where versions or their locks could not be copied; ``files`` counts versions.
-    - ``surplus_versions``: where the standby still has versions that the source has deleted, because they are locked.
+    - ``surplus_versions``: where the standby has versions or locks that the source lacks, and keeps them.
     - ``configuration``: the configuration that the standby lacks.
     - ``delayed_settings``: by the names of the settings.
-    - ``copied_bindings``: the names of the bindings that replicators have created.
-    - ``scheduled_until``: the source's scheduled snapshots up to this revision are copied; the standby creates later
-      ones itself.
+    - ``copies``: the names of the "bindings" and "links" that replicators have created.
+    - ``own_until``: the standby's revision when its marker got the turn ``own_turn``. Versions up to it are the
+      standby's own, such as those of a former source, so that the source may never have had them.
     """
 
     uncompared: dict[str, str] = Field(default_factory=dict)
@@ -114,8 +114,9 @@ class Progress(_Response):
     surplus_versions: list[FailedPath] = Field(default_factory=list)
     configuration: list[LeftOut] = Field(default_factory=list)
     delayed_settings: dict[str, DelayedSetting] = Field(default_factory=dict)
-    copied_bindings: list[str] = Field(default_factory=list)
-    scheduled_until: _SourceRevision | None = None
+    copies: dict[str, list[str]] = Field(default_factory=dict)
+    own_until: _UInt62 = 0
+    own_turn: _UInt62 = 0
 
 
 class VersionChanges(_Response):
@@ -157,6 +158,15 @@ class Withheld(_Response):
     first_due_ms: int | None = None
 
 
+class DirectoryTimes(_Request):
+    """The times of a directory at the source. The fields are as in ``Entry``."""
+
+    path: str
+    created_ms: _TimestampMs
+    modified_ms: _TimestampMs
+    names_changed_ms: _TimestampMs
+
+
 class MarkerChange(_Request):
     """An update of a standby cluster's marker, applied as part of a replicator's transaction.
 
@@ -168,6 +178,7 @@ class MarkerChange(_Request):
       ``progress`` data format 6.
     - ``dates``: each item is the index of an operation, followed by the ``created_ms`` and ``modified_ms`` to set on
       the file or directory that the operation writes.
+    - ``directories``: existing directories that get these times, without a new version. Requires data format 6.
     """
 
     if_match: _UInt62
@@ -179,6 +190,7 @@ class MarkerChange(_Request):
     )
     failures: list[FailedPath] | None = Field(None, max_length=limits.FAILED_PATHS_MAX)
     progress: Progress | None = None
+    directories: list[DirectoryTimes] | None = Field(None, max_length=limits.TRANSACTION_OPERATIONS_MAX)
 
 
 class Lag(_Response):

@@ -48,7 +48,7 @@ _REJECTIONS: Final = (
     errors.UpgradeUnfinished,
 )
 _NO_IMPORT_ROUTE: Final = (errors.Forbidden, errors.NoSuchRoute, errors.UpgradeUnfinished)
-_ROUNDS: Final[tuple[tuple[Section, ...], ...]] = (
+ROUNDS: Final[tuple[tuple[Section, ...], ...]] = (
     ("settings", "cors_origins", "buckets", "locks"),
     ("history_policies", "rules", "bindings"),
     ("tokens",),
@@ -56,7 +56,7 @@ _ROUNDS: Final[tuple[tuple[Section, ...], ...]] = (
 )
 """A write can change later sections, as a new binding revokes personal keys. So each round reads the cluster again."""
 _SETTINGS_BEFORE_DATA: Final = ("history_age_s", "history_versions", "retention_days_max", "ignore_public_acls")
-_SCHEDULE_SETTINGS: Final = ("snapshot_every_s", "snapshot_keep_s", "snapshot_locked")  # only valid together
+SCHEDULE_SETTINGS: Final = ("snapshot_every_s", "snapshot_keep_s", "snapshot_locked")  # only valid together
 _KEPT: Final = "the cluster keeps its own, which differs"
 
 
@@ -96,7 +96,7 @@ async def write_configuration(
     removed. ``replace``: overwrite records that differ, instead of reporting them. ``pause_rules``: new and changed
     lifecycle rules delete nothing until they are resumed."""
     made = []
-    for sections in _ROUNDS:
+    for sections in ROUNDS:
         changes = await _plan(client, wanted, sections, omissions, replace=replace, pause_rules=pause_rules)
         made += await apply_changes(client, changes, omissions)
     return made
@@ -204,8 +204,8 @@ class _Writer:
         await self._write_settings(last)
 
     async def _write_settings(self, changes: Sequence[Change]) -> None:
-        groups = [[one] for one in changes if one.key not in _SCHEDULE_SETTINGS]
-        groups.append([one for one in changes if one.key in _SCHEDULE_SETTINGS])
+        groups = [[one] for one in changes if one.key not in SCHEDULE_SETTINGS]
+        groups.append([one for one in changes if one.key in SCHEDULE_SETTINGS])
         for group in filter(None, groups):
             try:
                 await self._client.cluster_configure({one.key: one.new for one in group})

@@ -182,7 +182,7 @@ class LegacyReader:
             if await self._is_file(share.path):
                 reason = f"unless the bucket's policy shows it, {NEEDS_FORMAT_6}"
                 self._omissions.add(NOUNS["public_shares"], reason, share.path)
-            elif not _is_part_of_policy(share.path, share.listing):
+            elif not is_part_of_policy(share.path, share.listing):
                 records.append(_public_share_record(share.path, share, listing=share.listing))
         for name in sorted({name for share in shares for name in paths.components(share.path)[:1]}):
             if (document := await self._client.bucket_policy(name)) is not None:
@@ -207,7 +207,7 @@ class LegacyReader:
         return [models.QuotaRecord(**one.model_dump(include=names)) for one in await self._client.quota_list()]
 
 
-def _is_part_of_policy(path: str, listing: bool) -> bool:
+def is_part_of_policy(path: str, listing: bool) -> bool:
     return path != paths.ROOT and not (buckets.is_bucket_path(path) and listing)
 
 
@@ -262,7 +262,7 @@ async def _write_token(client: AsyncClient, token: models.TokenRecord, *, is_rep
 async def _write_public_share(client: AsyncClient, share: models.PublicShareRecord) -> None:
     if share.policy is not None and share.expires_ms is None:
         await client.set_bucket_policy(share.path[1:], share.policy)
-    elif share.policy is None and not _is_part_of_policy(share.path, share.listing):
+    elif share.policy is None and not is_part_of_policy(share.path, share.listing):
         await client.share(share.path, public=True, listing=share.listing, expires_s=_remaining_s(share.expires_ms))
     else:
         raise UpgradeUnfinished(NEEDS_FORMAT_6)

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from raftfs import limits
 from raftfs.buckets import bucket_of
 from raftfs.client.checksums import CHECKSUMS_KEY, without_checksums
 from raftfs.client.export_pages import TreeAuthor, TreeEntry
@@ -59,10 +60,14 @@ class VersionRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
 
     @property
     def stored_metadata(self) -> dict[str, str]:
-        """The metadata of a copy that has the same ETag."""
+        """The metadata of a copy that has the same ETag, unless that would exceed the limits."""
         if not self.etag or self.stored_etag:
             return self.metadata
-        return {**without_checksums(self.metadata), CHECKSUMS_KEY: f"{self.size} {self.etag}"}
+        metadata = {**without_checksums(self.metadata), CHECKSUMS_KEY: f"{self.size} {self.etag}"}
+        size = sum(len(key.encode()) + len(value.encode()) for key, value in metadata.items())
+        if len(metadata) > limits.METADATA_KEYS_MAX or size > limits.METADATA_BYTES_MAX:
+            return self.metadata
+        return metadata
 
 
 class DirectoryRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

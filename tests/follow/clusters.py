@@ -62,8 +62,9 @@ class ClusterFactory(AsyncExitStack):
         source.close()
         return client
 
-    async def upgrade(self, site: AsyncClient) -> None:
-        await self._clusters[site][0].nodes["n1"].service.proposer.propose(SwitchFormat(4, 5, str(id(site)).encode()))
+    async def upgrade(self, site: AsyncClient, version: int = 5) -> None:
+        switch = SwitchFormat(version - 1, version, str(id(site)).encode())
+        await self._clusters[site][0].nodes["n1"].service.proposer.propose(switch)
 
     def set_full(self, site: AsyncClient, is_full: bool = True) -> None:
         """Use up a cluster's free space except for its reserve, or free the space again."""

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import random
+from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
 from raftfs import errors
 from raftfs.client import AsyncClient, Transaction
-from raftfs.follow import follow, read_status
+from raftfs.follow import follow, list_left_out, read_status
+from raftfs.follow.etags import without_copied_etag
 
 EXPECTED_ERRORS = (
     *(errors.NotFound, errors.Conflict, errors.InvalidRequest, errors.AlreadyExists),
@@ -43,7 +45,12 @@ async def read_tree(client: AsyncClient, roots=("/",), revision=None, known=None
                     if data is None and entry.size:
                         data = known.get(chunks) or await client.read(entry.path, revision=page.revision)
                         known[chunks] = data
-                    found[entry.path] = (entry.type, entry.content_type, entry.metadata, data or b"")
+                    found[entry.path] = (
+                        entry.type,
+                        entry.content_type,
+                        without_copied_etag(entry.metadata),
+                        data or b"",
+                    )
     return found
 
 
@@ -108,6 +115,14 @@ async def wait_for_status(site: AsyncClient, predicate) -> None:
 async def catch_up(sites, roots=("/",), **options) -> None:
     async with asyncio.timeout(120):
         await follow(*sites, roots, once=True, **options)
+
+
+async def left_out(site: AsyncClient) -> dict[str, int]:
+    """Return the number of things of each kind that a standby reports as not replicated."""
+    counts = Counter[str]()
+    for omission in list_left_out(await read_status(site)):
+        counts[omission.what] += omission.count
+    return dict(counts)
 
 
 async def changes_since(client: AsyncClient, since: int) -> list[tuple[str, str]]:

@@ -71,8 +71,8 @@ async def test_quotas_and_settings_are_replicated_on_request_and_do_not_limit_th
     await source.share("/d", public=True, listing=False)
     await catch_up(sites)
     assert (await target.quota_list(), (await target.cluster_settings()).history_versions) == ([], 20)
-    with pytest.raises(errors.InvalidRequest, match="shares cannot be replicated"):
-        await catch_up(sites, extras=["shares"])
+    with pytest.raises(errors.InvalidRequest, match="leases cannot be replicated"):
+        await catch_up(sites, extras=["leases"])
     await catch_up(sites, extras=["quotas", "settings"])
     assert (await target.quota_list(), await target.cluster_settings()) == (
         await source.quota_list(),

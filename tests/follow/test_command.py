@@ -17,6 +17,7 @@ UNREACHABLE_URL = "http://127.0.0.1:1"
     [
         (["--promote"], "specify the target with --to"),
         (["--to", UNREACHABLE_URL, "--back", "/team"], "--back cannot be combined with PATH"),
+        (["--to", UNREACHABLE_URL, "--with", "tokens", "--without", "quotas"], "cannot be combined with --without"),
         (["--to", "s3://copy", "--with", "tokens"], "a bucket target does not support --with"),
     ],
 )

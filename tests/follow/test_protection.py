@@ -99,7 +99,7 @@ async def test_default_retention_that_the_source_has_reduced_does_not_lock_later
     assert await target.object_lock_configs() == await source.object_lock_configs()
 
 
-async def test_rules_that_are_too_large_to_copy_do_not_stop_replication(sites, caplog):
+async def test_rules_that_fill_a_request_are_replicated(sites):
     source, target = sites
     await source.write("/logs/f", b"", parents=True)
     rules = [{"id": str(number), "prefix": "x" * 200, "expire_s": 60} for number in range(1000)]
@@ -109,7 +109,7 @@ async def test_rules_that_are_too_large_to_copy_do_not_stop_replication(sites, c
     await source._fetch_json(request, Lifecycle)  # the library would add the default values
     await catch_up(sites)
     assert await read_files(target) == await read_files(source)
-    assert "cannot replicate the lifecycle rules of /logs" in caplog.text
+    assert (await target.lifecycle("/logs")).rules == (await source.lifecycle("/logs")).rules
 
 
 async def test_administrator_of_the_source_cannot_weaken_the_standby(sites):
@@ -233,9 +233,10 @@ async def test_policies_are_replicated_on_request_for_whole_buckets(clusters):
         assert await own.bucket_policy("whole") == await theirs.bucket_policy("whole")
         assert [(one.path, one.listing) for one in await target.shares()] == [("/whole", False)]
         await theirs.set_bucket_policy("whole", None)
-        await source.share("/whole/f", public=True, expires_s=600)  # a copy of this would not expire
+        await source.share("/whole/f", public=True, expires_s=600)
+        await source.share("/whole/f")  # a link is no part of the policy
         await catch_up((source, target), roots)
-        assert await target.shares() == []
+        assert await target.shares() == [one for one in await source.shares() if one.type == "public" and one.path != "/part"]
 
 
 async def test_target_with_format_4_gets_the_files_and_a_warning(clusters, caplog):
@@ -248,7 +249,7 @@ async def test_target_with_format_4_gets_the_files_and_a_warning(clusters, caplo
     await catch_up((source, target), extras=["policies", "settings"])
     assert await read_files(target) == await read_files(source)
     assert [one.name for one in await target.snapshot_list()] == ["locked"]
-    for what in ("lifecycle rules and object lock", "lock of the snapshot", "snapshot schedule", "policy of /worm"):
+    for what in ("object lock configuration (/worm)", "snapshot lock (locked)", "cluster settings", "public share (/worm)"):
         assert what in caplog.text
     await clusters.upgrade(target)
     await catch_up((source, target))

@@ -16,6 +16,7 @@ import typer
 from raftfs import limits
 from raftfs.amounts import parse_size
 from raftfs.errors import InvalidRequest, NotFound
+from raftfs.wording import plural
 from raftfs_cli.arguments import connection
 from raftfs_cli.terminal import exit_codes, output
 
@@ -23,13 +24,15 @@ if TYPE_CHECKING:
     from raftfs.client import AsyncClient
     from raftfs.follow import FailedPath, FollowStatus, Lag, Marker, ScheduledRateLimit
 
-_REPLICATION_OPTIONS: Final = {"--from", "--to", "PATH", "--rate", "--with", "--once"}
+_REPLICATION_OPTIONS: Final = {"--from", "--to", "PATH", "--rate", "--with", "--without", "--once"}
 _OPTIONS_BY_MODE: Final = {
     "--status": {"--from", "--to"},
     "--promote": {"--from", "--to"},
     "--forget": {"--from"},
     "--detach": {"--from", "--to"},
-    "--back": {"--from", "--to", "--rate", "--with", "--once", "--force"},
+    "--back": {"--from", "--to", "--rate", "--with", "--without", "--once", "--force"},
+    "--restore-withheld": {"--to", "PATH"},
+    "--purge-withheld": {"--to", "PATH"},
     "--reseed": _REPLICATION_OPTIONS,
     "--change-paths": _REPLICATION_OPTIONS,
     "--delete-before": _REPLICATION_OPTIONS,
@@ -59,6 +62,15 @@ DeleteBefore = Annotated[
     bool, _flag_option("--delete-before", "Apply deletions first, to free space on a full target.")
 ]
 Detach = Annotated[bool, _flag_option("--detach", "Stop replication permanently, leaving both clusters writable.")]
+Without = Annotated[
+    list[str] | None, _text_option(metavar="KIND", help="Replicate every kind that --with lists, except these.")
+]
+RestoreWithheld = Annotated[
+    bool, _flag_option("--restore-withheld", "Restore the versions that a promoted standby's source had deleted.")
+]
+PurgeWithheld = Annotated[
+    bool, _flag_option("--purge-withheld", "Erase the versions that the source has deleted now, without the delay.")
+]
 
 
 @connection.with_client_options
@@ -82,9 +94,13 @@ def follow(
     extras: Annotated[
         list[str] | None,
         _text_option(
-            "--with", metavar="KIND", help="Also replicate tokens, bindings, quotas, settings or policies. Repeatable."
+            "--with",
+            metavar="KIND",
+            help="Of the optional kinds, replicate only these: bindings, personal-keys, policies, quotas, "
+            "scheduled-snapshots, settings, shares, tokens, or all. Repeatable. Default for a new standby: all.",
         ),
     ] = None,
+    without: Without = None,
     once: Annotated[bool, typer.Option("--once", help="Exit once the target has caught up with the source.")] = False,
     compare: Annotated[
         bool, typer.Option("--compare", help="Compare all files first, for example after a recovery of the source.")
@@ -101,6 +117,8 @@ def follow(
     reseed: Reseed = False,
     delete_before: DeleteBefore = False,
     detach: Detach = False,
+    restore_withheld: RestoreWithheld = False,
+    purge_withheld: PurgeWithheld = False,
     forget: Annotated[
         str | None, _text_option(metavar="NAME", help="Remove a retired target from the source's status and metrics.")
     ] = None,
@@ -108,8 +126,9 @@ def follow(
     """Replicate a cluster asynchronously to a standby cluster or an S3 bucket.
 
     For disaster recovery, the replicator copies all files and then applies each change from the source to the target,
-    exactly once and in order. It stores no local state and resumes where it stopped. If you run two replicators for the
-    same target, only one is active at a time. --token, --ca and --cert apply to the source.
+    exactly once and in order. A standby also gets versions, locks, snapshots, configuration and credentials; --status
+    lists what it lacks. The replicator stores no local state and resumes where it stopped. If you run two replicators
+    for the same target, only one is active at a time. --token, --ca and --cert apply to the source.
 
     Failover: if the source is lost, run --promote with only --to. Switchover: with --from as well, the source becomes
     read-only first, so no writes are lost. Failback: --back --from PROMOTED --to OLD merges the changes that only the
@@ -117,18 +136,23 @@ def follow(
     """
     given = {"--from": source, "--to": to, "PATH": paths, "--rate": rate, "--with": extras, "--once": once}
     given |= {"--compare": compare, "--status": status, "--promote": promote, "--back": back, "--forget": forget}
-    given |= {"--force": force, "--detach": detach}
+    given |= {"--force": force, "--detach": detach, "--without": without}
+    given |= {"--restore-withheld": restore_withheld, "--purge-withheld": purge_withheld}
     given |= {"--change-paths": change_paths, "--reseed": reseed, "--delete-before": delete_before}
     mode = _selected_mode_option({name for name, value in given.items() if value})
     if source is not None:
         connection.set_endpoints([source])
-    kinds = [kind.strip() for text in extras for kind in text.split(",")] if extras else None if back else []
-    how: dict[str, Any] = {"jobs": jobs, "extras": kinds, "compare": compare, "once": once}
+    how: dict[str, Any] = {"jobs": jobs, "compare": compare, "once": once, "without": _split_kinds(without)}
+    how["extras"] = _split_kinds(extras) or (None if back else ["default"])
     how |= {"change_paths": change_paths, "reseed": reseed, "delete_before": delete_before, "rates": rate or ()}
     secrets = {"token": to_token, "ca": to_ca, "cert": to_cert, "key": to_key}
     connection.run_with_client(
         partial(_run_replication_command, mode=mode, given=given, secrets=secrets, how=how), show_hint=False
     )
+
+
+def _split_kinds(texts: list[str] | None) -> list[str]:
+    return [kind.strip() for text in texts or () for kind in text.split(",")]
 
 
 async def _run_replication_command(
@@ -144,7 +168,8 @@ async def _run_replication_command(
     how["rates"] = [_parse_bandwidth_limit(text) for text in how["rates"]]
     if to.lower().startswith("s3://"):
         unsupported = {f"--to-{name}": secrets[name] for name in ("token", "cert", "key")}
-        unsupported |= {name: given[name] for name in ("--with", "--back", "--delete-before")}
+        unsupported |= {name: given[name] for name in ("--with", "--without", "--back", "--delete-before")}
+        unsupported |= {name: given[name] for name in ("--restore-withheld", "--purge-withheld")}
         unsupported |= {"--promote with --from": given["--promote"] and has_source}
         if names := [name for name, value in unsupported.items() if value]:
             raise typer.BadParameter(f"a bucket target does not support {', '.join(names)}")
@@ -158,6 +183,8 @@ def _selected_mode_option(given: set[str]) -> str | None:
     mode = next((name for name in _OPTIONS_BY_MODE if name in given), None)
     if mode is not None and (others := given - {mode} - _OPTIONS_BY_MODE[mode]):
         raise typer.BadParameter(f"{mode} cannot be combined with {', '.join(sorted(others))}")
+    if {"--with", "--without"} <= given:
+        raise typer.BadParameter("--with cannot be combined with --without")
     if "--force" in given and mode != "--back":
         raise typer.BadParameter("--force requires --back")
     if "--to" not in given and mode not in ("--status", "--forget"):
@@ -191,19 +218,43 @@ class _SourceAndStandby:
         if mode == "--detach":
             marker = await following.detach(self.target, self.source if self.has_source else None)
             lines = [] if self.has_source else ["if the source is still running, repeat this command with --from"]
-            return _show_standby_state(marker, await self._fetch_failed_paths(), *lines)
+            await self._show_state(marker, *lines)
+            return None
+        if mode in ("--restore-withheld", "--purge-withheld"):
+            return await self._release_withheld(paths, restore=mode == "--restore-withheld")
         if mode == "--back":
             paths = await following.fail_back(self.source, self.target, force=force)
         marker = await following.follow(self.source, self.target, paths, **how)
-        _show_standby_state(marker, failures := await self._fetch_failed_paths())
-        if failures and how["once"]:
+        status = await self._show_state(marker)
+        if how["once"] and (status.failures or (status.progress and status.progress.missing_versions)):
             raise typer.Exit(exit_codes.FAILURE)
         return None
 
-    async def _fetch_failed_paths(self) -> list[FailedPath]:
-        from raftfs.follow import read_status
+    async def _show_state(self, marker: Marker, *more: str, **fields: object) -> FollowStatus:
+        """Like ``_show_standby_state``, with all else that the standby lacks or withholds. Return its status."""
+        from raftfs.follow import list_left_out, read_status
+        from raftfs.follow.left_out import to_left_out
 
-        return (await read_status(self.target)).failures or []
+        status = await read_status(self.target)
+        omissions = list_left_out(status)
+        lines = [*more, *omissions.lines("not replicated: ")]
+        if status.withheld is not None and status.withheld.first_due_ms is not None:
+            lines.append(
+                f"withheld: {plural(status.withheld.versions, 'version')} that the source has deleted "
+                f"({output.human_bytes(status.withheld.bytes)}), kept until at least "
+                f"{output.local_time(status.withheld.first_due_ms)}; see --restore-withheld"
+            )
+        fields |= {"omissions": to_left_out(omissions), "withheld": status.withheld}
+        _show_standby_state(marker, status.failures or [], *lines, **fields)
+        return status
+
+    async def _release_withheld(self, paths: list[str], *, restore: bool) -> None:
+        from raftfs.follow import purge_withheld, restore_withheld
+
+        release = restore_withheld if restore else purge_withheld
+        count = sum([await release(self.target, path) for path in paths])
+        action = "restored" if restore else "erased"
+        output.result({action: count}, f"{action} {plural(count, 'withheld version')}")
 
     async def _show_status(self) -> None:
         from raftfs.follow import measure_lag, read_status
@@ -220,7 +271,7 @@ class _SourceAndStandby:
             lines = [] if lag is None else [f"last report, {age_s:.0f} s ago: {_describe_lag_report(lag)}"]
         if age_s is not None and age_s > 6 * limits.LAG_REPORT_S:
             lines.append(f"NO replicator has reached both clusters for {age_s:.0f} s")
-        _show_standby_state(marker, status.failures or [], *lines, lag=lag, report_age_s=age_s)
+        await self._show_state(marker, *lines, lag=lag, report_age_s=age_s)
 
     async def _switch_or_fail_over(self, jobs: int) -> None:
         from raftfs.follow import promote, read_status, switch_over
@@ -228,13 +279,12 @@ class _SourceAndStandby:
         if self.has_source:
             marker = await switch_over(self.source, self.target, jobs=jobs)
             line = f"the cluster {marker.source} is now read-only; use --back to make it a standby"
-            return _show_standby_state(marker, await self._fetch_failed_paths(), line)
+            await self._show_state(marker, line)
+            return
         lag, age_s = _reported_lag_and_age_s(await read_status(self.target))
         when = output.local_time(round((time.time() - (age_s or 0)) * 1000))
         lines = [] if lag is None else [f"last report, at {when}: {_describe_lag_report(lag)}"]
-        return _show_standby_state(
-            await promote(self.target), await self._fetch_failed_paths(), *lines, lag=lag, report_age_s=age_s
-        )
+        await self._show_state(await promote(self.target), *lines, lag=lag, report_age_s=age_s)
 
 
 async def _run_bucket_replication_action(
@@ -244,7 +294,7 @@ async def _run_bucket_replication_action(
     from raftfs.follow import forget_target, measure_lag
     from raftfs.follow.bucket import Bucket, follow_to_bucket, promote_bucket, read_record, verify_bucket
 
-    del how["extras"], how["delete_before"]
+    del how["extras"], how["without"], how["delete_before"]
     lag = None
     with Bucket(url, ca=ca) as bucket:
         if mode in ("--promote", "--detach"):

@@ -34,7 +34,6 @@ from raftfs.follow.bucket.requests import Bucket
 from raftfs.follow.contents import SourceReader
 from raftfs.follow.failures import SkippedFileRetrySchedule
 from raftfs.follow.lag import has_caught_up, periodic_lag_reports, report_divergence, report_lag
-from raftfs.follow.protection import read_protection
 from raftfs.follow.retry_loop import (
     REPLICATOR_LEASE,
     break_lease,
@@ -43,7 +42,7 @@ from raftfs.follow.retry_loop import (
     seize_lease_and_run,
 )
 from raftfs.models import Change, WatchEvent
-from raftfs.paths import StorePath
+from raftfs.paths import StorePath, is_inside
 from raftfs.revisions import StoreRevision
 
 log = logging.getLogger(__name__)
@@ -69,8 +68,11 @@ async def follow_to_bucket(
     name, enrollment = f"{REPLICATOR_LEASE}/{blake3(bucket.url.encode()).hexdigest(16)}", replicator.enrollment
     until = await retry_until_result(source.revision) if once else None
     with suppress(UpgradeUnfinished):  # an old frontend
-        if any(await retry_until_result(lambda: read_protection(source, chosen))):
-            log.warning("lifecycle rules and object lock are not replicated to a bucket: set them at its provider")
+        if await retry_until_result(lambda: _has_rules_or_locks(source, chosen)):
+            log.warning(
+                "old versions, lifecycle rules and object lock are not replicated to a bucket: set versioning, rules and "
+                "locks at its provider"
+            )
 
     async def attempt() -> MarkerRecord | None:
         if replicator.accepts_loss:
@@ -95,6 +97,13 @@ async def follow_to_bucket(
         if not (marker := (await read_record(bucket)).marker).is_promoted:
             await report_divergence(source, None, bucket.url, marker)
         raise
+
+
+async def _has_rules_or_locks(source: AsyncClient, roots: Sequence[str]) -> bool:
+    directories = [one.path for one in await source.lifecycle_list()]
+    directories += [one.path for one in await source.object_lock_configs()]
+    directories += [one.path for one in await source.history_policies()]
+    return any(is_inside(path, root) or is_inside(root, path) for path in directories for root in roots)
 
 
 class _BucketReplicator:

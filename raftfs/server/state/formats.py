@@ -394,7 +394,7 @@ def min_format_for_command(command: Command) -> int:
         needed = max([needed, *map(min_format_for_command, command.operations)])
         if command.marker is not None and command.marker.failures is not None:
             needed = max(needed, Since.FAILED_PATHS)
-        if command.marker is not None and command.marker.progress is not None:
+        if command.marker is not None and (command.marker.progress is not None or command.marker.directories):
             needed = max(needed, Since.KEPT_VERSIONS)
         if any(type(operation) is Undelete for operation in command.operations):
             needed = max(needed, Since.REVERT)

@@ -41,6 +41,15 @@ class EntryTimestamps(_ReplicationRecord, frozen=True):
     modified_ms: int
 
 
+class DirectoryTimestamps(_ReplicationRecord, frozen=True):
+    """The source cluster's timestamps for an existing directory."""
+
+    path: str
+    created_ms: int
+    modified_ms: int
+    names_changed_ms: int
+
+
 class FailedReplicationPath(_ReplicationRecord, frozen=True):
     """A path that replicators have skipped. The fields are those of ``raftfs.models.replication.FailedPath``."""
 
@@ -62,6 +71,7 @@ class StandbyMarkerChange(_ReplicationRecord, frozen=True):
     timestamps: list[EntryTimestamps] = []
     failures: list[FailedReplicationPath] | None = None
     progress: bytes | None = None
+    directories: list[DirectoryTimestamps] = []
 
 
 class StoredMarker(_ReplicationRecord, frozen=True):

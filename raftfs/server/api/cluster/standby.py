@@ -22,6 +22,7 @@ from raftfs.server.state import Reader, ReportReplicationLag
 from raftfs.server.state.commands import ReleaseWithheld, WithholdVersions
 from raftfs.server.state.files.standby import load_replication_progress
 from raftfs.server.state.standby_markers import (
+    DirectoryTimestamps,
     EntryTimestamps,
     FailedReplicationPath,
     Lag,
@@ -166,4 +167,8 @@ def parse_marker_change(body: shapes.MarkerChange) -> StandbyMarkerChange:
     if body.failures is not None:
         failures = [FailedReplicationPath(normalize(one.path), one.reason, one.files) for one in body.failures]
     progress = None if body.progress is None else body.progress.model_dump_json(exclude_defaults=True).encode()
-    return StandbyMarkerChange(body.if_match, marker, body.is_hidden, copied, dates, failures, progress)
+    directories = [
+        DirectoryTimestamps(normalize(one.path), one.created_ms, one.modified_ms, one.names_changed_ms)
+        for one in body.directories or ()
+    ]
+    return StandbyMarkerChange(body.if_match, marker, body.is_hidden, copied, dates, failures, progress, directories)

@@ -19,6 +19,7 @@ from raftfs.server.state.commands import AppliedOperation, Code, Command, Report
 from raftfs.server.state.files.snapshots import SHOWN_SNAPSHOT, delete_snapshot, load_pinned_read_revision
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.standby_markers import (
+    DirectoryTimestamps,
     FailedReplicationPath,
     Lag,
     LagReport,
@@ -27,7 +28,9 @@ from raftfs.server.state.standby_markers import (
     StandbyMarkerChange,
     StoredMarker,
 )
+from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.copied_rows import record_copied_rows
+from raftfs.server.state.storage.directory_times import store_names_changed
 from raftfs.server.state.storage.locked_versions import has_locked_versions
 from raftfs.server.state.storage.schema import StateMeta
 
@@ -186,6 +189,21 @@ class StandbyState:
             check_range("index of a timestamped operation", dated.operation, 0, operations - 1)
             for date in (dated.created_ms, dated.modified_ms):
                 check_range("date", date, 0, rules.clock_ms_max)
+        check_range("number of directories", len(change.directories), 0, rules.transaction_operations_max)
+        for directory in change.directories:
+            check_path(directory.path, rules)
+            for date in (directory.created_ms, directory.modified_ms, directory.names_changed_ms):
+                check_range("date", date, 0, rules.clock_ms_max)
+
+    def _set_directory_times(self, times: DirectoryTimestamps) -> None:
+        found = namespace.find(self._db, times.path)
+        if found is None or not found.is_directory:
+            return
+        self._db.execute(
+            "UPDATE version SET created_ms = ?, modified_ms = ? WHERE inode = ? AND rev_from = ?",
+            (times.created_ms, times.modified_ms, found.inode, found.rev_from),
+        )
+        store_names_changed(self._db, [(found.inode, self._meta.revision, times.names_changed_ms)])
 
     def apply_marker_change(self, change: StandbyMarkerChange, before: int, done: Sequence[AppliedOperation]) -> None:
         """Store the new standby marker, and set the timestamps of the files written after the revision ``before``."""
@@ -197,6 +215,8 @@ class StandbyState:
                 for one in change.timestamps
             ],
         )
+        for directory in change.directories:
+            self._set_directory_times(directory)
         if has_locked_versions(self._db):
             self._db.execute(
                 "UPDATE locked_version SET (created_ms, modified_ms) ="

@@ -7,6 +7,7 @@ version of the directory.
 from __future__ import annotations
 
 import sqlite3
+from collections.abc import Iterable
 
 import msgspec
 
@@ -35,6 +36,15 @@ def with_names_changed_until(db: sqlite3.Connection, stat: Stat, revision: int) 
     return stat if row is None else msgspec.structs.replace(stat, names_changed_ms=row[0])
 
 
+def store_names_changed(db: sqlite3.Connection, changes: Iterable[tuple[int, int, int]]) -> None:
+    """Store the inode of each directory with the revision and the time of its last change of names."""
+    db.executemany(
+        "INSERT INTO below VALUES (?, 0, 0, ?, ?)"
+        " ON CONFLICT DO UPDATE SET names_revision = excluded.names_revision, names_ms = excluded.names_ms",
+        changes,
+    )
+
+
 class DirectoryTimes:
     """Collects the changes of a log entry, so that a hundred new files in one directory update its row once."""
 
@@ -54,9 +64,5 @@ class DirectoryTimes:
     def flush(self) -> None:
         if not self._changes:
             return
-        self._db.executemany(
-            "INSERT INTO below VALUES (?, 0, 0, ?, ?)"
-            " ON CONFLICT DO UPDATE SET names_revision = excluded.names_revision, names_ms = excluded.names_ms",
-            [(directory, *change) for directory, change in self._changes.items()],
-        )
+        store_names_changed(self._db, [(directory, *change) for directory, change in self._changes.items()])
         self._changes.clear()

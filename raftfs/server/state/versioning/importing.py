@@ -181,7 +181,8 @@ class VersionImporter:
         command = replace(command, lock=self._without_ended_retention(command.lock))
         if command.imported is not None and command.imported.position:
             return self._insert_version(command, command.imported)
-        self._check_id_is_not_locked(command.path)
+        if not self._tree.is_replicating:  # its source can make an old version current again
+            self._check_id_is_not_locked(command.path)
         return self._write_exact_copy(handler, command)
 
     def _commit_inner_file(self, handler: Handler, command: commands.PatchFile | commands.CommitChunk) -> Result:

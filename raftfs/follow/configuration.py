@@ -1,0 +1,311 @@
+"""Mirrors the source's configuration on the standby. It causes no events, so both clusters are polled.
+
+Bucket settings are not copied here: they are the metadata of directories, and arrive with the files.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from typing import Final
+
+from raftfs import limits
+from raftfs.client import AsyncClient
+from raftfs.errors import StorageFull, TooLarge, UpgradeUnfinished
+from raftfs.follow.batch import is_replicated
+from raftfs.follow.extras import COMPLETE, extra_of, not_selected_reason
+from raftfs.follow.target import Standby
+from raftfs.models.configuration import Configuration, LockRecord, Section
+from raftfs.models.object_lock import ObjectLockConfig
+from raftfs.models.replication import DelayedSetting
+from raftfs.portable.configuration import (
+    NOUNS,
+    PATH_SECTIONS,
+    SECTIONS,
+    Change,
+    compare,
+    records_by_key,
+    select_paths,
+    select_sections,
+)
+from raftfs.portable.configuration_reader import ConfigurationPoller
+from raftfs.portable.configuration_writer import ROUNDS, SCHEDULE_SETTINGS, apply_changes
+from raftfs.portable.omissions import Omissions
+from raftfs.revisions import StoreRevision
+
+WAITS_FOR_FILES: Final = "it waits for files that are not replicated yet"
+
+_SECTIONS_WITH_OWN_RECORDS: Final[tuple[Section, ...]] = ("bindings", "tokens", "links")
+"""The standby's own records in these sections stay, so it stores which ones are copies."""
+_SECTIONS_SINCE_FORMAT_5: Final = ("cors_origins", "locks", "rules", "bindings")
+_PROTECTIVE_SETTINGS: Final = ("history_age_s", "history_versions", "snapshot_keep_s", "snapshot_locked")
+
+
+class ConfigurationReplicator:
+    """After ``replicate``, ``omissions`` are what the standby lacks. ``versioned`` are the directories in which both
+    clusters keep or lock versions, and ``locked`` those among them with object lock."""
+
+    def __init__(self, source: AsyncClient, target: Standby) -> None:
+        self._source = source
+        self._target = target
+        self.omissions = Omissions()
+        self.versioned: list[str] = []
+        self.locked: list[str] = []
+        self._sections: list[Section] = []
+        self._source_poller = ConfigurationPoller(source, ())
+        self._target_poller = ConfigurationPoller(target.client, ())
+        self._waiting: dict[tuple[Section, str], tuple[object, StoreRevision]] = {}
+        """Each record that waits for files, and a revision of the source from after it was first seen."""
+        self._defaults: list[ObjectLockConfig] | None = None  # the standby's default retentions, if they are known
+
+    @property
+    def _extras(self) -> list[str]:
+        return self._target.status.copied.extras
+
+    async def replicate(self, reached: StoreRevision | None, *, is_final: bool = False) -> None:
+        """Copy the configuration to a standby that has the source revision ``reached``, if any. A record for a path
+        waits until the standby has the files to which it applied when it was read, unless ``is_final``."""
+        omissions = Omissions()
+        self._choose_sections()
+        wanted = await self._read_source(omissions)
+        present = await self._read_target()
+        differences = compare(wanted, present)
+        if differences:
+            await self._note_waiting_records(differences)
+        for sections in ROUNDS:
+            changes = [one for one in differences if one.section in sections and one.section != "buckets"]
+            changes = self._select_requested(changes, omissions)
+            if "settings" in sections:
+                changes = await self._without_delayed_settings(changes, present, reached, omissions)
+            if not is_final:
+                changes = self._without_waiting_records(changes, reached, omissions)
+            if await self._apply(changes, omissions):
+                present = await self._read_target()
+                differences = compare(wanted, present)
+        await self._forget_deleted_copies(wanted, present)
+        if not differences:
+            self._waiting.clear()
+        self.omissions = omissions
+        self.versioned = sorted(_versioned_directories(wanted) & _versioned_directories(present))
+        self.locked = [one.path for one in present.locks or () if self._target.copies_versions]
+        self._defaults = None
+
+    # Reading
+
+    def _choose_sections(self) -> None:
+        """Sections that need no permissions are read even if they are not selected, to count what is left out."""
+        is_wanted: dict[Section, bool] = {
+            "buckets": self._target.copies_versions,
+            "bindings": "bindings" in self._extras,
+            "tokens": "tokens" in self._extras or "personal-keys" in self._extras,
+            "links": "shares" in self._extras,
+            "snapshots": False,
+        }
+        sections = [section for section in SECTIONS if is_wanted.get(section, True)]
+        if sections != self._sections:
+            self._sections = sections
+            reason = "not selected: use --with all"
+            self._source_poller = ConfigurationPoller(self._source, sections, unrequested_reason=reason)
+            self._target_poller = ConfigurationPoller(self._target.client, sections)
+
+    async def _read_source(self, omissions: Omissions) -> Configuration:
+        """What the source's data format cannot store stays as the standby has it."""
+        found = await self._source_poller.read(omissions)
+        unknown = set[str]()
+        if "ignore_public_acls" not in (found.settings or {}):
+            unknown.add("history_policies")
+        if "retention_days_max" not in (found.settings or {}):
+            unknown.update(_SECTIONS_SINCE_FORMAT_5)
+        found = select_sections(found, [section for section in SECTIONS if section not in unknown])
+        return select_paths(found, self._target.marker.paths, omissions)
+
+    async def _read_target(self) -> Configuration:
+        found = await self._target_poller.read(Omissions())
+        return select_paths(found, self._target.marker.paths, Omissions())
+
+    # Choosing the changes
+
+    def _select_requested(self, changes: Sequence[Change], omissions: Omissions) -> list[Change]:
+        selected = []
+        copies = {section: self._copies(section) for section in _SECTIONS_WITH_OWN_RECORDS}
+        for change in changes:
+            extra = extra_of(change.section, change.old if change.new is None else change.new)
+            # The public flags of files are replicated along with the policies, even if the settings are not.
+            hides_files = change == ("settings", "ignore_public_acls", 0, 1) and "policies" in self._extras
+            if extra is not None and extra not in self._extras and not hides_files:
+                if change.new is not None and not (change.section == "settings" and change.old is None):
+                    omissions.add(NOUNS[change.section], not_selected_reason(extra), change.label)
+            elif change.section not in copies or not self._is_own(change, copies[change.section]):
+                selected.append(change)
+            elif change.new is not None:
+                omissions.add(NOUNS[change.section], "the target has its own with that name", change.label)
+        return selected
+
+    def _is_own(self, change: Change, copies: set[str]) -> bool:
+        """Return True if a change would affect a record that was created on the standby, and that must stay."""
+        if change.old is None:
+            return False
+        if change.section == "links" and change.new is not None:  # the same secret
+            return False
+        if change.section == "bindings" and (COMPLETE not in self._extras or self._target.status.progress is None):
+            return False
+        return change.key not in copies
+
+    async def _note_waiting_records(self, differences: Sequence[Change]) -> None:
+        waiting = {}
+        revision = None
+        for change in differences:
+            if not _needs_files(change):
+                continue
+            known = self._waiting.get((change.section, change.key))
+            if known is None or known[0] != change.new:
+                if revision is None:
+                    revision = await self._source.revision()
+                known = (change.new, revision)
+            waiting[change.section, change.key] = known
+        self._waiting = waiting
+
+    def _without_waiting_records(
+        self, changes: Sequence[Change], reached: StoreRevision | None, omissions: Omissions
+    ) -> list[Change]:
+        ready = []
+        for change in changes:
+            waiting = self._waiting.get((change.section, change.key))
+            if not _needs_files(change) or (reached is not None and (waiting is None or waiting[1] <= reached)):
+                ready.append(change)
+            elif change.new is not None:
+                omissions.add(NOUNS[change.section], WAITS_FOR_FILES, change.label)
+        return ready
+
+    async def _without_delayed_settings(
+        self, changes: Sequence[Change], present: Configuration, reached: StoreRevision | None, omissions: Omissions
+    ) -> list[Change]:
+        """One command at the source must not be able to destroy the history of a complete standby."""
+        now_ms = int(time.time() * 1000)
+        delayed = {}
+        held = set[str]()
+        if reached is None:  # the first scheduled snapshot would have an empty tree
+            held.update(SCHEDULE_SETTINGS)
+        elif COMPLETE in self._extras:
+            for change in changes:
+                if change.section == "settings" and _weakens_history(change, present):
+                    setting = self._target.progress.delayed_settings.get(change.key)
+                    if setting is None or setting.value != change.new:
+                        setting = DelayedSetting(value=change.new, due_ms=now_ms + limits.STANDBY_DELAY_S * 1000)
+                    delayed[change.key] = setting
+            held.update(name for name, setting in delayed.items() if setting.due_ms > now_ms)
+            if not held.isdisjoint(SCHEDULE_SETTINGS):
+                held.update(SCHEDULE_SETTINGS)
+        await self._target.save_progress(delayed_settings={name: delayed[name] for name in held & delayed.keys()})
+        ready = []
+        for change in changes:
+            if change.section != "settings" or change.key not in held:
+                ready.append(change)
+            elif reached is None:
+                omissions.add(NOUNS["settings"], WAITS_FOR_FILES, change.key)
+        return ready
+
+    # Writing
+
+    async def _apply(self, changes: list[Change], omissions: Omissions) -> bool:
+        """Return True if anything may have changed. What fails is no reason to stop replicating files."""
+        for section in _SECTIONS_WITH_OWN_RECORDS:
+            added = {one.key for one in changes if one.section == section and one.new is not None}
+            try:
+                await self._store_copies(section, self._copies(section) | added)
+            except TooLarge:
+                added -= self._copies(section)
+                omissions.add(NOUNS[section], "the target cannot keep track of so many", count=len(added))
+                changes = [one for one in changes if one.section != section or one.key not in added]
+        if not changes:
+            return False
+        # Versions can be locked even if the standby rejects the default retention.
+        new_locks = [one for one in changes if one.section == "locks" and one.old is None and one.new.mode]
+        enabling = [one._replace(new=LockRecord(path=one.key)) for one in new_locks]
+        try:
+            made = await apply_changes(self._target.client, enabling, Omissions())
+            made += await apply_changes(self._target.client, changes, omissions)
+        except StorageFull:
+            omissions.add("configuration change", "the target is full", count=len(changes))
+            made = changes
+        if self._target.marker.version_cursor is not None:
+            await self._target.mark_uncompared([one.key for one in made if _may_keep_more_versions(one)])
+        return bool(made)
+
+    def _copies(self, section: Section) -> set[str]:
+        if section == "tokens":
+            return set(self._target.status.copied.tokens)
+        return set(self._target.progress.copies.get(section, ()))
+
+    async def _store_copies(self, section: Section, keys: Collection[str]) -> None:
+        target = self._target
+        if keys == self._copies(section):
+            return
+        if section == "tokens":  # where the replicators of all releases look for them
+            await target.commit(target.marker, copied=target.status.copied.model_copy(update={"tokens": sorted(keys)}))
+        else:
+            await target.save_progress(copies=target.progress.copies | {section: sorted(keys)})
+
+    async def _forget_deleted_copies(self, wanted: Configuration, present: Configuration) -> None:
+        for section in _SECTIONS_WITH_OWN_RECORDS:
+            records = records_by_key(present, section)
+            if records is not None and section not in present.incomplete:
+                existing = records.keys() | (records_by_key(wanted, section) or {}).keys()
+                await self._store_copies(section, self._copies(section) & existing)
+
+    # Default retentions
+
+    async def remove_outdated_defaults(self) -> None:
+        """Remove the standby's default retentions that the source has reduced. Call this before copying files, which
+        would otherwise get a lock that they do not have at the source, and that perhaps nobody can remove."""
+        target = self._target
+        with suppress(UpgradeUnfinished):  # an old frontend
+            if self._defaults is None:
+                self._defaults = [one for one in await target.client.object_lock_configs() if one.mode]
+            defaults = [one for one in self._defaults if is_replicated(one.path, target.marker.paths)]
+            if not defaults:
+                return
+            expected = {one.path: one for one in await self._source.object_lock_configs()}
+            target.locked_at_source = list(expected)
+            for own in defaults:
+                if _is_reduced(own, expected.get(own.path, own)):
+                    self._defaults = None
+                    change = Change("locks", own.path, own, LockRecord(path=own.path))
+                    await apply_changes(target.client, [change], self.omissions)
+
+
+def _needs_files(change: Change) -> bool:
+    """Return True unless a change is harmless for files that are older than the source's. Revoking access is."""
+    if change.section == "history_policies":
+        return True
+    if change.section in ("links", "public_shares") and change.old is not None:
+        return False
+    return change.section in PATH_SECTIONS and change.new is not None
+
+
+def _weakens_history(change: Change, present: Configuration) -> bool:
+    if change.key in SCHEDULE_SETTINGS and not (present.settings or {}).get("snapshot_every_s"):
+        return False
+    if change.key == "snapshot_every_s":
+        return bool(change.new == 0 or change.new > change.old)
+    return change.key in _PROTECTIVE_SETTINGS and change.new < (change.old or 0)
+
+
+def _may_keep_more_versions(change: Change) -> bool:
+    if change.section == "locks":
+        return change.old is None
+    return change.section == "history_policies" and change.new is not None
+
+
+def _versioned_directories(configuration: Configuration) -> set[str]:
+    found = {one.path for one in configuration.buckets or () if one.versioning is not None}
+    found.update(one.path for one in configuration.history_policies or ())
+    found.update(one.path for one in configuration.locks or ())
+    return found
+
+
+def _is_reduced(old: ObjectLockConfig, new: ObjectLockConfig) -> bool:
+    """Return True if the new default retention is shorter than the old one, or has a weaker mode."""
+    old_days, new_days = ((one.days or 0) + 365 * (one.years or 0) for one in (old, new))
+    return new_days < old_days or (old.mode, new.mode) == ("compliance", "governance")
