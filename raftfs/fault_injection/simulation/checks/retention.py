@@ -149,6 +149,7 @@ class RetentionChecker:
                         self._bypass(found, command, token)
 
     def _follow_imports(self, command: c.Command, result: c.Result) -> None:
+        done: Sequence[tuple[c.Command, int]]
         if isinstance(command, c.Transaction):
             done = list(zip(command.operations, (one.revision for one in result.operations), strict=True))
         else:

@@ -154,9 +154,11 @@ class VersionChecker:
         order = [(path, -one.position) for path, one in exported]
         if order != sorted(set(order)):
             raise Violation("version export", f"the entries are repeated or out of order: {order}")
+        if reader.revision() != reader.newest_revision() or reader.run_query(has_keeping_jobs):
+            return  # a standby hides a partly applied change, or a job has yet to keep some versions
         found = {(path, one.file.stat.contents_revision) for path, one in exported if one.file is not None}
         for key, stat in self._kept.items():
-            if key not in found and not reader.run_query(has_keeping_jobs):
+            if key not in found:
                 raise Violation("version export", f"{stat} is under an unlimited policy, but not exported")
 
     def _check_kept(self, reader: Reader, stat: c.Stat) -> None:
