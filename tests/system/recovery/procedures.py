@@ -70,6 +70,10 @@ class Operator:
     def promote(self, standby: LocalCluster) -> Command:
         return self._command("follow", *_to(standby), "--promote")
 
+    def detach(self, standby: LocalCluster) -> Command:
+        """Without a source to fail back to, the snapshot that the promotion has created is not needed."""
+        return self._command("follow", *_to(standby), "--detach")
+
     def import_buckets(self, minio_url: str, target: LocalCluster, *options: str) -> Command:
         command = self._command("import", minio_url, *options, *_connection(target))
         return replace(command, variables=MINIO_KEY.environment(minio_url))

@@ -28,7 +28,8 @@ def test_applications_continue_after_a_restore_and_after_a_failover(
             site.destroy()
 
         with subtests.test("failover"):
-            operator.promote(standby).run()
+            assert "not replicated" not in operator.promote(standby).run()
+            operator.detach(standby).run()
             recorded.assert_same(site.record(standby), AFTER_RECOVERY)
             site.check_continues(standby)
 

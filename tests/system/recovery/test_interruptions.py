@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
@@ -104,6 +104,19 @@ def run_out_of_space(command: Command, cluster: LocalCluster) -> None:
         wait_until("the node to notice the free space", lambda: not root.cluster_status().members[0].full)
 
 
+def wait_for_space(command: Command, cluster: LocalCluster) -> None:
+    """Check that a replicator names the cause, and finishes by itself once there is space."""
+    log = command.home / "full.log"
+    with ExitStack() as stack:
+        with nearly_full(cluster.data_dir("n1")):
+            process = stack.enter_context(command.start(log))
+            stack.callback(process.kill)
+            wait_until("the warning", lambda: "the target is full" in log.read_text() or process.poll() is not None)
+            assert process.poll() is None, log.read_text()
+        wait_until("the replicator to finish", lambda: process.poll() is not None)
+    assert process.returncode == 0, log.read_text()
+
+
 def kill_halfway(command: Command, cluster: LocalCluster) -> None:
     for budget in UPLOAD_BYTES:
         kill_after(budget, command, cluster)
@@ -138,9 +151,13 @@ def test_interrupted_backup_and_restore(source: Source, target: LocalCluster, op
 @interruptions
 def test_interrupted_standby(source: Source, target: LocalCluster, operator: Operator, interrupt) -> None:
     catch_up = operator.catch_up(source.site.cluster, target)
-    interrupt(catch_up, target)
-    catch_up.run()
-    operator.promote(target).run()
+    if interrupt is kill_halfway:
+        kill_halfway(catch_up, target)
+        catch_up.run()
+    else:
+        wait_for_space(catch_up, target)
+    assert "not replicated" not in operator.promote(target).run()
+    operator.detach(target).run()
     source.recorded.assert_same(source.site.record(target), AFTER_RECOVERY)
 
 
