@@ -220,9 +220,12 @@ class _BackupRun:
     ) -> tuple[str, HeaderLine]:
         """Return the name and the header of the new backup."""
         now_ms = time.time_ns() // 1_000_000
-        if earlier and base is not earlier[0] and now_ms // 1000 == earlier[0].created_ms // 1000:
-            await asyncio.sleep(1)  # revisions from two histories can neither distinguish nor order their backups
-            now_ms += 1000
+        if earlier and now_ms // 1000 == earlier[0].created_ms // 1000:
+            # Within a second, names sort by their revision as text, which must be of the same history.
+            sorts_last = base is earlier[0] and str(self._revision) >= str(earlier[0].revision)
+            if not sorts_last:
+                await asyncio.sleep(1)
+                now_ms += 1000
         name = f"{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime(now_ms / 1000))}-r{self._revision}"
         history = ""
         if base is not None:

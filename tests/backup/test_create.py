@@ -17,7 +17,7 @@ from raftfs import backup, errors
 from raftfs.backup.bundle_catalog import BundledChunkCatalog, BundledChunkIndex
 from raftfs.backup.manifest import ManifestReader
 from raftfs.backup.store import BACKUPS_DIR, UNFINISHED_DIR, BackupDirectory, translate_disk_full_error
-from raftfs.client import AsyncClient, Progress
+from raftfs.client import AsyncClient, Progress, Transaction
 from raftfs.client.export_pages import TreePage
 from raftfs.server.chunks import hash_chunk
 from tests.backup.builders import CHUNK_BYTES, read_local_files, read_tree, write_sample_tree
@@ -372,3 +372,12 @@ async def test_tar_backup_does_not_replace_a_file_that_appears_meanwhile(tmp_pat
         await backup.create_tar_file(client, path, report=lambda _: path.write_text("precious"))
     assert path.read_text() == "precious"
     assert not (tmp_path / "one.tar.part").exists()
+
+
+async def test_backups_within_one_second_are_listed_in_order(tmp_path: Path, client: AsyncClient) -> None:
+    for floor in (9, 10):
+        tx = Transaction()
+        tx.revision_floor = floor
+        await client.commit(tx)
+        await backup.create(client, tmp_path / "b")
+    assert [one.revision for one in backup.list_backups(tmp_path / "b")] == [9, 10]
