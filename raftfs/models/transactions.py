@@ -278,6 +278,7 @@ class ImportDirectoryOperation(_Request):
     modified_ms: _TimeMs
     metadata: dict[str, str] = Field(default_factory=dict)
     public: bool = False
+    names_changed_ms: _TimeMs = 0
 
 
 class VersionAttributes(_Request):

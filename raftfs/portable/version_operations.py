@@ -28,6 +28,7 @@ def add_directory(tx: Transaction, record: DirectoryRecord) -> None:
         modified_ms=record.modified_ms,
         metadata=record.metadata,
         public=record.public,
+        names_changed_ms=record.names_changed_ms,
     )
     tx._attribute_to(record.author)
 

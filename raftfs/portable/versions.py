@@ -80,6 +80,8 @@ class DirectoryRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
     metadata: dict[str, str] = {}
     public: bool = False
     author: TreeAuthor | None = None
+    names_changed_ms: int = 0
+    """As in ``Entry``. Adding an entry replaces it, so write the record again after the directory's entries."""
 
 
 class StoredVersion(NamedTuple):

@@ -320,7 +320,8 @@ def _import_removal(s: CommandSource) -> c.ImportRemoval:
 
 def _import_directory(s: CommandSource) -> c.ImportDirectory:
     metadata = s.pick({}, {"key": s.name()}, {buckets.VERSIONING_KEY: "Suspended"})
-    return c.ImportDirectory(s.pick("/", s.file(), *_DIRECTORIES), s.past_ms(), s.past_ms(), metadata, not s.often())
+    path = s.pick("/", s.file(), *_DIRECTORIES)
+    return c.ImportDirectory(path, s.past_ms(), s.past_ms(), metadata, not s.often(), s.pick(0, s.past_ms()))
 
 
 def _amend_version(s: CommandSource) -> c.AmendVersion:

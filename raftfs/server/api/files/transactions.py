@@ -238,7 +238,9 @@ def _parse_operation(body: shapes.Operation) -> state.Operation:
         case shapes.ImportDirectoryOperation():
             check_metadata(body.metadata)
             path = normalize(body.path)
-            return commands.ImportDirectory(path, body.created_ms, body.modified_ms, body.metadata, body.public)
+            return commands.ImportDirectory(
+                path, body.created_ms, body.modified_ms, body.metadata, body.public, body.names_changed_ms
+            )
         case shapes.AmendVersionOperation():
             return _amend_command(body)
 

@@ -53,10 +53,10 @@ class DirectoryTimes:
         self._meta = meta
         self._changes: dict[int, tuple[int, int]] = {}  # directory → (revision, time)
 
-    def record_change(self, directory: int) -> None:
-        """Record a change at the current revision."""
+    def record_change(self, directory: int, time_ms: int | None = None) -> None:
+        """Record a change at the current revision. ``time_ms``: when it happened in another cluster."""
         if self._meta.format >= Since.DIRECTORY_TIMES:
-            self._changes[directory] = self._meta.revision, self._meta.clock_ms
+            self._changes[directory] = self._meta.revision, time_ms or self._meta.clock_ms
 
     def discard(self) -> None:
         self._changes.clear()

@@ -41,6 +41,7 @@ from raftfs.server.state.queries.version_lookup import HistoryTooLong, find_vers
 from raftfs.server.state.rejections import Rejected, check_content_type, check_metadata, check_path, check_range
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.batch_insert import InsertBuffer
+from raftfs.server.state.storage.directory_times import names_changed_ms
 from raftfs.server.state.storage.forgotten import add_forgotten_version
 from raftfs.server.state.storage.kept_versions import (
     KeptRow,
@@ -211,7 +212,7 @@ class VersionImporter:
     def _write_directory(self, command: ImportDirectory) -> Result:
         path = command.path
         check_path(path, self._meta.rules)
-        self._check_times(command.created_ms, command.modified_ms)
+        self._check_times(command.created_ms, command.modified_ms, command.names_changed_ms)
         resolved = None if path == paths.ROOT else self._tree.resolve(path, parents=True)
         present = namespace.find(self._db, path) if resolved is None else resolved.present
         if present is not None and not present.is_directory:
@@ -230,12 +231,19 @@ class VersionImporter:
             created = wanted._replace(inode=self._meta.allocate_inode(), rev_from=self._meta.allocate_revision())
             namespace.add_version(self._db, created)
             self._tree.link_entry(resolved, created, created.rev_from)
-            return Result(Code.CREATED, created.rev_from, namespace.to_stat(path, created))
+            self._set_names_changed(created, command.names_changed_ms)
+            return Result(Code.CREATED, self._meta.revision, namespace.to_stat(path, created))
         wanted = wanted._replace(inode=present.inode, rev_from=present.rev_from)
-        if wanted != present or self._tree.has_stale_mtime(present):
+        if wanted != present or names_changed_ms(self._db, present.inode, present.rev_from) != command.names_changed_ms:
             wanted = wanted._replace(rev_from=self._meta.allocate_revision())
             namespace.replace_version(self._db, wanted, self._meta.clock_ms)
+            self._set_names_changed(wanted, command.names_changed_ms)
         return Result(Code.OK, self._meta.revision, namespace.to_stat(path, wanted))
+
+    def _set_names_changed(self, directory: VersionRow, time_ms: int) -> None:
+        if time_ms:
+            self._meta.allocate_revision()  # the change counts only if it is later than the directory's version
+            self._tree.directory_times.record_change(directory.inode, time_ms)
 
     # Noncurrent versions and delete markers
 
