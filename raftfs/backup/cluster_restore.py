@@ -31,7 +31,6 @@ from raftfs.backup.version_restore import add_history, lock_in_force, warn_of_co
 from raftfs.client import AsyncClient
 from raftfs.client.api.omissions import Omissions as UnreadableFiles
 from raftfs.client.progress import ProgressCallback, Tally
-from raftfs.disk.file_attributes import MTIME
 from raftfs.errors import Conflict, NotFound, RaftfsError, SnapshotNotFound
 from raftfs.models import SnapshotEntry
 from raftfs.models.configuration import ADMIN_SECTIONS, Configuration, SnapshotRecord
@@ -45,6 +44,7 @@ from raftfs.revisions import FileRevision, StoreRevision
 
 _EARLY_SETTINGS: Final = ("history_age_s", "history_versions", "ignore_public_acls")
 """The settings that apply to versions as they are written. The snapshot schedule must not see an unfinished restore."""
+_NOT_KEPT: Final = "neither a history policy nor a lock keeps it now"
 _WITHOUT_LOCK: Final = "--no-object-lock was given"
 _WITHOUT_HISTORY: Final = "--no-history was given"
 
@@ -72,7 +72,6 @@ class ClusterRestore:
         self._is_unfinished = False  # an earlier run found it empty, and has not finished
         self._was_untouched = False  # it is empty, and no earlier run has written directories
         self._may_replay_snapshots = False
-        self._has_directory_times = False
         configured = (*(contents.configuration.buckets or ()), *(contents.configuration.locks or ()))
         self._absent_directories = {one.path for one in configured}  # ``inspect_cluster`` removes those of the tree
         self.same = 0  # the files and directories of the current tree that the cluster had already
@@ -100,7 +99,6 @@ class ClusterRestore:
                 if item is not None and len(paths.components(pair.path)) == 1:
                     top_level.add(pair.path)
                 if isinstance(item, DirectoryLine):
-                    self._has_directory_times |= MTIME in item.metadata
                     self._absent_directories.discard(item.path)
                 if entry is None:
                     continue
@@ -156,8 +154,9 @@ class ClusterRestore:
             await self._replay.restore_current_tree(Tally(report, info.size, info.files))
         # What is rejected here is reported below, when it is rejected again.
         await prepare_for_data(client, configuration, Omissions(), replace=self._is_unfinished)
+        await self._delete_snapshot_versions()
         await self._restore_histories()
-        await self._check_histories()
+        await self._count_versions()
         await self._restore_directory_times()
         revision = await self._verify_tree()
         await self._finish_snapshots()
@@ -198,7 +197,8 @@ class ClusterRestore:
         settings = {name: value for name, value in (configuration.settings or {}).items() if name in _EARLY_SETTINGS}
         if configuration.settings:  # locks can be longer than the backup's limit, if that was lowered after them
             settings["retention_days_max"] = limits.RETENTION_DAYS_MAX
-        early = Configuration(settings=settings)
+        # A later policy would adopt the versions of the snapshots in the background, too late to compare them.
+        early = Configuration(settings=settings, history_policies=configuration.history_policies)
         await write_configuration(self._client, early, Omissions(), replace=True, pause_rules=True)
 
     async def _restore_snapshot_trees(self) -> None:
@@ -237,54 +237,64 @@ class ClusterRestore:
                     locked = sum(lock_in_force(line.record) is not None for line in history)
                     self._omissions.add("lock", _WITHOUT_LOCK, path, count=locked)
 
-    async def _check_histories(self) -> None:
-        """Count the versions that the cluster has, report the others, and delete those that only a snapshot had."""
-        if self._contents.header.format == 1:
+    async def _delete_snapshot_versions(self) -> None:
+        """Delete the noncurrent versions that were written for a snapshot, and that the backed-up cluster no longer
+        listed. Their snapshots keep them readable. This comes first, because they may hold the ID "null"."""
+        if not (self._is_unfinished and self._contents.snapshots.bases):
             return
         async with (
             VersionWriter(self._client, current="keep", deletes_others=True, on_failure=self._note_failure) as writer,
+            aclosing(self._iter_history_pairs()) as pairs,
+        ):
+            async for wanted, present in pairs:
+                if surplus := self._find_snapshot_versions(wanted, present):
+                    kept = [one.record for one in present.versions if one.position not in surplus]
+                    await writer.add(present.path, kept, _read_nothing, present=present)
+
+    def _find_snapshot_versions(self, wanted: KeyHistory, present: KeyHistory) -> set[int]:
+        """Return their positions. They are recognized by their data, because a null version can get another ID."""
+        copies = {copy.position for copy in match_versions(wanted.records, present.versions) if copy is not None}
+        others = [one for one in present.versions if one.position not in copies and not one.record.is_current]
+        if not others:
+            return set()
+        lines = self._contents.snapshots.all_entries_at(present.path)
+        written = {(line.modified_ms, line.size) for line in lines if isinstance(line, FileLine)}
+        return {one.position for one in others if (one.record.modified_ms, one.record.size) in written}
+
+    async def _count_versions(self) -> None:
+        """Count the backup's noncurrent versions that the cluster has, and report the others."""
+        if self._contents.header.format == 1:
+            return
+        async with aclosing(self._iter_history_pairs()) as pairs:
+            async for wanted, present in pairs:
+                copies = match_versions(wanted.records, present.versions)
+                found = [copy for record, copy in zip(wanted.records, copies, strict=True) if not record.is_current]
+                missing = found.count(None)
+                self.versions += len(found) - missing
+                if wanted.path not in self._failed.errors:
+                    self._omissions.add("old version", _NOT_KEPT, wanted.path, count=missing)
+
+    async def _iter_history_pairs(self) -> AsyncGenerator[tuple[KeyHistory, KeyHistory], None]:
+        """Yield the history of each path in the backup and in the cluster."""
+        async with (
             aclosing(self._wanted_histories()) as in_backup,
             aclosing(export_versions(self._client)) as in_cluster,
         ):
-            async for wanted, present in pair_histories(in_backup, in_cluster):
-                copies = match_versions(wanted.records, present.versions)
-                self._count_versions(wanted, copies)
-                if self._is_unfinished and (surplus := self._find_snapshot_versions(present, copies)):
-                    kept = [one.record for one in present.versions if one.position not in surplus]
-                    await writer.add(present.path, kept, _read_nothing, present=present)
+            async for pair in pair_histories(in_backup, in_cluster):
+                yield pair
 
     async def _wanted_histories(self) -> AsyncGenerator[KeyHistory, None]:
         for history in self._histories():
             versions = [StoredVersion(line.record, FileRevision(0), StoreRevision(0), 0) for line in history]
             yield KeyHistory(history[0].path, versions)
 
-    def _count_versions(self, wanted: KeyHistory, copies: list[StoredVersion | None]) -> None:
-        for record, copy in zip(wanted.records, copies, strict=True):
-            if record.is_current:
-                continue
-            if copy is not None:
-                self.versions += 1
-            elif wanted.path not in self._failed.errors:
-                self._omissions.add("old version", "neither a history policy nor a lock keeps it now", wanted.path)
-
-    def _find_snapshot_versions(self, present: KeyHistory, copies: list[StoredVersion | None]) -> set[int]:
-        """Return the positions of the noncurrent versions that were written for a snapshot, and that the backed-up
-        cluster no longer listed. Their snapshots keep them readable."""
-        wanted = {copy.position for copy in copies if copy is not None}
-        others = [one for one in present.versions if one.position not in wanted and not one.record.is_current]
-        if not others:
-            return set()
-        lines = self._contents.snapshots.all_entries_at(present.path)
-        found = (match_versions([line.record()], others)[0] for line in lines if isinstance(line, FileLine))
-        return {one.position for one in found if one is not None}
-
     async def _restore_directory_times(self) -> None:
-        """Set the mtimes again that the restore has outdated by adding entries to the directories."""
-        if not (self._is_unfinished and self._has_directory_times):
+        """Set the times again that the restore has changed by adding entries to the directories."""
+        if not self._is_unfinished:
             return
         async with VersionWriter(self._client, on_failure=self._note_failure) as writer:
             for line in self._contents.entries():
-                if isinstance(line, DirectoryLine) and MTIME in line.metadata:
+                if isinstance(line, DirectoryLine):
                     await writer.add_directory(line.record())
 
     async def _finish_snapshots(self) -> None:

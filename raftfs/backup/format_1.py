@@ -65,7 +65,7 @@ class ProtectionRecorder:
     def complete(self, line: EntryLine) -> EntryLine:
         if isinstance(line, DirectoryLine):
             rules = self._rules.get(line.path, [])
-            return replace(line, lifecycle=rules, object_lock=self._lock_configs.get(line.path))
+            return replace(line.with_current_mtime(), lifecycle=rules, object_lock=self._lock_configs.get(line.path))
         if (lock := self._locks.find(line.path, FileRevision(line.revision))) is None:
             return line
         self._recorded_locks += 1
@@ -90,7 +90,7 @@ def build_configuration(directories: list[DirectoryLine], omissions: Omissions) 
     for line in directories:
         try:
             if buckets.is_bucket_path(line.path) and buckets.reserved_part(line.metadata):
-                found_buckets.append(_build_bucket_record(line, omissions))
+                found_buckets.append(build_bucket_record(line, omissions))
             if line.object_lock is not None:
                 locks.append(LockRecord.model_validate({**line.object_lock, "path": line.path}))
             if line.lifecycle:
@@ -100,7 +100,8 @@ def build_configuration(directories: list[DirectoryLine], omissions: Omissions) 
     return Configuration(buckets=found_buckets, locks=locks, rules=rules)
 
 
-def _build_bucket_record(line: DirectoryLine, omissions: Omissions) -> BucketRecord:
+def build_bucket_record(line: DirectoryLine, omissions: Omissions) -> BucketRecord:
+    """Return the settings in the metadata of a top-level directory."""
     settings: dict[str, Any] = {}
     for name in buckets.SETTING_KEYS:
         try:

@@ -73,6 +73,15 @@ class DirectoryLine(_Line, frozen=True, tag="directory"):
     object_lock: dict[str, Any] | None = None
     author: TreeAuthor | None = None
     public: bool = False
+    names_changed_ms: int = 0
+
+    def with_current_mtime(self) -> DirectoryLine:
+        """Return the line for a writer that cannot set ``names_changed_ms``. An outdated mtime is brought up to date,
+        but none is added, because S3 lists a directory with metadata as an object."""
+        metadata = self.metadata
+        if self.names_changed_ms and MTIME in metadata:
+            metadata = metadata | {MTIME: time_text(self.names_changed_ms * 10**6)}
+        return msgspec.structs.replace(self, metadata=metadata, names_changed_ms=0)
 
     def record(self) -> DirectoryRecord:
         return DirectoryRecord(
@@ -82,6 +91,7 @@ class DirectoryLine(_Line, frozen=True, tag="directory"):
             metadata=self.metadata,
             public=self.public,
             author=self.author,
+            names_changed_ms=self.names_changed_ms,
         )
 
 
@@ -188,18 +198,15 @@ Line: TypeAlias = HeaderLine | Item | ChunksLine | TrailerLine
 def build_entry_line(entry: TreeEntry, chunks: list[BackupChunk]) -> EntryLine:
     """Return the line for an entry of an export, whose data is in these ``chunks`` of the backup."""
     if entry.type == "directory":
-        metadata = entry.metadata
-        # Bring an outdated mtime up to date. None is added, because S3 lists a directory with metadata as an object.
-        if entry.names_changed_ms and MTIME in metadata:
-            metadata = metadata | {MTIME: time_text(entry.names_changed_ms * 10**6)}
         return DirectoryLine(
             entry.path,
             entry.revision,
             entry.created_ms,
             entry.modified_ms,
-            metadata,
+            entry.metadata,
             author=entry.author,
             public=entry.public,
+            names_changed_ms=entry.names_changed_ms,
         )
     return FileLine(
         entry.path,

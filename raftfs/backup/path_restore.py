@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from functools import partial
+from collections.abc import Generator
+from contextlib import closing
 from typing import Final, NamedTuple
 
 from raftfs.backup.capabilities import Capabilities
 from raftfs.backup.contents import BackupContents
 from raftfs.backup.directory_settings import SettingsRestorer
 from raftfs.backup.file_restore import Existing, FileRestore
-from raftfs.backup.manifest import FileLine
+from raftfs.backup.manifest import DirectoryLine, EntryLine, FileLine
 from raftfs.backup.result import Restored
 from raftfs.backup.tree_comparison import BackupClusterPair, Root
 from raftfs.backup.version_restore import warn_of_compliance_mode
@@ -57,7 +58,7 @@ class PathRestore:
         files = FileRestore(
             self._client,
             self._contents,
-            partial(self._contents.entries, options.snapshot_revision),
+            self._read_tree,
             self._roots,
             self._omissions,
             existing=options.existing,
@@ -78,6 +79,11 @@ class PathRestore:
             size=files.size,
             notes=(*gaps, *self._omissions.lines("not restored: "), *self._settings.notes),
         )
+
+    def _read_tree(self) -> Generator[EntryLine, None, None]:
+        with closing(self._contents.entries(self._options.snapshot_revision)) as lines:
+            for line in lines:
+                yield line.with_current_mtime() if isinstance(line, DirectoryLine) else line
 
     def _preview(self, pair: BackupClusterPair) -> None:
         self._settings.preview(pair)

@@ -14,6 +14,7 @@ from typing import Final
 
 from raftfs import buckets, limits
 from raftfs.backup.contents import BackupContents
+from raftfs.backup.format_1 import build_bucket_record
 from raftfs.backup.manifest import AbsentLine, DirectoryLine, EntryLine, FileLine
 from raftfs.backup.version_restore import add_history, as_version
 from raftfs.client import AsyncClient, Transaction
@@ -101,24 +102,30 @@ class TreeReplay:
         new_writer = partial(
             VersionWriter, self._client, current=current, on_failure=on_failure, concurrency=self._concurrency
         )
-        bucket_paths = set()
+        bucket_lines = []
         async with new_writer() as writer:
             for line in read():
                 if isinstance(line, DirectoryLine):
                     await writer.add_directory(line.record())
                     if buckets.is_bucket_path(line.path):
-                        bucket_paths.add(line.path)
-        await self._configure_buckets(bucket_paths)
+                        bucket_lines.append(line)
+        await self._configure_buckets(bucket_lines)
         async with new_writer(on_done=on_done) as writer:
+            for line in bucket_lines:  # configuring them has changed their times and authors
+                await writer.add_directory(line.record())
             for line in read():
                 if isinstance(line, FileLine):
                     await add_history(writer, self._contents.chunks, line.path, [as_version(line)])
 
-    async def _configure_buckets(self, bucket_paths: set[str]) -> None:
-        whole = self._contents.configuration
-        records = [one for one in whole.buckets or () if one.path in bucket_paths]
-        if records:  # what is rejected is reported later, when the whole configuration is written
-            await prepare_for_data(self._client, Configuration(buckets=records), Omissions(), replace=True)
+    async def _configure_buckets(self, lines: list[DirectoryLine]) -> None:
+        """Give the buckets the settings in these lines, except for their final versioning, which cannot be removed
+        again. What is rejected is reported later, when the whole configuration is written."""
+        versioning = {one.path: one.versioning for one in self._contents.configuration.buckets or ()}
+        records = []
+        for line in lines:
+            record = build_bucket_record(line, Omissions())
+            records.append(record.model_copy(update={"versioning": versioning.get(line.path)}))
+        await prepare_for_data(self._client, Configuration(buckets=records), Omissions(), replace=True)
 
     async def _remove_outdated_entries(self, older: int | None, newer: int) -> None:
         """Remove the entries that the tree ``newer`` lacks, or has with another type."""

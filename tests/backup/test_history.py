@@ -27,6 +27,7 @@ from tests.system.recovery.responses import Responses, fingerprint
 UNTIL_MS = int(time.time() + 7200) * 1000
 OLD_LARGE = random.Random(1).randbytes(100_000)
 PAUSED = "the lifecycle rules of 1 directory (/docs) are paused"
+TOP_LEVEL = ("versioned", "versioned", "kept", "limited", "locked", "plain")
 REJECTIONS = (
     errors.AlreadyExists,
     errors.Conflict,
@@ -35,6 +36,7 @@ REJECTIONS = (
     errors.IsADirectory,
     errors.NotADirectory,
     errors.NotFound,
+    errors.ObjectLocked,
 )
 
 
@@ -46,8 +48,13 @@ async def write_history(fs: AsyncClient) -> None:
     erased = await fs.write("/docs/erased", b"only in the first snapshot")
     await fs.write("/plain/becomes-directory", b"file", parents=True)
     await fs.write("/plain/becomes-file/inner", b"inner", parents=True)
+    await fs.create_bucket("suspended", versioning="Suspended")
+    await fs.write("/suspended/null", b"replaced by the next version")
     await fs.snapshot_create("first", expires_s=3600)
 
+    await fs.write("/suspended/null", b"null")
+    await fs.set_bucket("suspended", versioning="Enabled")
+    await fs.write("/suspended/null", b"with an ID")
     await fs.remove("/docs/plan")
     await fs.write("/docs/plan", b"second")
     await fs.forget("/docs/erased", erased.revision)
@@ -91,7 +98,7 @@ async def describe_tree(fs: AsyncClient, revision: int | None = None) -> dict[st
     async for entry in fs.list("/", recursive=True, revision=revision):
         is_file = entry.type == "file"
         data = fingerprint(await fs.read(entry.path, revision=revision)) if is_file else None
-        found[entry.path] = (data, entry.created_ms, entry.modified_ms if is_file else None)
+        found[entry.path] = (data, entry.created_ms, entry.modified_ms, entry.names_changed_ms)
     return found
 
 
@@ -119,7 +126,7 @@ async def restore(fs: AsyncClient, path: Path, **options: Any) -> backup.Restore
 async def saved(tmp_path: Path, client: AsyncClient) -> Path:
     await write_history(client)
     created = await backup.create(client, tmp_path / "b")
-    assert (created.backup.versions, created.snapshots, created.notes) == (7, 3, ())
+    assert (created.backup.versions, created.snapshots, created.notes) == (8, 3, ())
     return tmp_path / "b"
 
 
@@ -130,7 +137,7 @@ async def test_everything_is_restored(saved: Path, client: AsyncClient, other: A
         await backup.create_tar_file(client, saved)
     for _ in range(2):
         done = await restore(other, saved)
-        assert (done.versions, done.snapshots) == (7, 3)
+        assert (done.versions, done.snapshots) == (8, 3)
         assert [note.partition(":")[0] for note in done.notes] == [PAUSED]
         await assert_same_store(client, other)
     assert done.written == 0
@@ -168,7 +175,7 @@ async def test_corrupt_old_version_is_reported_and_the_rest_is_restored(
 
 async def test_history_and_locks_can_be_left_out(saved: Path, client: AsyncClient, other: AsyncClient) -> None:
     done = await restore(other, saved, history=False, object_lock=False)
-    assert "not restored: 7 old versions: --no-history was given" in done.notes
+    assert "not restored: 8 old versions: --no-history was given" in done.notes
     assert "not restored: 3 snapshots (first, also-second, second): --no-history was given" in done.notes
     assert await describe_tree(other) == await describe_tree(client)
     assert [history async for history in export_versions(other)] == []
@@ -190,7 +197,7 @@ async def test_writer_restores_only_the_current_files_and_says_so(saved: Path, c
     writer = await clusters.connect(root, await root.token_create("writer", ["writer:/"]))
     done = await restore(writer, saved, object_lock=False)
     assert await root.read("/docs/plan") == b"third"
-    for what in ("7 old versions", "3 snapshots", "1 quota"):
+    for what in ("8 old versions", "3 snapshots", "1 quota"):
         assert f"not restored: {what}: that requires admin:/ and data format 6" in done.notes
 
 
@@ -276,7 +283,7 @@ async def test_interrupted_restore_is_completed_by_repeating_it(
 
 async def change_randomly(fs: AsyncClient, rng: random.Random, number: int) -> None:
     def any_path() -> str:
-        return "/".join(["", rng.choice(["versioned", "kept", "plain"]), *rng.choices("abc", k=rng.randint(1, 2))])
+        return "/".join(["", rng.choice(TOP_LEVEL), *rng.choices("abc", k=rng.randint(1, 2))])
 
     path = any_path()
     match rng.choice(["write"] * 5 + ["remove", "remove", "rename", "copy", "tag", "forget", "snapshot", "toggle"]):
@@ -291,7 +298,9 @@ async def change_randomly(fs: AsyncClient, rng: random.Random, number: int) -> N
         case "tag":
             await fs.set_metadata(path, {"number": str(number)})
         case "forget" if versions := (await fs.history(path)).versions:
-            await fs.forget(path, rng.choice(versions).revision)
+            version = rng.choice(versions)
+            if version.version_id != "null":  # the entry that it has replaced would be listed again, but is not kept
+                await fs.forget(path, version.revision)
         case "snapshot":
             await fs.snapshot_create(f"s{number}")
         case "toggle":
@@ -299,16 +308,23 @@ async def change_randomly(fs: AsyncClient, rng: random.Random, number: int) -> N
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", range(16))
 async def test_random_history_is_restored(tmp_path: Path, client: AsyncClient, other: AsyncClient, seed: int) -> None:
     rng = random.Random(seed)
     await client.create_bucket("versioned", versioning="Enabled")
-    await client.mkdir("/kept")
+    for path in ("/kept", "/limited", "/locked"):
+        await client.mkdir(path)
     await client.set_history_policy("/kept", HistoryPolicy())
-    for number in range(150):
+    await client.set_history_policy("/limited", HistoryPolicy(versions=2))
+    await client.set_object_lock_config("/locked", "governance", days=1)
+    for number in range(200):
         with suppress(*REJECTIONS):
             await change_randomly(client, rng, number)
-        if number % 50 == 49:
+        if number % 100 == 99:
             await backup.create(client, tmp_path / "b")
+    async with FailingClient(other.options.endpoints) as failing:
+        failing.writes_left = rng.randrange(150)
+        with suppress(errors.Unavailable):
+            await restore(failing, tmp_path / "b")
     assert (await restore(other, tmp_path / "b")).notes == ()
     await assert_same_store(client, other)
