@@ -36,8 +36,13 @@ from raftfs.revisions import StoreRevision
 
 WAITS_FOR_FILES: Final = "it waits for files that are not replicated yet"
 
-_SECTIONS_WITH_OWN_RECORDS: Final[tuple[Section, ...]] = ("bindings", "tokens", "links")
-"""The standby's own records in these sections stay, so it stores which ones are copies."""
+_SHARED_SECTIONS: Final[dict[str, Section]] = {
+    "bindings": "bindings",
+    "tokens": "tokens",
+    "personal-keys": "tokens",
+    "shares": "links",
+}
+"""The extras of which the standby also has records of its own, which stay. So it stores which ones are copies."""
 _SECTIONS_SINCE_FORMAT_5: Final = ("cors_origins", "locks", "rules", "bindings")
 _PROTECTIVE_SETTINGS: Final = ("history_age_s", "history_versions", "snapshot_keep_s", "snapshot_locked")
 
@@ -71,23 +76,27 @@ class ConfigurationReplicator:
         wanted = await self._read_source(omissions)
         present = await self._read_target()
         differences = compare(wanted, present)
-        if differences:
-            await self._note_waiting_records(differences)
+        await self._note_waiting_records(differences)
+        waiting = list[Change]()
         for sections in ROUNDS:
             changes = [one for one in differences if one.section in sections and one.section != "buckets"]
             changes = self._select_requested(changes, omissions)
             if "settings" in sections:
                 changes = await self._without_delayed_settings(changes, present, reached, omissions)
             if not is_final:
-                changes = self._without_waiting_records(changes, reached, omissions)
+                waiting += [one for one in changes if self._must_wait(one, reached)]
+                changes = [one for one in changes if not self._must_wait(one, reached)]
             if await self._apply(changes, omissions):
                 present = await self._read_target()
                 differences = compare(wanted, present)
-        await self._forget_deleted_copies(wanted, present)
-        if not differences:
-            self._waiting.clear()
+        await self._update_copies(wanted, present, differences)
+        for change in waiting:
+            omissions.add(NOUNS[change.section], WAITS_FOR_FILES, change.label)
         self.omissions = omissions
-        self.versioned = sorted(_versioned_directories(wanted) & _versioned_directories(present))
+        # Versions wait for the object lock that their locks need. Enabling it has them compared.
+        unlocked = [one.key for one in waiting if one.section == "locks" and one.old is None]
+        versioned = _versioned_directories(wanted) & _versioned_directories(present)
+        self.versioned = sorted(path for path in versioned if not is_replicated(path, unlocked))
         self.locked = [one.path for one in present.locks or () if self._target.copies_versions]
         self._defaults = None
 
@@ -128,7 +137,7 @@ class ConfigurationReplicator:
 
     def _select_requested(self, changes: Sequence[Change], omissions: Omissions) -> list[Change]:
         selected = []
-        copies = {section: self._copies(section) for section in _SECTIONS_WITH_OWN_RECORDS}
+        copies = {extra: self._copies(extra) for extra in _SHARED_SECTIONS}
         for change in changes:
             extra = extra_of(change.section, change.old if change.new is None else change.new)
             # The public flags of files are replicated along with the policies, even if the settings are not.
@@ -136,21 +145,21 @@ class ConfigurationReplicator:
             if extra is not None and extra not in self._extras and not hides_files:
                 if change.new is not None and not (change.section == "settings" and change.old is None):
                     omissions.add(NOUNS[change.section], not_selected_reason(extra), change.label)
-            elif change.section not in copies or not self._is_own(change, copies[change.section]):
+            elif not self._is_own(change, copies):
                 selected.append(change)
             elif change.new is not None:
                 omissions.add(NOUNS[change.section], "the target has its own with that name", change.label)
         return selected
 
-    def _is_own(self, change: Change, copies: set[str]) -> bool:
+    def _is_own(self, change: Change, copies: dict[str, set[str]]) -> bool:
         """Return True if a change would affect a record that was created on the standby, and that must stay."""
-        if change.old is None:
+        if change.old is None or change.section not in _SHARED_SECTIONS.values():
             return False
         if change.section == "links" and change.new is not None:  # the same secret
             return False
         if change.section == "bindings" and (COMPLETE not in self._extras or self._target.status.progress is None):
             return False
-        return change.key not in copies
+        return change.key not in copies[extra_of(change.section, change.old) or ""]
 
     async def _note_waiting_records(self, differences: Sequence[Change]) -> None:
         waiting = {}
@@ -166,17 +175,11 @@ class ConfigurationReplicator:
             waiting[change.section, change.key] = known
         self._waiting = waiting
 
-    def _without_waiting_records(
-        self, changes: Sequence[Change], reached: StoreRevision | None, omissions: Omissions
-    ) -> list[Change]:
-        ready = []
-        for change in changes:
-            waiting = self._waiting.get((change.section, change.key))
-            if not _needs_files(change) or (reached is not None and (waiting is None or waiting[1] <= reached)):
-                ready.append(change)
-            elif change.new is not None:
-                omissions.add(NOUNS[change.section], WAITS_FOR_FILES, change.label)
-        return ready
+    def _must_wait(self, change: Change, reached: StoreRevision | None) -> bool:
+        if not _needs_files(change):
+            return False
+        _, revision = self._waiting.get((change.section, change.key), (None, 0))
+        return reached is None or reached < revision
 
     async def _without_delayed_settings(
         self, changes: Sequence[Change], present: Configuration, reached: StoreRevision | None, omissions: Omissions
@@ -210,12 +213,13 @@ class ConfigurationReplicator:
 
     async def _apply(self, changes: list[Change], omissions: Omissions) -> bool:
         """Return True if anything may have changed. What fails is no reason to stop replicating files."""
-        for section in _SECTIONS_WITH_OWN_RECORDS:
-            added = {one.key for one in changes if one.section == section and one.new is not None}
+        for extra, section in _SHARED_SECTIONS.items():
+            written = [one for one in changes if one.section == section and one.new is not None]
+            added = {one.key for one in written if extra_of(section, one.new) == extra}
             try:
-                await self._store_copies(section, self._copies(section) | added)
+                await self._store_copies(extra, self._copies(extra) | added)
             except TooLarge:
-                added -= self._copies(section)
+                added -= self._copies(extra)
                 omissions.add(NOUNS[section], "the target cannot keep track of so many", count=len(added))
                 changes = [one for one in changes if one.section != section or one.key not in added]
         if not changes:
@@ -233,26 +237,34 @@ class ConfigurationReplicator:
             await self._target.mark_uncompared([one.key for one in made if _may_keep_more_versions(one)])
         return bool(made)
 
-    def _copies(self, section: Section) -> set[str]:
-        if section == "tokens":
+    def _copies(self, extra: str) -> set[str]:
+        if extra == "tokens":
             return set(self._target.status.copied.tokens)
-        return set(self._target.progress.copies.get(section, ()))
+        return set(self._target.progress.copies.get(extra, ()))
 
-    async def _store_copies(self, section: Section, keys: Collection[str]) -> None:
+    async def _store_copies(self, extra: str, keys: Collection[str]) -> None:
         target = self._target
-        if keys == self._copies(section):
+        if keys == self._copies(extra):
             return
-        if section == "tokens":  # where the replicators of all releases look for them
+        if extra == "tokens":  # where the replicators of all releases look for them
             await target.commit(target.marker, copied=target.status.copied.model_copy(update={"tokens": sorted(keys)}))
         else:
-            await target.save_progress(copies=target.progress.copies | {section: sorted(keys)})
+            await target.save_progress(copies=target.progress.copies | {extra: sorted(keys)})
 
-    async def _forget_deleted_copies(self, wanted: Configuration, present: Configuration) -> None:
-        for section in _SECTIONS_WITH_OWN_RECORDS:
+    async def _update_copies(self, wanted: Configuration, present: Configuration, differences: list[Change]) -> None:
+        """Drop the names of deleted copies. On a complete standby, a record that equals the source's counts as a copy
+        wherever it came from, such as from a backup, so that its revocation is replicated."""
+        for extra, section in _SHARED_SECTIONS.items():
+            originals = records_by_key(wanted, section)
             records = records_by_key(present, section)
-            if records is not None and section not in present.incomplete:
-                existing = records.keys() | (records_by_key(wanted, section) or {}).keys()
-                await self._store_copies(section, self._copies(section) & existing)
+            if originals is None or records is None or section in present.incomplete:
+                continue
+            copies = self._copies(extra) & (records.keys() | originals.keys())
+            if COMPLETE in self._extras and extra in self._extras:
+                different = {one.key for one in differences if one.section == section}
+                copies |= {key for key, one in originals.items() if extra_of(section, one) == extra} - different
+            with suppress(TooLarge):
+                await self._store_copies(extra, copies)
 
     # Default retentions
 

@@ -16,7 +16,7 @@ def list_left_out(status: FollowStatus) -> Omissions:
     if marker is None or marker.is_returning:
         return omissions
     if progress is None:
-        reason = "the target records what it lacks only with data format 6, and shows that only to admin:/"
+        reason = "old versions need data format 6 on the target. If it has that, use admin:/ to see what it lacks"
         omissions.extend(_unknown_histories(marker.paths, reason))
         return omissions
 

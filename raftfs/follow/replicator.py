@@ -13,11 +13,15 @@ from raftfs import limits
 from raftfs.backup.pin import pinned_revision
 from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.errors import (
+    Conflict,
     Diverged,
     Forbidden,
+    InvalidRequest,
+    NoSuchRoute,
     Pruned,
     SnapshotNotFound,
     StorageFull,
+    TooLarge,
     Unavailable,
     UpgradeUnfinished,
     UploadNotFound,
@@ -317,9 +321,21 @@ class Replicator:
                 if is_due or self._versions.has_backlog or _changes_any(events, self._configuration.locked):
                     await self._configuration.replicate(reached)  # it decides where versions are compared
                     await self._report_omissions()
-                    with suppress(Pruned):  # the next attempt reads a later revision
-                        await self._versions.advance(reached, self._configuration.versioned)
+                    await self._advance_versions(reached)
         raise AssertionError("a watch has no end")
+
+    async def _advance_versions(self, reached: StoreRevision) -> None:
+        """A comparison that fails must not stop the replication of files. The standby reports it as not yet done."""
+        try:
+            await self._versions.advance(reached, self._configuration.versioned)
+        except Diverged:
+            raise
+        except Pruned:  # the next attempt reads a later revision
+            pass
+        except (Conflict, InvalidRequest, NoSuchRoute, TooLarge, UpgradeUnfinished) as error:
+            if ("version", error.code) not in self._logged:
+                self._logged.add(("version", error.code))
+                log.warning("the comparison of versions is interrupted and will be retried: %s", error)
 
     async def _finish_catching_up(self, listed: list[SnapshotEntry], reached: StoreRevision) -> None:
         await self._configuration.replicate(reached, is_final=True)

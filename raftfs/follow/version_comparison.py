@@ -32,7 +32,7 @@ log = logging.getLogger(__name__)
 _WITHHOLDING_ROUNDS_MAX: Final = 4  # hiding a version can reveal an older copy with the same ID
 _RETENTION_SLACK_MS: Final = 86_400_000  # a copied or renamed file gets the default retention from its arrival
 _LOCKED: Final = "the source has deleted a version or reduced its lock, but it is locked on the target"
-_OWN: Final = "the target had this version before it became a standby, so it may have the only copy"
+_OWN: Final = "the source lacks a version that the target had before it became a standby, and that may be the only copy"
 
 
 class VersionComparison:
@@ -57,7 +57,11 @@ class VersionComparison:
     async def compare(self, paths: Sequence[str]) -> None:
         target = self._target
         skipped = target.failures()
-        paths = [path for path in paths if not path_too_long_message(path) and not skipped.find_at_or_above(path)]
+        paths = [path for path in paths if not skipped.find_at_or_above(path)]
+        for path in paths:
+            if reason := path_too_long_message(path):
+                self.missing.add(path, reason)
+        paths = [path for path in paths if not path_too_long_message(path)]
         if not paths:
             return
         originals = await read_histories(self._reader.source, paths, revision=self._reached)

@@ -23,6 +23,7 @@ from raftfs.errors import Forbidden, NoSuchRoute, Pruned, Unavailable, UpgradeUn
 from raftfs.follow.batch import SINGLE_ENTRY_KINDS, changed_paths, is_replicated, outermost_paths, replicated_changes
 from raftfs.follow.contents import SourceReader
 from raftfs.follow.directory_times import copy_all_directory_times, copy_directory_times
+from raftfs.follow.failures import path_too_long_message
 from raftfs.follow.target import Standby
 from raftfs.follow.version_comparison import VersionComparison
 from raftfs.follow.version_cursor import VersionCursor
@@ -225,7 +226,7 @@ class VersionReplicator:
             async with aclosing(originals), aclosing(copies), aclosing(pair_histories(originals, copies)) as pairs:
                 async for original, _ in pairs:
                     found.append(original.path)
-                    if len(found) == _GROUP_PATHS_MAX:
+                    if len(found) >= _GROUP_PATHS_MAX and not path_too_long_message(original.path):  # a valid cursor
                         return found
         return found
 

@@ -104,7 +104,7 @@ class Progress(_Response):
     - ``surplus_versions``: where the standby has versions or locks that the source lacks, and keeps them.
     - ``configuration``: the configuration that the standby lacks.
     - ``delayed_settings``: by the names of the settings.
-    - ``copies``: the names of the "bindings" and "links" that replicators have created.
+    - ``copies``: the names of the "bindings", "personal-keys" and "shares" that replicators have created.
     - ``own_until``: the standby's revision when its marker got the turn ``own_turn``. Versions up to it are the
       standby's own, such as those of a former source, so that the source may never have had them.
     """

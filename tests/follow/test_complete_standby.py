@@ -9,6 +9,9 @@ from raftfs.client import AsyncClient
 from raftfs.follow import read_status
 from raftfs.follow.extras import EXTRAS, ExtrasRequest
 from raftfs.follow.target import Standby
+from raftfs.portable.configuration_reader import read_configuration
+from raftfs.portable.configuration_writer import write_configuration
+from raftfs.portable.omissions import Omissions
 from tests.follow.standby_checker import catch_up, left_out
 
 
@@ -42,12 +45,16 @@ async def test_a_new_standby_gets_everything_and_keeps_its_own_credentials(clust
     sites = source, target
     link = await configure(source)
     await target.token_create("own", ["reader:/"])
+    await source.token_create("restored", ["reader:/"])
+    tokens = await read_configuration(source, Omissions(), ["tokens"])
+    await write_configuration(target, tokens, Omissions(), replace=False, pause_rules=False)
+    await target.token_revoke("alice")
     await catch_up(sites, extras=["default"])
     assert await left_out(target) == {}
     for read in (AsyncClient.shares, AsyncClient.quota_list, AsyncClient.cluster_settings):
         assert await read(target) == await read(source)
-    copied, own = await target.token_list()
-    assert [copied] == await source.token_list()
+    copied, own, restored = await target.token_list()
+    assert [copied, restored] == await source.token_list()
     (snapshot,) = await target.snapshot_list()
     assert snapshot.created_ms == (await source.snapshot_list())[0].created_ms
     assert await target.read("/team/plan", revision=snapshot.revision) == b"/team/plan"
@@ -58,7 +65,8 @@ async def test_a_new_standby_gets_everything_and_keeps_its_own_credentials(clust
 
     await target.share("/team")
     await source.unshare(link)
-    await source.token_revoke("alice")
+    for name in ("alice", "restored"):
+        await source.token_revoke(name)
     await source.snapshot_delete(snapshot.name)
     await catch_up(sites)
     assert await target.token_list() == [own]

@@ -236,7 +236,9 @@ async def test_policies_are_replicated_on_request_for_whole_buckets(clusters):
         await source.share("/whole/f", public=True, expires_s=600)
         await source.share("/whole/f")  # a link is no part of the policy
         await catch_up((source, target), roots)
-        assert await target.shares() == [one for one in await source.shares() if one.type == "public" and one.path != "/part"]
+        assert await target.shares() == [
+            one for one in await source.shares() if one.type == "public" and one.path != "/part"
+        ]
 
 
 async def test_target_with_format_4_gets_the_files_and_a_warning(clusters, caplog):
@@ -249,7 +251,12 @@ async def test_target_with_format_4_gets_the_files_and_a_warning(clusters, caplo
     await catch_up((source, target), extras=["policies", "settings"])
     assert await read_files(target) == await read_files(source)
     assert [one.name for one in await target.snapshot_list()] == ["locked"]
-    for what in ("object lock configuration (/worm)", "snapshot lock (locked)", "cluster settings", "public share (/worm)"):
+    for what in (
+        "object lock configuration (/worm)",
+        "snapshot lock (locked)",
+        "cluster settings",
+        "public share (/worm)",
+    ):
         assert what in caplog.text
     await clusters.upgrade(target)
     await catch_up((source, target))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 import time
 from contextlib import suppress
@@ -15,7 +16,7 @@ from raftfs.follow import fail_back, promote, purge_withheld, read_status, resto
 from raftfs.follow.target import Standby
 from raftfs.models.buckets import HistoryPolicy
 from raftfs.portable.version_export import export_versions
-from tests.follow.standby_checker import EXPECTED_ERRORS, catch_up, left_out
+from tests.follow.standby_checker import EXPECTED_ERRORS, catch_up, left_out, replicating
 
 RETENTION = ObjectLockRequest(mode="compliance", retain_until_ms=int(time.time() + 7200) * 1000)
 
@@ -208,3 +209,40 @@ async def test_histories_are_equal_after_random_changes(sites, seed):
             await change()
         await catch_up(sites)
         await assert_same_histories(source, target)
+
+
+@pytest.mark.deep
+async def test_a_running_replicator_copies_versions_of_a_new_bucket_and_later_changes_of_them(sites):
+    source, target = sites
+
+    async def wait_until_equal() -> None:
+        while await read_histories(target) != await read_histories(source):  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+
+    async with replicating(sites):
+        await source.create_bucket("docs", versioning="Enabled")
+        first, *_ = await write_history(source, "/docs/plan")
+        await source.set_object_lock_config("/docs", "compliance", days=1)
+        await write_history(source, "/docs/locked")
+        await wait_until_equal()
+        await write_history(source, "/docs/later")
+        await source.forget("/docs/plan", version_ids=[first])
+        await wait_until_equal()
+
+
+@pytest.mark.deep
+async def test_a_locked_version_that_becomes_current_again_stays_locked(sites):
+    source, target = sites
+    await source.mkdir("/worm")
+    await source.set_object_lock_config("/worm", "compliance", days=1)
+    await catch_up(sites)
+    written = await source.write("/worm/file", b"data")
+    await source.remove("/worm/file")
+    await catch_up(sites)
+    (marker,) = (await source.history("/worm/file")).removals
+    await source.forget("/worm/file", version_ids=[marker.version_id])
+    await catch_up(sites)
+    (original,) = (await read_histories(source))["/worm/file"]
+    *earlier, current = (await read_histories(target))["/worm/file"]
+    assert (current, current.version_id) == (original, written.version_id)
+    assert sum((await left_out(target)).values()) == len(earlier)

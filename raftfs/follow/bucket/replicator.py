@@ -70,8 +70,8 @@ async def follow_to_bucket(
     with suppress(UpgradeUnfinished):  # an old frontend
         if await retry_until_result(lambda: _has_rules_or_locks(source, chosen)):
             log.warning(
-                "old versions, lifecycle rules and object lock are not replicated to a bucket: set versioning, rules and "
-                "locks at its provider"
+                "old versions, lifecycle rules and object lock are not replicated to a bucket: set versioning, "
+                "rules and locks at its provider"
             )
 
     async def attempt() -> MarkerRecord | None:

@@ -16,4 +16,4 @@ raftfs_other_token: "{{ inventory_dir }}/../example-3/pki/second-site.token"
 # raftfs_follow_paths: [/team, /shared]
 
 # Additional options for `raftfs follow` (docs/operations/replication.md):
-# raftfs_follow_options: ["--rate=08:00-18:00=5M", --with=quotas]
+# raftfs_follow_options: ["--rate=08:00-18:00=5M", --without=quotas]

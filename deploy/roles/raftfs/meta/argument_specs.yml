@@ -444,7 +444,7 @@ argument_specs:
         elements: str
         default: []
         description: >-
-          Additional options for `raftfs follow`, such as --rate=08:00-18:00=5M, --jobs=4 or --with=quotas
+          Additional options for `raftfs follow`, such as --rate=08:00-18:00=5M, --jobs=4 or --without=quotas
           (docs/operations/replication.md).
       raftfs_follow_lag_s_max:
         type: int
