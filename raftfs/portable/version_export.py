@@ -174,7 +174,7 @@ class _VersionBody(SeekableBody):
             entry, download = await open_download_with_entry(
                 self._client._transport, self._path, query, f"bytes={start}-{stop - 1}"
             )
-            if entry.modified_ms == self._version.record.modified_ms and entry.size == self.size:
+            if entry.contents_revision == self._version.contents_revision:
                 return await download.read_all()
             await download.aclose()
         raise NotFound(f"revision {self._version.revision} of {self._path} has been deleted", outcome="not_applied")
@@ -258,7 +258,7 @@ def _to_history(entries: list[_Entry]) -> KeyHistory:
             hidden.add(entry.position)
         else:
             record = _to_record(entry, version_id)
-            versions.append(StoredVersion(record, entry.revision, entry.at, entry.position, entry.data))
+            versions.append(StoredVersion(record, entry.revision, entry.at, entry.position, entry.data, origin))
         if not entry.is_hidden:
             seen_data.add(origin)
         if version_id is not None:

@@ -79,6 +79,8 @@ class WriteTotals:
     failed: int = 0
     stronger_locks: int = 0
     """The versions whose lock in the cluster is stronger than their record's. The writer never weakens a lock."""
+    lost_etags: int = 0
+    """The versions that were written with another ETag; see ``VersionRecord.loses_etag``."""
 
 
 @dataclass(slots=True)
@@ -408,6 +410,8 @@ class VersionWriter:
             else:
                 self.totals.written += 1
                 self.totals.written_bytes += change.size
+                if change.record is not None and change.record.loses_etag:
+                    self.totals.lost_etags += 1
 
     async def _delete(self, key: _Key, versions: Sequence[StoredVersion]) -> None:
         ids = [one.record.version_id for one in versions if one.record.version_id is not None]

@@ -69,6 +69,11 @@ class VersionRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
             return self.metadata
         return metadata
 
+    @property
+    def loses_etag(self) -> bool:
+        """True if a copy gets another ETag, because the metadata has no room for this one."""
+        return bool(self.etag) and not self.stored_etag and self.stored_metadata == self.metadata
+
 
 class DirectoryRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A directory. It has no versions, even if it is an S3 key that ends in a slash. The keys of a bucket's
@@ -96,6 +101,8 @@ class StoredVersion(NamedTuple):
     """Orders the entries of a path: a newer one has a higher position."""
     data: bytes | None = None
     """The data of a small file, if it was requested."""
+    contents_revision: int = 0
+    """Identifies its data, as in ``Entry``."""
 
 
 class KeyHistory(NamedTuple):

@@ -307,6 +307,35 @@ async def test_one_failure_does_not_fail_the_batch(clusters: Clusters) -> None:
     assert list(await describe(client)) == ["/bucket/a", "/bucket/z"]
 
 
+async def test_version_with_full_metadata_is_written_without_its_etag(clusters: Clusters) -> None:
+    client = await start(clusters, "a")
+    many = {str(number): "" for number in range(limits.METADATA_KEYS_MAX)}
+    large = {"k": "x" * (limits.METADATA_BYTES_MAX - 1)}
+    records = [version(1, etag="e", metadata=many), version(2, etag="e", metadata=large, is_current=True)]
+    assert await write(client, records) == WriteTotals(written=2, written_bytes=8, lost_etags=2)
+    assert [one.metadata for one in (await history(client)).records] == [many, large]
+    assert await write(client, records) == WriteTotals(same=2)
+
+
+async def test_deleted_version_is_not_mistaken_for_one_of_the_same_time_and_size(clusters: Clusters) -> None:
+    client = await start(clusters, "a")
+    await write(client, [version(1, "old"), version(1, "new", is_current=True)])
+    await write(client, [version(1, "older"), version(1, "old"), version(1, "new", is_current=True)])
+    older = (await history(client)).versions[0]
+    await client.forget(KEY, version_ids="older")
+    with pytest.raises(errors.NotFound):
+        await read_version(client, older)
+
+
+@pytest.mark.deep
+async def test_long_history_spans_pages(clusters: Clusters) -> None:
+    client = await start(clusters, "a")
+    count = limits.EXPORT_PAGE_ENTRIES_DEFAULT + 10
+    records = [version(number, is_current=number == count) for number in range(1, count + 1)]
+    await write(client, records)
+    assert [one.version_id for one in (await history(client)).records] == [one.version_id for one in records]
+
+
 async def test_directory_gets_its_times_and_a_bucket_keeps_its_configuration(clusters: Clusters) -> None:
     client = await start(clusters, "a")
     await write(client, [version(1, is_current=True)])
