@@ -152,7 +152,8 @@ def test_interrupted_backup_and_restore(source: Source, target: LocalCluster, op
 def test_interrupted_standby(source: Source, target: LocalCluster, operator: Operator, interrupt) -> None:
     catch_up = operator.catch_up(source.site.cluster, target)
     if interrupt is kill_halfway:
-        kill_halfway(catch_up, target)
+        for budget in (*UPLOAD_BYTES[:-1], MIB):  # its parallel uploads leave less for the last run
+            kill_after(budget, catch_up, target)
         catch_up.run()
     else:
         wait_for_space(catch_up, target)
