@@ -78,6 +78,10 @@ def omit_reference_of_kept_version(machine: StateMachine) -> None:
     override(machine._tracker.keeper, _tree=OverridingProxy(machine._tree, contents=contents))
 
 
+def expire_locked_imports(machine: StateMachine) -> None:
+    override(machine._tracker.keeper, _is_needed_by_lock=lambda _row: False)
+
+
 def repeat_version_ids(machine: StateMachine) -> None:
     right = machine._tree.version_ids.generate
     override(machine._tree.version_ids, generate=lambda revision: right(revision // 4)[:16] * 2)
@@ -101,6 +105,7 @@ RETENTION_BUGS: Final[dict[str, Callable[[StateMachine], None]]] = {
     "locks never end": never_release_locks,
     "pruning overtakes keeping jobs": prune_ahead_of_keeping_jobs,
     "a kept version does not reference its content": omit_reference_of_kept_version,
+    "a policy expires imported versions despite their locks": expire_locked_imports,
     "version IDs repeat": repeat_version_ids,
     "metadata changes reconfigure buckets": let_metadata_reconfigure_buckets,
 }
