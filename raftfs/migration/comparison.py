@@ -32,6 +32,21 @@ class KeyMatch(NamedTuple):
         is_last_same = last is None or last.record.is_current == self.records[-1].is_current
         return is_last_same and positions == sorted(positions)
 
+    @property
+    def has_same_times(self) -> bool:
+        """Whether the markers and the ends of the versions have the source's times. The writer corrects them in a
+        second step, which an interrupted run may have missed."""
+        for index, copy in enumerate(self.copies):
+            if copy is None:
+                continue
+            if copy.record.is_marker:
+                is_same = copy.record.modified_ms == self.records[index].modified_ms
+            else:
+                is_same = all(copy.record.ended_ms == one.modified_ms for one in self.records[index + 1 : index + 2])
+            if not is_same:
+                return False
+        return True
+
 
 def match_key(pair: KeyPair, reader: ObjectReader, *, is_versioned: bool) -> KeyMatch:
     records = [reader.partial_record(version, is_last=version is pair.listed[-1]) for version in pair.listed]

@@ -63,7 +63,7 @@ class KeyCopier:
         match = match_key(pair, self._reader, is_versioned=self._bucket.is_versioned)
         updated = await self._refresh_records(pair, match)
         is_complete = None not in match.copies
-        if is_complete and not updated and not match.surplus and match.is_in_order:
+        if is_complete and not updated and not match.surplus and match.is_in_order and match.has_same_times:
             return
         if not all(self._run.may_change(one.record.author) for one in match.stored):
             reason = CHANGED_IN_TARGET if pair.listed else ONLY_IN_TARGET

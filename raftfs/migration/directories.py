@@ -111,9 +111,11 @@ class DirectoryCleaner:
         except VERSION_ERRORS as error:
             run.add_difference("key", name, error.detail)
             return False
+        # Deleting a marker restores the file's parents in the name of the import's token, so their author says little.
+        is_bare = not entry.metadata and not entry.public
         if run.mode == "verify":
             run.add_difference("key", name, NOT_IN_SOURCE)
-        elif not run.may_change(entry.author):
+        elif not run.may_change(entry.author) and not (is_bare and run.deletes):
             run.add_difference("key", name, ONLY_IN_TARGET)
         elif not run.deletes and (is_key or entry.author != IMPORTER):
             run.add_difference("key", name, DELETED_AT_SOURCE)

@@ -78,5 +78,8 @@ class ImportRun:
         if note not in self.report.notes:
             self.report.notes.append(note)
 
+    def skips(self, bucket: str, setting: str) -> bool:
+        return setting in self.skipped or f"{bucket}:{setting}" in self.skipped
+
     def may_change(self, author: TreeAuthor | None) -> bool:
         return self.overwrites or author == IMPORTER

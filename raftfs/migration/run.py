@@ -58,7 +58,7 @@ async def import_buckets(
     - ``verify``: change nothing, but compare the configuration, the versions and all data.
     - ``delete``: also delete the imported versions that the source no longer has.
     - ``overwrite``: treat what other clients have written to these buckets as if it had been imported.
-    - ``skip``: neither import nor compare these of ``OPTIONAL_SETTINGS``.
+    - ``skip``: neither import nor compare these of ``OPTIONAL_SETTINGS``. "BUCKET:SETTING" applies to one bucket.
     - ``minio_drives``: directories of MinIO's drives, in which to search for the keys that it does not list.
     - ``jobs``: the number of concurrent requests to the source.
     - ``on_difference``: called with each difference; the result has only their numbers and some examples.
@@ -69,15 +69,18 @@ async def import_buckets(
     """
     if dry_run and verify:
         raise errors.InvalidRequest("a run is either a dry run or a verification")
-    if unknown := sorted(set(skip).difference(OPTIONAL_SETTINGS)):
-        raise errors.InvalidRequest(f"cannot skip {unknown[0]!r}: the settings are {', '.join(OPTIONAL_SETTINGS)}")
     if jobs < 1:
         raise errors.InvalidRequest("jobs must be at least 1")
     mode: Mode = "import"
-    if dry_run or verify:
-        mode = "verify" if verify else "dry-run"
+    if dry_run:
+        mode = "dry-run"
+    elif verify:
+        mode = "verify"
     run = ImportRun(source, client, mode, delete, overwrite, frozenset(skip), jobs, ImportReport(), on_difference)
     selected = await _select_buckets(source, buckets)
+    _check_skipped(skip, selected)
+    if skip:
+        run.add_note(f"These settings were neither imported nor compared: {', '.join(sorted(run.skipped))}.")
     drives = list(map(Path, minio_drives))
     for name in selected:
         for drive in drives:
@@ -122,6 +125,15 @@ async def _select_buckets(source: S3Source, names: Sequence[str]) -> dict[str, i
     return {name: found[name] for name in names or sorted(found)}
 
 
+def _check_skipped(skipped: Collection[str], buckets: Collection[str]) -> None:
+    for text in skipped:
+        bucket, separator, setting = text.rpartition(":")
+        if setting not in OPTIONAL_SETTINGS:
+            raise errors.InvalidRequest(f"cannot skip {text!r}: the settings are {', '.join(OPTIONAL_SETTINGS)}")
+        if separator and bucket not in buckets:
+            raise errors.InvalidRequest(f"cannot skip {text!r}: {bucket!r} is not one of the imported buckets")
+
+
 async def _check_cluster(run: ImportRun) -> None:
     """Fail before anything is created if versions could not be written."""
     if run.mode == "import":
@@ -153,7 +165,7 @@ async def _import_bucket(run: ImportRun, name: str, created_ms: int | None) -> N
         return
     await DirectoryCleaner(run, bucket, reader).clean()
     await target.reconcile(target_bucket.AFTER_OBJECTS)
-    if (bucket.is_encrypted or reader.has_seen_encryption) and "encryption" not in run.skipped:
+    if (bucket.is_encrypted or reader.has_seen_encryption) and not run.skips(name, "encryption"):
         run.add_difference("setting", f"{name} (encryption)", NOT_ENCRYPTED)
 
 

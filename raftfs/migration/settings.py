@@ -110,7 +110,7 @@ class _SettingsReader:
 
     async def _read_setting(self, name: str, read: Callable[[], Awaitable[Any]]) -> bool:
         """Return False if it failed. The target then keeps the value that it has."""
-        if name in self._run.skipped:
+        if self._skips(name):
             return True
         try:
             self.bucket.settings[name] = await read()
@@ -122,8 +122,11 @@ class _SettingsReader:
             self._report(name, f"raftfs cannot represent it: {error.errors()[0]['msg']}")
         return name in self.bucket.settings
 
+    def _skips(self, name: str) -> bool:
+        return self._run.skips(self.bucket.name, name)
+
     def _report(self, name: str, reason: str) -> None:
-        if name not in self._run.skipped:
+        if not self._skips(name):
             self._run.add_difference("setting", f"{self.bucket.name} ({name})", reason)
 
     def _report_unreadable(self, name: str, error: SourceError) -> None:
@@ -271,7 +274,7 @@ class _SettingsReader:
         if acl is not None and not acl.has_owner and "public-access-block" in settings:
             block = settings["public-access-block"] or msgspec.structs.asdict(PublicAccessBlock())
             settings["public-access-block"] = block | {"ignore_public_acls": True}
-        if acl is None or "acl" in self._run.skipped:
+        if acl is None or self._skips("acl"):
             return
         is_ignored = (settings.get("public-access-block") or {}).get("ignore_public_acls", False)
         is_disabled = settings.get("ownership") == "BucketOwnerEnforced"
@@ -325,7 +328,7 @@ class _SettingsReader:
 
     async def _check_unsupported_settings(self) -> None:
         for name in ("encryption", *_UNSUPPORTED):
-            if name in self._run.skipped:
+            if self._skips(name):
                 continue
             try:
                 document = xml.Element(await self._fetch_tree(name))

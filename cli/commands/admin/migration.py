@@ -36,7 +36,7 @@ Overwrite = Annotated[
 Skip = Annotated[
     list[str] | None,
     typer.Option(
-        metavar="SETTING",
+        metavar="[BUCKET:]SETTING",
         help="Neither import nor compare a setting, such as policy, quota or encryption. Repeatable.",
         show_default=False,
     ),

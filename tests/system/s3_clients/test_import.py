@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import gzip
+import hashlib
 import json
 import random
 from collections.abc import Iterator
@@ -12,11 +13,14 @@ from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, NamedTuple
+from urllib.parse import unquote
 
 import boto3
 import pytest
+from aiohttp import web
 
 from raftfs import AsyncClient, Client, LocalCluster, errors, limits
+from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.migration import Difference, ImportReport, S3Source, import_buckets
 from raftfs.migration.report import (
     CHANGED_IN_TARGET,
@@ -27,6 +31,8 @@ from raftfs.migration.report import (
     ONLY_IN_TARGET,
 )
 from tests.support.http_requests import send
+from tests.support.scripted_server import ScriptedServer
+from tests.support.seeds import choose_seed
 from tests.system.recovery import programs
 from tests.system.s3_clients import servers
 from tests.system.s3_clients.conftest import Shell
@@ -325,6 +331,44 @@ def test_versioning_changes_between_runs(migration: Migration) -> None:
         migration.run()
         migration.assert_complete()
 
+    migration.put("b")
+    migration.delete("b")  # the marker null now has a later time
+    assert changes(migration.run()) == (0, 1, 0)
+    migration.assert_complete()
+
+
+@pytest.mark.deep
+def test_random_changes_between_runs(migration: Migration) -> None:
+    generator = random.Random(choose_seed())
+    migration.create()
+    statuses = ["Enabled", "Suspended"]
+    for number in range(40):
+        if number >= 5 and generator.random() < 0.3:
+            status = {"Status": generator.choice(statuses)}
+            migration.old.put_bucket_versioning(Bucket=migration.bucket, VersioningConfiguration=status)
+        for _ in range(generator.randrange(12)):
+            change_at_random(migration, generator)
+        migration.run(delete=True)
+        migration.assert_complete()
+
+
+def change_at_random(migration: Migration, generator: random.Random) -> None:
+    key = generator.choice(["a", "b", "c/d", "c/e/f"])
+    action = generator.choice(["put", "put", "delete", "erase", "tag"])
+    listed = migration.listing(migration.old)
+    if action == "put" or not listed:
+        migration.put(key, generator.choice([b"", b"same", generator.randbytes(10)]))
+        return
+    if action == "delete":
+        migration.delete(key)
+        return
+    key, version_id, *_, etag, _ = generator.choice(listed)
+    version = {"Bucket": migration.bucket, "Key": key, "VersionId": version_id}
+    if action == "erase":
+        migration.old.delete_object(**version)
+    elif etag is not None:
+        migration.old.put_object_tagging(**version, Tagging=tag_set(value=str(generator.randrange(3))))
+
 
 def test_writes_of_other_clients_are_kept(migration: Migration) -> None:
     migration.create()
@@ -429,6 +473,11 @@ def test_policy_never_grants_more(migration: Migration, mc: Shell, cluster: Loca
     migration.create()
     migration.put("secret")
     mc("mc anonymous set public r/$BUCKET")
+    report = migration.run(skip=[f"{bucket}:policy"])
+    assert migration.differences == {}
+    assert f"These settings were neither imported nor compared: {bucket}:policy." in report.notes
+    assert send(cluster.url_of("s3"), "GET", f"/{bucket}/secret").status == 403
+
     migration.run()
     assert migration.differences["(policy)"].startswith("only its anonymous reads are imported")
     assert send(cluster.url_of("s3"), "GET", f"/{bucket}/secret").status == 200
@@ -492,14 +541,76 @@ def test_import_from_a_store_with_acls(cluster: LocalCluster, gateway: Any, mini
     ]
 
 
+class LaxStore:
+    """Serves one bucket without any settings. It accepts every key, and ``objects`` has their ETags and data."""
+
+    def __init__(self, bucket: str, objects: dict[str, tuple[str, bytes]]) -> None:
+        self._bucket = bucket
+        self.objects = objects
+
+    async def respond(self, request: web.BaseRequest) -> web.StreamResponse:
+        path = unquote(request.raw_path.partition("?")[0])
+        if path == "/":
+            return web.Response(status=403)
+        if "list-type" in request.query:
+            contents = "".join(
+                f"<Contents><Key>{key}</Key><LastModified>2024-01-01T00:00:00Z</LastModified><ETag>{etag}</ETag>"
+                f"<Size>{len(data)}</Size></Contents>"
+                for key, (etag, data) in sorted(self.objects.items())
+            )
+            return web.Response(text=f"<ListBucketResult><IsTruncated>false</IsTruncated>{contents}</ListBucketResult>")
+        if request.query:
+            return web.Response(status=501)
+        etag, data = self.objects[path.removeprefix(f"/{self._bucket}/")]
+        return web.Response(body=data, headers={"ETag": f'"{etag}"'})
+
+
+@pytest.fixture
+def lax_store(migration: Migration) -> Iterator[LaxStore]:
+    store = LaxStore(migration.bucket, {})
+    thread = EventLoopThread()
+    server = thread.run(ScriptedServer([store.respond]).start())
+    migration.url = server.url
+    yield store
+    thread.run(server.stop())
+    thread.stop()
+    assert {request.method for request in server.seen} <= {"GET", "HEAD"}
+
+
+def test_keys_that_are_not_paths(migration: Migration, lax_store: LaxStore) -> None:
+    rejected = {"/leading", "a//b", "a/../b", "./a", "x" * 256, "ä" * 128, "file/child", "file/"}
+    for key in (*rejected, "file", "file-2", "z"):
+        lax_store.objects[key] = ("opaque", b"")
+    for options in ({"dry_run": True}, {}, {"verify": True}):
+        migration.run(**options)
+        assert migration.differences.keys() == rejected
+    assert migration.keys_in_raftfs() == ["file", "file-2", "z"]
+
+
+def test_wrong_data_is_found(migration: Migration, lax_store: LaxStore) -> None:
+    wrong_md5 = hashlib.md5(b"other").hexdigest()
+    for name, size in (("small", 10), ("large", 2 * limits.CLIENT_BLOCK_BYTES)):
+        lax_store.objects[f"corrupt-{name}"] = (wrong_md5, bytes(size))
+        lax_store.objects[name] = ("opaque", bytes(size))
+    migration.run()
+    reason = "the data that the source returns does not match its ETag"
+    assert migration.differences == {"corrupt-small": reason, "corrupt-large": reason}
+    assert migration.keys_in_raftfs() == ["large", "small"]
+
+    lax_store.objects = {name: ("opaque", lax_store.objects[name][1][:-1] + b"x") for name in ("small", "large")}
+    migration.run(verify=True)
+    assert migration.differences == dict.fromkeys(["small", "large"], "it differs in raftfs: data")
+
+
 # The command
 
 
 def test_mistakes_create_nothing(migration: Migration, cluster: LocalCluster, fs: Client) -> None:
     migration.create()
     bucket = migration.bucket
-    with pytest.raises(errors.InvalidRequest, match="cannot skip 'polcy'"):
-        migration.run(skip=["polcy"])
+    for typo in ("polcy", f"{bucket}s:policy"):
+        with pytest.raises(errors.InvalidRequest, match=f"cannot skip '{typo}'"):
+            migration.run(skip=[typo])
 
     migration.bucket = f"{bucket}s"
     with pytest.raises(errors.NotFound, match=f"has no bucket {bucket}s.*did you mean {bucket}"):
