@@ -27,7 +27,7 @@ from raftfs.backup.tree_comparison import (
     pair_entries_by_path,
 )
 from raftfs.backup.tree_replay import TreeReplay
-from raftfs.backup.version_restore import add_history, lock_in_force, warn_of_compliance_mode
+from raftfs.backup.version_restore import add_history, lock_in_force, report_lost_etags, warn_of_compliance_mode
 from raftfs.client import AsyncClient
 from raftfs.client.api.omissions import Omissions as UnreadableFiles
 from raftfs.client.progress import ProgressCallback, Tally
@@ -236,6 +236,7 @@ class ClusterRestore:
                 if not options.object_lock:
                     locked = sum(lock_in_force(line.record) is not None for line in history)
                     self._omissions.add("lock", _WITHOUT_LOCK, path, count=locked)
+        report_lost_etags(writer, self._omissions)
 
     async def _delete_snapshot_versions(self) -> None:
         """Delete the noncurrent versions that were written for a snapshot, and that the backed-up cluster no longer

@@ -16,7 +16,7 @@ from raftfs import buckets, limits
 from raftfs.backup.contents import BackupContents
 from raftfs.backup.format_1 import build_bucket_record
 from raftfs.backup.manifest import AbsentLine, DirectoryLine, EntryLine, FileLine
-from raftfs.backup.version_restore import add_history, as_version
+from raftfs.backup.version_restore import add_history, as_version, report_lost_etags
 from raftfs.client import AsyncClient, Transaction
 from raftfs.client.progress import Tally
 from raftfs.errors import NotADirectory, NotFound
@@ -116,6 +116,7 @@ class TreeReplay:
             for line in read():
                 if isinstance(line, FileLine):
                     await add_history(writer, self._contents.chunks, line.path, [as_version(line)])
+        report_lost_etags(writer, self._omissions)
 
     async def _configure_buckets(self, lines: list[DirectoryLine]) -> None:
         """Give the buckets the settings in these lines, except for their final versioning, which cannot be removed

@@ -13,6 +13,7 @@ from raftfs.backup.chunk_reader import BackupChunkReader, BackupFileBody
 from raftfs.backup.locks import missing_protection
 from raftfs.backup.manifest import BackupChunk, FileLine, VersionLine
 from raftfs.models import ObjectLock
+from raftfs.portable.omissions import Omissions
 from raftfs.portable.version_writer import Content, VersionWriter
 from raftfs.portable.versions import VersionRecord
 from raftfs.wording import plural
@@ -43,6 +44,10 @@ async def add_history(
 
     located: dict[str, BackupChunk] = {chunk.digest: chunk for line in history for chunk in line.chunks}
     await writer.add(path, records, read)
+
+
+def report_lost_etags(writer: VersionWriter, omissions: Omissions) -> None:
+    omissions.add("S3 ETag", "the file's metadata is too large to store it as well", count=writer.totals.lost_etags)
 
 
 def lock_in_force(record: VersionRecord) -> ObjectLock | None:

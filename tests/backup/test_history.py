@@ -201,6 +201,17 @@ async def test_writer_restores_only_the_current_files_and_says_so(saved: Path, c
         assert f"not restored: {what}: that requires admin:/ and data format 6" in done.notes
 
 
+async def test_file_without_room_for_its_etag_is_restored(
+    tmp_path: Path, client: AsyncClient, other: AsyncClient
+) -> None:
+    metadata = {f"key{number}": "" for number in range(limits.METADATA_KEYS_MAX)}
+    await client.write("/docs/full", b"data", parents=True, metadata=metadata)
+    await backup.create(client, tmp_path / "b")
+    (note,) = (await restore(other, tmp_path / "b")).notes
+    assert note.startswith("not restored: 1 S3 ETag")
+    assert (await other.stat("/docs/full")).metadata == metadata
+
+
 async def test_bucket_created_as_the_backup_starts_does_not_break_the_restore(
     tmp_path: Path, client: AsyncClient, other: AsyncClient
 ) -> None:
