@@ -25,7 +25,7 @@ pytestmark = pytest.mark.deep
 
 ARCHIVE_KEYS = 60
 FREE_BYTES = 16 * MIB  # about half of what is copied
-REQUEST_BYTES = (2_000, 4_000, 8_000)
+REQUEST_BYTES = (2_000, 4_000, 5_000)
 """After how many bytes of requests each run of a backup is killed."""
 UPLOAD_BYTES = (5_000, 100_000, 4 * MIB, 9 * MIB, 9 * MIB)
 """The same for the commands that write to a cluster."""
@@ -136,7 +136,7 @@ def test_interrupted_backup_and_restore(source: Source, target: LocalCluster, op
         with nearly_full(disk):
             done = create.attempt()
             assert done.returncode != 0, done.stdout
-            assert "No space left" in done.stderr, done.stderr
+            assert "no space left on the local disk" in done.stderr, done.stderr
             assert "Traceback" not in done.stderr, done.stderr
     assert operator.restore_backup(target).attempt().returncode != 0, "an unfinished backup was restored"
     create.run()
