@@ -115,7 +115,7 @@ class DirectoryCleaner:
         is_bare = not entry.metadata and not entry.public
         if run.mode == "verify":
             run.add_difference("key", name, NOT_IN_SOURCE)
-        elif not run.may_change(entry.author) and not (is_bare and run.deletes):
+        elif not run.may_change(entry.author) and not is_bare:
             run.add_difference("key", name, ONLY_IN_TARGET)
         elif not run.deletes and (is_key or entry.author != IMPORTER):
             run.add_difference("key", name, DELETED_AT_SOURCE)

@@ -21,7 +21,7 @@ from raftfs.migration.objects import ObjectReader
 from raftfs.migration.pairing import KeyPair, pair_keys
 from raftfs.migration.report import Difference, ImportReport, ImportRun, Mode
 from raftfs.migration.settings import NOT_ENCRYPTED, OPTIONAL_SETTINGS, SourceBucket, read_bucket
-from raftfs.migration.source import S3Source, SourceError
+from raftfs.migration.source import S3Source, SourceError, SourceUnavailable
 from raftfs.migration.target_bucket import TargetBucket
 from raftfs.migration.verification import KeyVerifier
 from raftfs.models.buckets import is_bucket_name
@@ -113,7 +113,8 @@ async def _select_buckets(source: S3Source, names: Sequence[str]) -> dict[str, i
         found = await list_buckets(source)
     except SourceError as error:
         if not error.is_denied:
-            raise errors.Unavailable(f"{source.url} does not list its buckets ({error}); is it an S3 API?") from None
+            advice = "check that this is the scheme and the port of its S3 API"
+            raise SourceUnavailable(f"{source.url} does not list its buckets ({error}); {advice}") from None
         if not names:
             raise errors.Forbidden(f"{source.url} does not list its buckets ({error}): name them instead") from None
         return dict.fromkeys(names)

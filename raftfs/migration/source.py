@@ -45,6 +45,16 @@ class SourceError(Exception):
         return self.status in (405, 501) or self.code == "NotImplemented"
 
 
+class SourceUnavailable(errors.Unavailable):
+    code = "source_unavailable"
+    title = "The source of the import is unavailable"
+
+
+class SourceUnauthorized(errors.Unauthorized):
+    code = "source_unauthorized"
+    title = "The source of the import rejects the credentials"
+
+
 class SourceResponse(NamedTuple):
     headers: CIMultiDictProxy[str]
     body: bytes
@@ -195,7 +205,7 @@ class S3Source:
     async def _wait_or_raise(self, error: BaseException, backoff: _Backoff) -> None:
         if isinstance(error, SourceError) and error.code in _CREDENTIAL_CODES:
             advice = "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and this machine's clock"
-            raise errors.Unauthorized(f"{self.url} rejects the credentials ({error}); {advice}") from None
+            raise SourceUnauthorized(f"{self.url} rejects the credentials ({error}); {advice}") from None
         if isinstance(error, SourceError) and error.status not in _TRANSIENT_STATUSES:
             raise error
         # If the source has never responded, its address is more likely wrong than briefly down.
@@ -209,7 +219,13 @@ class S3Source:
             if isinstance(error, aiohttp.ClientPayloadError):
                 raise SourceError(500, "IncompleteBody", "the response ends early") from None
         reason = tls.explain(error) or str(error) or "the request timed out"
-        raise errors.Unavailable(f"cannot read from the source {self.url}: {reason}") from None
+        if self._has_responded:
+            advice = "run the import again when it is back"
+        elif isinstance(error, aiohttp.ClientConnectorCertificateError):
+            advice = "pass its CA with --source-ca"
+        else:
+            advice = "check the URL"
+        raise SourceUnavailable(f"cannot read from the source {self.url}: {reason}; {advice}") from None
 
 
 def _parse_origin(text: str) -> URL:

@@ -175,6 +175,8 @@ class KeyPlanner:
             return plan
         if self._options.deletes_others and self._plan_deletions(self._deletable_others()):
             return plan
+        if self._options.current == "replace" and self._plan_deletions(self._replaced_nulls()):
+            return plan
         self._plan_history()
         return plan
 
@@ -239,6 +241,14 @@ class KeyPlanner:
         """The current file stays if it must be kept, or if its replacement has failed."""
         keeps_current = self._options.current == "keep" or bool(self._records)
         return [one for one in self._others if not (keeps_current and one is self._current)]
+
+    def _replaced_nulls(self) -> list[StoredVersion]:
+        """A path has only one entry with the ID null. Writing the current file replaces it, but an insertion cannot."""
+        is_null_missing = any(
+            copy is None and record.version_id == NULL_ID and not record.is_current
+            for record, copy in zip(self._records, self._matches, strict=True)
+        )
+        return [one for one in self._deletable_others() if is_null_missing and one.record.version_id == NULL_ID]
 
     def _plan_deletions(self, versions: list[StoredVersion]) -> bool:
         self._plan.deletions = [one for one in versions if one.revision not in self._undeletable]

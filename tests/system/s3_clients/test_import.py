@@ -331,10 +331,11 @@ def test_versioning_changes_between_runs(migration: Migration) -> None:
         migration.run()
         migration.assert_complete()
 
-    migration.put("b")
-    migration.delete("b")  # the marker null now has a later time
-    assert changes(migration.run()) == (0, 1, 0)
-    migration.assert_complete()
+    for _ in range(2):  # the marker null replaces a noncurrent version, and then an earlier marker
+        migration.put("b")
+        migration.delete("b")
+        migration.run()
+        migration.assert_complete()
 
 
 @pytest.mark.deep
@@ -348,6 +349,9 @@ def test_random_changes_between_runs(migration: Migration) -> None:
             migration.old.put_bucket_versioning(Bucket=migration.bucket, VersioningConfiguration=status)
         for _ in range(generator.randrange(12)):
             change_at_random(migration, generator)
+        if generator.random() < 0.5:
+            migration.run()
+            assert set(migration.differences.values()) <= {DELETED_AT_SOURCE}
         migration.run(delete=True)
         migration.assert_complete()
 
@@ -645,5 +649,7 @@ def test_command(migration: Migration, cluster: LocalCluster, fs: Client, tmp_pa
     assert attempt("--verify")[0] == 1
     code, text = attempt(RAFTFS_TOKEN=fs.token_create("import-writer", ["writer:/"]))
     assert (code, "requires admin:/" in text) == (7, True)
+    code, text = attempt(AWS_SECRET_ACCESS_KEY="wrong")
+    assert (code, "AWS_SECRET_ACCESS_KEY" in text, "raftfs login" in text) == (7, True, False)
     code, text = attempt("--json")
     assert (code, json.loads(text)["copied"]) == (0, 1)
