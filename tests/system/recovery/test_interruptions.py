@@ -11,6 +11,7 @@ from typing import NamedTuple
 import pytest
 
 from raftfs import LocalCluster
+from raftfs.net.tokens import HOLD_PREFIX
 from tests.support.clusters import wait_until
 from tests.support.counting_relay import CountingRelay
 from tests.support.host_resources import MIB, fill_disk
@@ -117,6 +118,15 @@ def wait_for_space(command: Command, cluster: LocalCluster) -> None:
     assert process.returncode == 0, log.read_text()
 
 
+def expire_temporary_snapshots(cluster: LocalCluster) -> None:
+    """A killed replicator leaves the snapshots that pin its revisions, which would expire after some minutes."""
+    with cluster.client() as root:
+        for snapshot in root.snapshot_list():
+            if snapshot.name.startswith(HOLD_PREFIX):
+                assert snapshot.expires_ms is not None
+                root.snapshot_delete(snapshot.name)
+
+
 def kill_halfway(command: Command, cluster: LocalCluster) -> None:
     for budget in UPLOAD_BYTES:
         kill_after(budget, command, cluster)
@@ -154,6 +164,7 @@ def test_interrupted_standby(source: Source, target: LocalCluster, operator: Ope
     if interrupt is kill_halfway:
         for budget in (*UPLOAD_BYTES[:-1], MIB):  # its parallel uploads leave less for the last run
             kill_after(budget, catch_up, target)
+        expire_temporary_snapshots(target)
         catch_up.run()
     else:
         wait_for_space(catch_up, target)

@@ -26,7 +26,13 @@ from raftfs.server.state.lease_claims import Claim
 from raftfs.server.state.lifecycle.table import lifecycle_version
 from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
 from raftfs.server.state.lock_records import DefaultRetention, ObjectLock, Retention, RetentionMode
-from raftfs.server.state.standby_markers import EntryTimestamps, Lag, StandbyMarker, StandbyMarkerChange
+from raftfs.server.state.standby_markers import (
+    DirectoryTimestamps,
+    EntryTimestamps,
+    Lag,
+    StandbyMarker,
+    StandbyMarkerChange,
+)
 from raftfs.server.state.storage.pieces import content_size
 
 T = TypeVar("T")
@@ -376,6 +382,8 @@ def replicate(s: CommandSource, *, is_last: bool) -> c.Transaction:
     dates = [EntryTimestamps(number, 1, s.pick(2, s.now_ms())) for number in range(len(operations))]
     is_hidden = not is_last and s.pick(False, True)
     change = StandbyMarkerChange(stored.version if stored else 0, marker, is_hidden, None, dates)
+    if s.is_new_option_set():
+        change = replace(change, directories=[DirectoryTimestamps(s.directory(), 1, 2, s.pick(0, s.now_ms()))])
     version_ids = _supplied_ids(s, len(operations)) if s.is_new_option_set() else []
     return c.Transaction([], operations, change, version_ids=version_ids)
 
