@@ -142,6 +142,7 @@ READ_ONLY = {
     "queries/export",
     "queries/glob",
     "queries/listing",
+    "queries/version_export",
     "storage/page_checksums",
     "storage/page_verifier",
     "storage/read_hooks",

@@ -67,6 +67,7 @@ FORMAT_1 = Rules(
     policy_versions_max=0,
     keeping_rows_per_command=0,
     keeping_rows_per_prune=0,
+    kept_lock_recheck_ms=0,
     withheld_ms_min=0,
     forget_revisions_max=1000,
     version_id=re.compile(r"[!-~]{1,64}"),

@@ -9,7 +9,6 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Iterator
 from itertools import islice
-from typing import Final
 
 import msgspec
 
@@ -37,8 +36,6 @@ from raftfs.server.state.storage.withheld_versions import (
     find_due_withheld_rows,
     insert_withheld_row,
 )
-
-_LOCK_RECHECK_MS: Final = 86_400_000
 
 
 def are_kept_versions_due(db: sqlite3.Connection, now_ms: int) -> bool:
@@ -241,7 +238,7 @@ class VersionKeeper:
             if due_ms is None or due_ms > now_ms:
                 update_kept_row(self._db, row, due_ms=due_ms)
             elif self._is_needed_by_lock(row):
-                update_kept_row(self._db, row, due_ms=now_ms + _LOCK_RECHECK_MS)
+                update_kept_row(self._db, row, due_ms=now_ms + self._meta.rules.kept_lock_recheck_ms)
             else:
                 self._expire(row)
         withheld = find_due_withheld_rows(self._db, now_ms, limit - len(rows))
