@@ -264,7 +264,10 @@ def test_repeated_run_with_versioning(migration: Migration) -> None:
     migration.put("undeleted")
     marker = migration.delete("undeleted")
     rolled_back = [migration.put("rolled-back", data) for data in (b"good", b"bad")][-1]
-    assert changes(migration.run()) == (7, 0, 0)
+    assert changes(migration.run(skip=["object-lock"])) == (7, 0, 0)
+    assert "ObjectLockMode" not in migration.new.head_object(**locked)
+    assert changes(migration.run()) == (0, 1, 0)
+    assert migration.new.head_object(**locked)["ObjectLockMode"] == "GOVERNANCE"
 
     migration.old.put_object_tagging(**tagged, Tagging=tag_set(scan="clean"))
     migration.old.put_object_retention(**locked, Retention={"Mode": "GOVERNANCE", "RetainUntilDate": in_days(2)})
