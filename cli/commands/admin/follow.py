@@ -62,6 +62,15 @@ DeleteBefore = Annotated[
     bool, _flag_option("--delete-before", "Apply deletions first, to free space on a full target.")
 ]
 Detach = Annotated[bool, _flag_option("--detach", "Stop replication permanently, leaving both clusters writable.")]
+Extras = Annotated[
+    list[str] | None,
+    _text_option(
+        "--with",
+        metavar="KIND",
+        help="Of the optional kinds, replicate only these: bindings, personal-keys, policies, quotas, "
+        "scheduled-snapshots, settings, shares, tokens, or all. Repeatable. Default for a new standby: all.",
+    ),
+]
 Without = Annotated[
     list[str] | None, _text_option(metavar="KIND", help="Replicate every kind that --with lists, except these.")
 ]
@@ -91,15 +100,7 @@ def follow(
     jobs: Annotated[
         int, typer.Option(min=1, max=limits.CLIENT_TRANSFERS_AT_ONCE_MAX, help="Number of parallel transfers.")
     ] = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
-    extras: Annotated[
-        list[str] | None,
-        _text_option(
-            "--with",
-            metavar="KIND",
-            help="Of the optional kinds, replicate only these: bindings, personal-keys, policies, quotas, "
-            "scheduled-snapshots, settings, shares, tokens, or all. Repeatable. Default for a new standby: all.",
-        ),
-    ] = None,
+    extras: Extras = None,
     without: Without = None,
     once: Annotated[bool, typer.Option("--once", help="Exit once the target has caught up with the source.")] = False,
     compare: Annotated[

@@ -121,7 +121,7 @@ async def test_bindings_are_replicated_but_sessions_and_personal_keys_are_not(si
         local_key = await standby.client(await standby.sign_in()).key_create("standby")
         guest = standby.client(await standby.sign_in(sub="u2", groups=["guests"]))
         reader = site.client(await site.admin.token_create("reader", ["reader:/"]))
-        with pytest.raises(errors.Forbidden, match="requires admin:/"):
+        with pytest.raises(errors.Forbidden, match="requires the permission admin:/"):
             await catch_up((reader, standby.admin), extras=["bindings"])
         await site.admin.binding_set("guests", "company", "groups", "guests", ["reader:/public"])
         await catch_up(sites, extras=["bindings"])
