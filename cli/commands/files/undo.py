@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from raftfs.errors import InvalidRequest
+from raftfs.errors import InvalidRequest, Pruned
 from raftfs.revisions import StoreRevision
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection, revisions
@@ -109,7 +109,11 @@ async def _resolve_range(client: AsyncClient, since: str, until: str | None) -> 
             error.detail = error.detail.replace("--at", option, 1)
             raise
 
-    return await resolve("--since", since), await (client.revision() if until is None else resolve("--until", until))
+    try:
+        first = await resolve("--since", since)
+    except Pruned:  # perhaps from before a failover or restore; otherwise the server rejects revision 0 too
+        first = StoreRevision(0)
+    return first, await (client.revision() if until is None else resolve("--until", until))
 
 
 def _author_id(caller: str) -> str:

@@ -6,7 +6,7 @@ from raftfs import limits
 from raftfs.client.api.listing import ListingMixin
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.time_parsing import Moment
-from raftfs.errors import NoSuchRoute, RaftfsError, UpgradeUnfinished
+from raftfs.errors import NoSuchRoute, Pruned, RaftfsError, UpgradeUnfinished
 from raftfs.models.undo import ChangeList, UndoneChange, UndoRequest, UndoResult
 from raftfs.models.validation import build_model
 from raftfs.revisions import StoreRevision
@@ -38,7 +38,7 @@ class UndoMixin(ListingMixin):
         empty without being the last. Raises Pruned if the record of changes does not reach back to ``since``,
         and NotFound if the author is unknown.
         """
-        query = {"author": author, "since": str(await self._revision_of(since, timeout)), "limit": str(limit)}
+        query = {"author": author, "since": str(await self._first_revision(since, timeout)), "limit": str(limit)}
         query |= {} if until is None else {"until": str(await self._revision_of(until, timeout))}
         try:
             return await self._fetch_json(Request("GET", "/v1/changes", query=query, timeout_s=timeout), ChangeList)
@@ -61,7 +61,7 @@ class UndoMixin(ListingMixin):
         each of the returned ``changes``: a path that cannot be undone does not stop the others.
         """
         body = build_model(
-            UndoRequest, author=author, since=await self._revision_of(since, timeout), dry_run=dry_run,
+            UndoRequest, author=author, since=await self._first_revision(since, timeout), dry_run=dry_run,
             until=None if until is None else await self._revision_of(until, timeout),
         )  # fmt: skip
         changes: dict[tuple[str, ...], UndoneChange] = {}
@@ -79,6 +79,14 @@ class UndoMixin(ListingMixin):
             if page.next is None:
                 return page.model_copy(update={"changes": [*changes.values()]})
             body.cursor = page.next
+
+    async def _first_revision(self, since: StoreRevision | Moment, timeout: float | None) -> StoreRevision:
+        """A promoted or restored cluster has no revision for a time before it got its files, but has all its changes
+        since then. The server rejects revision 0 if it no longer has them."""
+        try:
+            return await self._revision_of(since, timeout)
+        except Pruned:
+            return StoreRevision(0)
 
     async def _revision_of(self, point: StoreRevision | Moment, timeout: float | None) -> StoreRevision:
         return point if isinstance(point, int) else await self.revision_at(point, timeout=timeout)
