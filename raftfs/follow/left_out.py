@@ -33,6 +33,7 @@ def list_left_out(status: FollowStatus) -> Omissions:
         omissions.add("version", one.reason, one.path, count=one.files)
     for one in progress.surplus_versions:
         omissions.add("deletion", one.reason, one.path, count=one.files)
+    omissions.add("ETag", "the file's metadata has no room for it", count=progress.lost_etags)
     for name, setting in progress.delayed_settings.items():
         reason = "it weakens the history, so it is delayed by a week: set it on the target to apply it now"
         omissions.add("cluster setting", reason, f"{name}={setting.value}")

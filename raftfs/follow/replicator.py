@@ -364,7 +364,10 @@ class Replicator:
             if (one.what, one.reason) not in self._logged and one.reason != WAITS_FOR_FILES:
                 self._logged.add((one.what, one.reason))
                 log.warning("not replicated: %s", one)
-        await self._target.save_progress(configuration=to_left_out(omissions))
+        target = self._target
+        lost_etags = target.progress.lost_etags + target.lost_etags
+        await target.save_progress(configuration=to_left_out(omissions), lost_etags=lost_etags)
+        target.lost_etags = 0
 
 
 def _changes_any(events: Sequence[WatchEvent], directories: Sequence[str]) -> bool:

@@ -25,6 +25,7 @@ from raftfs.follow.target import Standby
 from raftfs.models import Author, Change
 from raftfs.models.replication import Marker
 from raftfs.models.transactions import RevertOperation, WriteOperation
+from raftfs.portable.versions import file_record
 from raftfs.revisions import FileRevision, StoreRevision
 
 _FETCH_GROUP_ITEMS: Final = 250  # queued changes whose contents are fetched together
@@ -248,6 +249,8 @@ class ReplicationStep:
             self._txn.set_version_id(new.version_id)
         if self._is_exact and is_replicated(path, self._target.locked_at_source):
             self._txn.set_imported(new.created_ms, new.modified_ms)  # it gets the source's lock instead of the default
+        if self._is_exact and file_record(new).loses_etag:
+            self._target.lost_etags += 1
         self._file_bytes += new.size
 
     async def _commit_if_transaction_full(self, operations: int, json_bytes: int) -> None:

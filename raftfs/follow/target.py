@@ -41,6 +41,7 @@ class Standby:
     - ``has_format_6``: the last ``reload`` has found that it stores version IDs, public flags and history policies.
     - ``copies_versions``: both clusters support ``follow.versions``.
     - ``locked_at_source``: the source's directories with object lock, if the standby has any default retention.
+    - ``lost_etags``: what is yet to be added to that field of ``progress``.
     """
 
     def __init__(self, client: AsyncClient, status: FollowStatus) -> None:
@@ -48,6 +49,7 @@ class Standby:
         self.has_format_6 = False
         self.copies_versions = False
         self.locked_at_source: list[str] = []
+        self.lost_etags = 0
         self._unstored_progress = Progress()  # before data format 6
         self._has_warned_of_public_files = False
 

@@ -162,6 +162,7 @@ class VersionComparison:
                     records = _with_later_dates(records, copies[path])
                 versions = {id(record): one for record, one in zip(records, original.versions, strict=True)}
                 await writer.add(path, records, partial(self._read_content, versions), present=copies.get(path))
+        self._target.lost_etags += writer.totals.lost_etags
         return failures
 
     async def _commit(self, txn: Transaction) -> None:

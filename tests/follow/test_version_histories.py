@@ -47,7 +47,6 @@ async def test_histories_are_equal_after_the_initial_copy_and_after_later_change
     await source.create_bucket("docs", versioning="Enabled")
     await source.mkdir("/worm")
     await source.set_object_lock_config("/worm", "governance", days=1)
-    await source.write("/full/metadata", b"", metadata={str(key): "" for key in range(64)}, parents=True)
     for name in ("initial", "later"):
         for bucket in ("docs", "worm"):
             await write_history(source, f"/{bucket}/{name}/file")
@@ -65,6 +64,15 @@ async def test_histories_are_equal_after_the_initial_copy_and_after_later_change
     version = (await read_status(target)).version
     await catch_up(sites)
     assert (await read_status(target)).version == version, "there was nothing to do"
+
+
+async def test_a_file_whose_metadata_has_no_room_for_its_etag_is_copied_and_reported(sites):
+    source, target = sites
+    metadata = {str(key): "" for key in range(limits.METADATA_KEYS_MAX)}
+    await source.write("/docs/file", b"", metadata=metadata, parents=True)
+    await catch_up(sites)
+    assert (await target.stat("/docs/file")).metadata == metadata
+    assert await left_out(target) == {"ETag": 1}
 
 
 async def test_directories_have_the_times_of_the_source(sites):
