@@ -29,14 +29,32 @@ from raftfs.backup.manifest import (
 from raftfs.backup.snapshot_trees import SnapshotTrees
 from raftfs.backup.tree_comparison import BackupClusterPair, ClusterTree, pair_entries_by_path
 from raftfs.client import AsyncClient
-from raftfs.errors import ChunkUnavailable, CorruptData, NotFound, Pruned
+from raftfs.errors import (
+    ChunkUnavailable,
+    CorruptData,
+    IsADirectory,
+    NotADirectory,
+    NotFound,
+    Pruned,
+    RangeNotSatisfiable,
+)
 from raftfs.models.configuration import SnapshotRecord
 from raftfs.portable.omissions import Omissions
-from raftfs.portable.version_export import export_versions
+from raftfs.portable.version_export import export_versions, read_histories
+from raftfs.portable.version_plan import match_versions
 from raftfs.portable.versions import StoredVersion
 from raftfs.revisions import StoreRevision
 
 _BATCH_ENTRIES_MAX: Final = limits.EXPORT_PAGE_ENTRIES_DEFAULT
+_READ_ERRORS: Final = (
+    ChunkUnavailable,
+    CorruptData,
+    IsADirectory,
+    NotADirectory,
+    NotFound,
+    Pruned,
+    RangeNotSatisfiable,
+)
 _DELETED: Final = "deleted during the backup"
 _UNREADABLE: Final = "the cluster cannot read the data; run `raftfs doctor`"
 
@@ -80,12 +98,12 @@ class HistoryBackup:
         files = [FileData(one.record.path, one.at, one.record.chunks, one.data) for one in batch]
         try:
             await self._saver.save(files)
-        except (ChunkUnavailable, CorruptData, NotFound, Pruned) as error:
+        except _READ_ERRORS:
             if len(batch) > 1:
                 await self._add_version_batch(batch[: len(batch) // 2])
                 await self._add_version_batch(batch[len(batch) // 2 :])
             else:
-                self._omit("version", error, batch[0].record.path)
+                self._omit("version", batch[0].record.path, is_deleted=not await self._exists(batch[0]))
         else:
             await asyncio.to_thread(self._write_version_lines, batch)
 
@@ -95,8 +113,14 @@ class HistoryBackup:
             self._writer.add(VersionLine(msgspec.structs.replace(version.record, chunks=[]), chunks))
         self._writer.flush()
 
-    def _omit(self, what: str, error: Exception, example: str) -> None:
-        if isinstance(error, NotFound | Pruned):
+    async def _exists(self, version: StoredVersion) -> bool:
+        """The error does not tell: once a version is deleted, a read at its revision can find another one."""
+        path = version.record.path
+        history = (await read_histories(self._client, [path], revision=self._revision))[path]
+        return match_versions([version.record], history.versions) != [None]
+
+    def _omit(self, what: str, example: str, *, is_deleted: bool) -> None:
+        if is_deleted:
             self._omissions.add(what, _DELETED, example)
         else:
             self._omissions.add(what, _UNREADABLE, example)
@@ -124,7 +148,7 @@ class HistoryBackup:
                 except (ChunkUnavailable, CorruptData, NotFound, Pruned) as error:
                     trees.discard(revision)
                     for name in names:
-                        self._omit("snapshot", error, name)
+                        self._omit("snapshot", name, is_deleted=isinstance(error, NotFound | Pruned))
                 else:
                     base = revision
                     self.snapshots += len(names)

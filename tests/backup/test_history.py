@@ -11,6 +11,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from blake3 import blake3
 
 from raftfs import LifecycleRule, ObjectLockRequest, backup, errors, limits
 from raftfs.backup.progress_snapshots import UNFINISHED_RESTORE
@@ -201,6 +202,33 @@ async def test_writer_restores_only_the_current_files_and_says_so(saved: Path, c
         assert f"not restored: {what}: that requires admin:/ and data format 6" in done.notes
 
 
+@pytest.mark.deep
+@pytest.mark.parametrize("is_deleted", [True, False])
+async def test_old_version_that_cannot_be_read_is_left_out_and_reported(
+    tmp_path: Path, client: AsyncClient, other: AsyncClient, is_deleted: bool
+) -> None:
+    await client.create_bucket("docs", versioning="Enabled")
+    await client.write("/docs/plan", b"oldest")
+    old = await client.write("/docs/plan", OLD_LARGE)
+    await client.write("/docs/plan", b"current")
+
+    class RacingClient(AsyncClient):
+        async def read(self, path: str, **options: Any) -> bytes:
+            for chunk in (tmp_path / "cluster").rglob(f"*{blake3(OLD_LARGE).hexdigest()[-16:]}*"):
+                chunk.unlink()
+            if is_deleted and len((await client.history(path)).versions) == 3:
+                await client.forget(path, old.revision)
+            return await super().read(path, **options)
+
+    async with RacingClient(client.options.endpoints, deadline_s=2) as raced:
+        created = await backup.create(raced, tmp_path / "b")
+    reason = "deleted during the backup" if is_deleted else "the cluster cannot read the data; run `raftfs doctor`"
+    assert created.notes == (f"not included: 1 version (/docs/plan): {reason}",)
+    assert created.unreadable == (not is_deleted)
+    done = await restore(other, tmp_path / "b")
+    assert (done.versions, done.notes) == (1, (f"not in the backup: 1 version (/docs/plan): {reason}",))
+
+
 async def test_file_without_room_for_its_etag_is_restored(
     tmp_path: Path, client: AsyncClient, other: AsyncClient
 ) -> None:
@@ -310,7 +338,7 @@ async def change_randomly(fs: AsyncClient, rng: random.Random, number: int) -> N
             await fs.set_metadata(path, {"number": str(number)})
         case "forget" if versions := (await fs.history(path)).versions:
             version = rng.choice(versions)
-            if version.version_id != "null":  # the entry that it has replaced would be listed again, but is not kept
+            if version.version_id != "null":  # deleting it by revision lists the entry that it replaced again
                 await fs.forget(path, version.revision)
         case "snapshot":
             await fs.snapshot_create(f"s{number}")
