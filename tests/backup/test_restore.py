@@ -163,7 +163,7 @@ async def test_small_files_and_directories_share_log_entries(
     before = await _count_log_entries(other)
     with open_backup(tmp_path / "b") as source:
         assert (await backup.restore(other, source)).written == 900
-    assert 4 <= await _count_log_entries(other) - before <= 16
+    assert 4 <= await _count_log_entries(other) - before <= 24  # directories are written twice, for their times
     assert (await other.stat("/299")).metadata == {"directory": "299"}
     assert await other.read("/299/file") == b"299" * 100
 
