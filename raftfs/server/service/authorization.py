@@ -407,7 +407,7 @@ class AccessControl:
                 if command.upload is not None:
                     yield from self._permissions_to_upload(command.upload)
             case commands.CommitChunk():
-                yield "writer", command.file.path
+                yield from self._required_permissions(command.file)
             case commands.PatchFile():
                 yield from self._required_permissions(command.file)
                 for source in command.file.sources:
