@@ -126,9 +126,9 @@ def enable_rules(
         list[str] | None, typer.Argument(metavar="[ID]...", help="The rules to enable. Default: all of them.")
     ] = None,
 ) -> None:
-    """Enable a directory's disabled lifecycle rules. For paused rules, use `raftfs rule resume`."""
+    """Enable a directory's disabled lifecycle rules. Enabling all of them also ends their pause."""
 
-    async def work(client: AsyncClient) -> Lifecycle:
+    async def enable(client: AsyncClient) -> Lifecycle:
         while True:
             present = await client.lifecycle(path)
             known = {one.id for one in present.rules}
@@ -139,6 +139,13 @@ def enable_rules(
                 rule.enabled |= rule.id in (ids or known)
             with suppress(PreconditionFailed):
                 return await client.set_lifecycle(path, present.rules, if_version=present.version)
+
+    async def work(client: AsyncClient) -> Lifecycle:
+        enabled = await enable(client)
+        names_all = not ids or set(ids) == {one.id for one in enabled.rules}
+        if enabled.paused and names_all:  # scripts for earlier releases run this command after a restore
+            return await client.resume_lifecycle(path)
+        return enabled
 
     changed = connection.run_with_client(work)
     output.result(changed, *_rule_table([changed]))

@@ -114,4 +114,8 @@ def test_paused_rules_are_reported_and_resumed_by_subtree(cluster: LocalCluster,
 
         assert raftfs("rule", "resume").out == "Resumed the rules of /paused/b\n"
         assert raftfs("rule", "resume").out == "No lifecycle rules are paused at or below /\n"
+
+        client.pause_lifecycle("/paused/a")
+        assert raftfs("rule", "enable", "/paused/a").code == 0
+        assert not client.lifecycle("/paused/a").paused
         client.remove("/paused", recursive=True)
