@@ -149,6 +149,7 @@ READ_ONLY = {
     "files/quota_list",
     "lifecycle/candidates",
     "lifecycle/scan",
+    "recovery/exports",
     "reader",
 }
 READ_ONLY |= {"erasure/pack_wiping", "erasure/page_wiping", "erasure/remnants", "wiping"}

@@ -104,6 +104,7 @@ FORMAT_1 = Rules(
     followed_revision_max=2**62,
     recovery_revision_gap=0,
     recovery_term_gap=0,
+    recovery_time_ms_max=0,
     site_name_bytes_max=1024,
     lag_reports_max=32,
     backup_reports_max=32,

@@ -7,13 +7,10 @@ below the time in microseconds, because two clusters that are restored from one 
 from __future__ import annotations
 
 import sqlite3
-from typing import Final
 
 from raftfs.server.state.commands import Code, Result, SkipCounters
 from raftfs.server.state.rejections import check_range
 from raftfs.server.state.storage.schema import StateMeta
-
-_TIME_US_MAX: Final = 2**52  # a wrong clock must not exhaust the integers that all JSON parsers can read
 
 
 def load_highest_fencing_token(db: sqlite3.Connection) -> int:
@@ -27,7 +24,8 @@ def skip_used_numbers(db: sqlite3.Connection, meta: StateMeta, used: int = 0) ->
     if not gap:
         return
     highest = max(meta.revision, load_highest_fencing_token(db), used)
-    meta.revision = max(highest + gap, min(meta.clock_ms * 1000, _TIME_US_MAX))
+    time_us = min(meta.clock_ms, meta.rules.recovery_time_ms_max) * 1000  # the clock may be wrong
+    meta.revision = max(highest + gap, time_us)
     db.execute("DELETE FROM sqlite_sequence WHERE name = 'lease'")
     db.execute("INSERT INTO sqlite_sequence VALUES ('lease', ?)", (meta.revision,))
 
