@@ -247,18 +247,18 @@ def test_an_ended_retention_blocks_neither_deletion_nor_the_completion_of_an_upl
 def test_a_renamed_file_does_not_hide_a_locked_null_version(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     first, _ = (endpoint.fs.write(f"/{bucket}/{key}", key.encode()) for key in ("k", "other"))
     endpoint.fs.set_object_lock_config(f"/{bucket}")
-    s3.put_bucket_tagging(Bucket=bucket, Tagging={"TagSet": []})  # the gateway reads the bucket's settings again
     null = {"Bucket": bucket, "Key": "k", "VersionId": "null"}
     s3.put_object_retention(**null, **retention("GOVERNANCE", LATE))
     s3.put_object_tagging(**null, Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
     endpoint.fs.rename(f"/{bucket}/other", f"/{bucket}/k", replace=True)
     listed = s3.list_object_versions(Bucket=bucket, Prefix="k")["Versions"]
-    null, hidden = (one["VersionId"] for one in listed)
-    assert (null, hidden[:16]) == ("null", f"{first.revision:016x}")
-    assert s3.get_object(**null | {"VersionId": hidden})["Body"].read() == b"k"
+    current_id, locked_id = (one["VersionId"] for one in listed)
+    assert (current_id, locked_id[:16]) == ("null", f"{first.revision:016x}")
+    locked = null | {"VersionId": locked_id}
+    assert s3.get_object(**locked)["Body"].read() == b"k"
     s3.delete_object(**null, **BYPASS)
-    assert s3.get_object(**null)["Body"].read() == b"k"
-    assert failure(s3.delete_object, **null) == DENIED
+    assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == b"k"
+    assert failure(s3.delete_object, **locked) == DENIED
 
 
 def test_a_legal_hold_is_independent_of_retention(s3: Any, locked: str) -> None:

@@ -63,7 +63,8 @@ def test_old_version_keeps_its_last_tags(s3: Any, versioned: str) -> None:
     s3.delete_object(Bucket=versioned, Key="k", VersionId=marker)
     assert set_tag(s3, versioned, "e", VersionId=second) == second
     assert paged_version_ids(s3, versioned) == [second, first]
-    assert error_code(s3.delete_object_tagging, Bucket=versioned, Key="k", VersionId=first) == "NotImplemented"
+    s3.delete_object_tagging(Bucket=versioned, Key="k", VersionId=first)
+    assert (tags_of(s3, versioned, VersionId=first), tags_of(s3, versioned, VersionId=second)) == ([], ["e"])
 
 
 def test_deleting_a_version_deletes_all_its_metadata_revisions(s3: Any, versioned: str) -> None:
