@@ -20,10 +20,11 @@ from tests.cli.conftest import Raftfs
 RAFTFS_COMMAND = shlex.join(raftfs_command())
 
 
-def test_lease_run_holds_the_lease_exclusively_while_the_command_runs(raftfs: Raftfs, cluster: LocalCluster) -> None:
+def test_lease_run_holds_the_lease_exclusively_while_the_command_runs(raftfs: Raftfs, process, cluster: LocalCluster):
     second = f"{RAFTFS_COMMAND} lease run --wait 0 nightly -- echo never"
     script = f"echo $RAFTFS_LEASE; {second}; echo $?; {RAFTFS_COMMAND} lease list --json; exit 7"
-    done = raftfs("lease", "run", "nightly", "--", "sh", "-c", script)
+    # In this process, the command would make pytest a subreaper, and the daemons of later tests would stay zombies.
+    done = process("lease", "run", "nightly", "--", "sh", "-c", script)
     assert done.code == 7
     claim, second_code, listed = done.out.splitlines()
     (lease,) = json.loads(listed)["leases"]
