@@ -60,6 +60,7 @@ test:  ## lint, types, import rules, quick tests and one real cluster: about 4 m
 
 test-cluster:  ## integration tests, real processes, playbook and chart lint, the documentation: about 25 minutes
 	@$(ENVIRONMENT) test conformance docs playbooks
+	@scripts/clients.sh
 	@scripts/clients.sh --sign-in
 	@scripts/clients.sh --helm
 	@$(MAKE) --no-print-directory --jobs=1 --keep-going pytest-integration cluster-and-checks

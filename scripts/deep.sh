@@ -11,8 +11,10 @@ bin=$PWD/.venv/bin
 searches() {  # all tests marked `deep` that need neither network namespaces nor FUSE
     RAFTFS_TEST_DAMAGE=360 RAFTFS_TEST_SEED=0 "$bin/python" -m pytest -m deep --hypothesis-profile search \
         --numprocesses 3 --dist worksteal --ignore tests/deploy --ignore tests/system/nemesis --ignore tests/system/powercut \
-        --ignore tests/follow/test_nemesis.py --ignore tests/system/interfaces
+        --ignore tests/follow/test_nemesis.py --ignore tests/system/interfaces --ignore tests/docs/test_documents.py
 }
+
+manual() { scripts/clients.sh && "$bin/python" -m pytest -m deep tests/docs/test_documents.py; } # every example, in order
 
 general() { RAFTFS_LANE=off "$bin/python" -m pytest tests/http tests/server/api tests/server/frontend tests/system/fuzz tests/s3 tests/system/security; } # no lane
 
@@ -81,7 +83,7 @@ pythons() { # Python 3.14 comes from a newer release of Debian, if this machine 
 scripts/packages.sh && scripts/clients.sh --sign-in || exit 2
 export RAFTFS_TEST_ALL=1 # tests that this machine cannot run fail instead of being skipped
 failed=()
-for part in "${@:-searches general api nemesis planted sites providers recovery power mounts interfaces syncs machines kubernetes packages data versions pythons}"; do
+for part in "${@:-searches manual general api nemesis planted sites providers recovery power mounts interfaces syncs machines kubernetes packages data versions pythons}"; do
     for name in $part; do
         echo "=== $name"
         "$name" || failed+=("$name")

@@ -100,6 +100,7 @@ def test_request_that_started_before_login_does_not_prompt_again(browser: Browse
     assert not browser.find_all("dialog[open]")
 
 
+@pytest.mark.deep
 def test_s3_key_is_created_with_its_secret_and_grants(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     log_in(browser, cluster, "tokens")
     secret = create_token(browser, "robot", "S3 key", "writer", "/bucket")
@@ -152,6 +153,7 @@ def test_a_public_share_without_listing_is_marked(browser: Browser, cluster: Loc
     client.unshare("/avatars")
 
 
+@pytest.mark.deep
 def test_snapshot_is_created_and_deleted(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     log_in(browser, cluster, "snapshots")
     browser.click("main button.main", "New")

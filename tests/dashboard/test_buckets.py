@@ -125,6 +125,7 @@ def test_bucket_is_created_configured_and_deleted(
     assert not client.exists("/site")
 
 
+@pytest.mark.deep
 def test_edits_keep_what_someone_else_changed_meanwhile(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:

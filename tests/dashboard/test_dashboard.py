@@ -168,6 +168,7 @@ def test_held_key_triggers_its_action_only_once(browser: Browser, cluster: Local
     assert not browser.find_all("dialog[open]")
 
 
+@pytest.mark.deep
 def test_restoring_a_directory_asks_before_removing_anything(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:

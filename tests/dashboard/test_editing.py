@@ -137,6 +137,7 @@ def test_save_follows_a_file_that_was_renamed_while_editing(
     browser.wait("the list", lambda: browser.chrome.current_url.endswith("#/renamed"))
 
 
+@pytest.mark.deep
 def test_unencodable_character_offers_saving_as_utf8(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/lacks/a.txt", "Grüße".encode("latin-1"), content_type="text/plain; charset=latin1", parents=True)
     log_in(browser, cluster, "/lacks")

@@ -82,6 +82,7 @@ def test_copies_in_the_same_directory_get_new_names(browser: Browser, cluster: L
     wait_until("the undo", lambda: set(names(client, "/twice")) == {*before, "v1.2 (copy)"})
 
 
+@pytest.mark.deep
 def test_copy_asks_about_existing_names(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     for path in ("/from/<b>a.txt", "/from/folder/b.txt", "/to/<b>a.txt"):
         client.write(path, path.encode(), parents=True)

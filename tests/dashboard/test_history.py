@@ -118,6 +118,7 @@ def test_directory_is_browsed_and_restored_as_of_an_earlier_time(
     wait_until("the newer one", lambda: client.read("/was/plan.txt") == b"second")
 
 
+@pytest.mark.deep
 def test_folder_with_a_pruned_file_is_shown_and_restored(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:

@@ -94,6 +94,7 @@ def test_editing_a_rule_keeps_all_else(browser: Browser, cluster: LocalCluster, 
     client.set_lifecycle("/site", [])
 
 
+@pytest.mark.deep
 async def test_overdue_pass_and_paused_rules_are_shown(browser: Browser, tmp_path: Path) -> None:
     async with InProcessCluster(tmp_path, nodes=1) as idle:  # its leader runs no passes
         command = SetLifecycle("/", [lifecycle_records.LifecycleRule("r", expire_s=1000)])

@@ -72,6 +72,7 @@ def test_chart_titles_fit_beside_each_other(phone: Browser, cluster: LocalCluste
     assert phone.run(OVERFLOWING) == []
 
 
+@pytest.mark.deep
 def test_dialogs_and_the_details_panel_fit_the_screen(phone: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write(f"/fits/{LONG_NAME}.txt", b"x", parents=True)
     log_in(phone, cluster, "/fits")

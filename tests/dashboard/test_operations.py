@@ -172,6 +172,7 @@ def test_witness_is_shown_with_its_space(browser: Browser, cluster: LocalCluster
     client.cluster_place(copies=0, witness="")
 
 
+@pytest.mark.deep
 def test_leadership_is_transferred(browser: Browser, cluster: LocalCluster) -> None:
     before = cluster.leader()
     log_in(browser, cluster, "cluster")
@@ -206,6 +207,7 @@ def test_pages_explain_a_lost_quorum_and_recover(browser: Browser, cluster: Loca
     browser.find(".figures", "Old versions per file")
 
 
+@pytest.mark.deep
 async def test_standby_lists_the_files_that_are_not_replicated(browser: Browser, tmp_path: Path) -> None:
     marker = {"source": "primary", "paths": ["/"], "revision": 7}
     change = {"if_match": 0, "marker": marker, "failures": [{"path": "/<b>lost", "reason": "no intact replica"}]}
@@ -217,6 +219,7 @@ async def test_standby_lists_the_files_that_are_not_replicated(browser: Browser,
         await asyncio.to_thread(browser.open, "about:blank")
 
 
+@pytest.mark.deep
 async def test_pages_say_what_needs_a_finished_upgrade(browser: Browser, tmp_path: Path) -> None:
     async with InProcessCluster(tmp_path, nodes=1, version=4) as old:
         for page in ("backups", "snapshots"):

@@ -48,6 +48,16 @@ PAGES = (
 )
 """Every page with examples that run, in the order of docs/index.md."""
 
+MAIN_PAGES = (
+    "README.md",
+    "docs/getting-started/tutorial.md",
+    "docs/migrate.md",
+    "docs/how-to/s3.md",
+    "docs/operations/backup.md",
+    "docs/how-to/python.md",
+)
+"""The pages that CI has time for."""
+
 TESTED_ELSEWHERE = {
     "docs/how-to/ransomware.md": "tests/docs/test_ransomware_page.py",
     "docs/how-to/django.md": "tests/django/test_storage.py",
@@ -104,15 +114,14 @@ REQUIREMENTS = {
 }
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="class")
 def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ExampleRunner]:
     """One directory and one shell for all pages."""
     with closing(ExampleRunner(tmp_path_factory.mktemp("reader"))) as runner:
         yield runner
 
 
-@pytest.mark.parametrize("name", PAGES)
-def test_examples_of_each_page_work_after_the_preceding_pages(name: str, reader: ExampleRunner) -> None:
+def run_page(name: str, reader: ExampleRunner) -> None:
     for require in REQUIREMENTS.get(name, ()):
         require()
     try:
@@ -122,6 +131,19 @@ def test_examples_of_each_page_work_after_the_preceding_pages(name: str, reader:
         unmount_below(reader.folder)
         reader.stop_clusters()  # free the ports for the next page
         raise
+
+
+class TestMainPages:
+    @pytest.mark.parametrize("name", MAIN_PAGES)
+    def test_examples_work_after_the_preceding_pages(self, name: str, reader: ExampleRunner) -> None:
+        run_page(name, reader)
+
+
+@pytest.mark.deep
+class TestAllPages:
+    @pytest.mark.parametrize("name", PAGES)
+    def test_examples_work_after_the_preceding_pages(self, name: str, reader: ExampleRunner) -> None:
+        run_page(name, reader)
 
 
 def test_each_page_with_examples_is_run() -> None:

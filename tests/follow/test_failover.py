@@ -86,6 +86,7 @@ async def test_failback_preserves_the_writes_on_both_clusters(sites):
         await a.write("/f", b"")
 
 
+@pytest.mark.deep
 async def test_failback_after_an_incomplete_initial_copy_removes_nothing(sites):
     a, b = sites
     await a.write("/large", large := bytes(2 * limits.CHUNK_BYTES))

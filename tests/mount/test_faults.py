@@ -189,6 +189,7 @@ def test_writeback_batches_survive_leader_failures(cluster: LocalCluster, mount:
         }
 
 
+@pytest.mark.deep
 def test_soft_writeback_mount_saves_a_file_after_its_fsync_timed_out(
     cluster: LocalCluster, mount: Callable[..., MountProcess]
 ) -> None:
@@ -250,6 +251,7 @@ def test_program_killed_during_a_lock_request_leaves_no_lock(
         wait_for(lambda: _errno_of(lambda: fcntl.lockf(last, fcntl.LOCK_EX | fcntl.LOCK_NB)) == 0, "the lock")
 
 
+@pytest.mark.deep
 def test_programs_blocked_on_a_hard_mount_can_be_killed(
     cluster: LocalCluster, mount: Callable[..., MountProcess]
 ) -> None:
@@ -438,6 +440,7 @@ def test_writes_outside_the_token_scope_are_rejected(asking: LocalCluster, tmp_p
         mounted.stop()
 
 
+@pytest.mark.deep
 def test_a_scoped_token_locks_only_its_own_files(asking: LocalCluster, tmp_path: Path) -> None:
     """It can lock its own files after a rename or deletion, but other files not even by inode number."""
     with asking.client() as fs:
@@ -466,6 +469,7 @@ def test_a_scoped_token_locks_only_its_own_files(asking: LocalCluster, tmp_path:
     asyncio.run(lock_foreign())
 
 
+@pytest.mark.deep
 def test_token_file_with_a_relative_path_is_reread(asking: LocalCluster, tmp_path: Path) -> None:
     """The mount rereads the token file, and runs in a different working directory than the command did."""
     assert asking.token is not None

@@ -143,6 +143,7 @@ def test_rejoining_node_serves_no_reads_and_does_not_count_towards_the_quorum() 
             assert not ledger.check(fetcher(node_url)), name
 
 
+@pytest.mark.deep
 def test_repaired_node_fetches_a_state_snapshot_if_the_log_was_truncated() -> None:
     with run_cluster(journal_segment_bytes=128 * 1024, journal_segments_kept=3) as cluster:
         ledger = WriteLedger()

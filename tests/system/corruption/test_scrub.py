@@ -86,6 +86,7 @@ def _put_small_files(cluster: LocalCluster, files: dict[str, bytes]) -> None:
         files[path] = data
 
 
+@pytest.mark.deep
 def test_corrupt_log_or_database_of_a_running_node_is_replaced() -> None:
     with run_cluster(**NO_ELECTIONS) as cluster, Client(cluster.url) as client:
         files: dict[str, bytes] = {}

@@ -75,6 +75,7 @@ def wait_until_stalled(relay: CountingRelay, url: str) -> int:
     return wait_until("a durable part", lambda: max(durable_bytes(url, put.name) - put.offset, 0)) + put.offset
 
 
+@pytest.mark.deep
 def test_cli_put_resumes_after_it_was_killed(cluster: LocalCluster, source: Path, tmp_path: Path) -> None:
     environment = raftfs_environment() | {"XDG_STATE_HOME": str(tmp_path / "state")}
     with CountingRelay(cluster.url) as relay:
@@ -174,6 +175,7 @@ def test_two_gigabyte_upload_survives_leader_kills_every_few_seconds(tmp_path: P
         assert fetch(cluster.url, "/long").sha256 == sha256.hexdigest()
 
 
+@pytest.mark.deep
 def test_third_party_tus_client_resumes_after_a_leader_failure(
     cluster: LocalCluster, source: Path, tmp_path: Path
 ) -> None:

@@ -74,6 +74,7 @@ def test_watch_exec_stops_after_a_rollback_until_it_gets_a_new_position(cluster:
     assert watch("--since", since).stdout + watch().stdout == "/d/a\n/d/b\n"
 
 
+@pytest.mark.deep
 def test_putting_a_large_file_again_repairs_its_lost_chunks(cluster: LocalCluster, tmp_path: Path) -> None:
     """The store still lists the lost chunks' digests, so the chunks look unchanged to the client."""
     (tmp_path / "large").write_bytes(data := random.randbytes(limits.CLIENT_COMPARED_BYTES_MIN))

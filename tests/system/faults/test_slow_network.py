@@ -103,6 +103,7 @@ async def test_put_does_not_time_out_while_its_chunks_are_moving(tmp_path: Path,
         assert await cluster.client.read("/large") == data
 
 
+@pytest.mark.deep
 async def test_slow_member_does_not_delay_a_put_and_receives_each_chunk_once(tmp_path: Path) -> None:
     data = os.urandom(12 * MIB)
     async with cluster_of_three(tmp_path, backfill_period_s=0.2) as cluster:
@@ -115,6 +116,7 @@ async def test_slow_member_does_not_delay_a_put_and_receives_each_chunk_once(tmp
         assert_sent_once(cluster, len(data))
 
 
+@pytest.mark.deep
 async def test_high_latency_follower_serves_linearizable_reads(tmp_path: Path) -> None:
     async with cluster_of_three(tmp_path) as cluster:
         cluster.network.round_trip_s = 0.3
@@ -123,6 +125,7 @@ async def test_high_latency_follower_serves_linearizable_reads(tmp_path: Path) -
             assert await client.read("/new") == b"new"
 
 
+@pytest.mark.deep
 async def test_member_that_cannot_open_connections_is_reported(tmp_path: Path) -> None:
     async with cluster_of_three(tmp_path, cannot_dial="n3") as cluster:
         status = await cluster.client.cluster_status()

@@ -14,7 +14,6 @@ from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.support.no_fallocate_disk import no_fallocate_disk
 from tests.support.repository import ROOT
-from tests.support.stages import quick_first
 
 CLIENT_TEST_FILES = [
     "client/blocking/test_blocking.py",
@@ -58,7 +57,8 @@ def run_on(system: str, *command: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-@pytest.mark.parametrize("system", quick_first(1, ["win32", "darwin"]))  # Windows lacks almost all that macOS lacks
+@pytest.mark.deep
+@pytest.mark.parametrize("system", ["win32", "darwin"])
 def test_client_tests_pass_on_the_emulated_platform(system: str) -> None:
     more = ["support/platform_emulation/windows.py"] if system == "win32" else []
     left_out = [f"--deselect=tests/{name}" for name in UNSUPPORTED_TESTS[system]]

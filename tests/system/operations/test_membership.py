@@ -121,6 +121,7 @@ def test_wiped_member_cannot_elect_a_leader_that_lacks_acknowledged_writes() -> 
         verify_converged(cluster)
 
 
+@pytest.mark.deep
 def test_invalid_membership_changes_are_rejected() -> None:
     with run_cluster() as cluster, cluster.client() as client:
         follower = next(node for node in cluster.nodes if node != cluster.leader())

@@ -128,6 +128,7 @@ def test_recovery_from_quorum_loss_uses_the_replicas_of_all_survivors(cluster: L
         client.write("/after", FILES["/f2"])
 
 
+@pytest.mark.deep
 def test_recovered_data_node_says_why_it_rejects_large_files() -> None:
     with LocalCluster(nodes=3, backfill_period_s=1) as cluster:
         with Client(cluster.url) as client:

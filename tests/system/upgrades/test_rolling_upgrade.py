@@ -144,6 +144,7 @@ def assert_no_lost_writes(cluster: LocalCluster, ledger: WriteLedger) -> None:
         assert not complaints, f"through {name}: {complaints}"
 
 
+@pytest.mark.deep
 def test_rolling_upgrade_under_load_loses_no_writes(release: Release) -> None:
     ledger = WriteLedger()
     with run_cluster(**NO_ELECTIONS) as cluster:
