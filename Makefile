@@ -54,7 +54,7 @@ run: dev  ## install into .venv and run three nodes and a frontend until Ctrl-C
 dev:  ## make .venv with raftfs in it, linked to this work tree
 	@$(ENVIRONMENT)
 
-test:  ## lint, types, import rules, quick tests and one real cluster: about 4 minutes
+test:  ## lint, types, import rules, quick tests and one real cluster: about 5 minutes
 	@$(ENVIRONMENT) test
 	@$(TOGETHER) check-style check-types check-imports pytest-quick
 
@@ -65,7 +65,7 @@ test-cluster:  ## integration tests, real processes, playbook and chart lint, th
 	@scripts/clients.sh --helm
 	@$(MAKE) --no-print-directory --jobs=1 --keep-going pytest-integration cluster-and-checks
 
-test-clients:  ## real S3 clients of each SDK family do their everyday job, also after a disaster: 3 minutes
+test-clients:  ## real S3 clients of each SDK family do their everyday job, also after a disaster: 2 minutes
 	@$(ENVIRONMENT) test clients
 	@scripts/clients.sh
 	@$(BIN)/python -m pytest tests/system/recovery tests/system/s3_clients --numprocesses 2 --dist worksteal $(PYTEST)
