@@ -25,7 +25,13 @@ from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX
 from raftfs.server.state.files.standby import StandbyState
 from raftfs.server.state.files.tree import FileTree, ResolvedPath, require_revision_matches
 from raftfs.server.state.history.authorship_pruning import keep_author
-from raftfs.server.state.queries.path_history import NameBinding, PathHistory, Removal, VersionSpan, name_bindings
+from raftfs.server.state.queries.path_history import (
+    NameBinding,
+    PathHistory,
+    VersionSpan,
+    is_file_or_marker,
+    name_bindings,
+)
 from raftfs.server.state.queries.removed_names import find_removed_name
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
@@ -141,11 +147,7 @@ class VersionForgetter:
         self, path: str, resolved: ResolvedPath | None, requested: frozenset[int], past: PathHistory
     ) -> Result:
         """If the path's newest version or deletion is being forgotten, make the newest remaining one current."""
-        history = (
-            one
-            for one in past.iter_versions_and_deletions(path)
-            if isinstance(one, Removal) or (isinstance(one, VersionSpan) and one.is_file)
-        )
+        history = (one for one in past.iter_versions_and_deletions(path) if is_file_or_marker(one))
         newest = next(history, None)
         unchanged = Result(Code.OK, self._meta.revision)
         if resolved is None or newest is None or newest.revision not in requested:

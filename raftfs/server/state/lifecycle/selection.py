@@ -14,7 +14,13 @@ from raftfs.lifecycle_rules import end_of_age_ms, matches
 from raftfs.server.state.files.standby import are_standby_paths_read_only, load_standby_marker, read_only_reason
 from raftfs.server.state.lifecycle.ages import Ages, Arrival, find_arrival
 from raftfs.server.state.lifecycle_records import Lifecycle, LifecycleRule
-from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan, history_position
+from raftfs.server.state.queries.path_history import (
+    PathHistory,
+    Removal,
+    VersionSpan,
+    history_position,
+    is_file_or_marker,
+)
 from raftfs.server.state.queries.removed_names import RemovedName, find_removed_name
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.kept_versions import oldest_kept_rows
@@ -107,7 +113,7 @@ class Selection:
         if self.is_replicated(path):  # the rules come from the source, and must not destroy the standby's history
             return DueHistory([], [], 0, 1)
         rows = list(islice(self._history.iter_versions_and_deletions(path), self._bounds.undelete_rows_max))
-        items = [one for one in rows if isinstance(one, Removal) or (isinstance(one, VersionSpan) and one.is_file)]
+        items = [one for one in rows if is_file_or_marker(one)]
         is_complete = len(rows) < self._bounds.undelete_rows_max
         due = self._examine_items(path, items, 0, is_complete=is_complete)._replace(scanned=len(rows))
         if is_complete or not self.has_kept_versions:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Iterator
 from itertools import chain
-from typing import NamedTuple
+from typing import NamedTuple, TypeGuard
 
 import msgspec
 
@@ -374,6 +374,10 @@ class PathHistory:
             if len(rows) < _ROWS_PER_QUERY:
                 return
             limit = rows[-1][1]
+
+
+def is_file_or_marker(entry: object) -> TypeGuard[VersionSpan | Removal]:
+    return isinstance(entry, Removal) or (isinstance(entry, VersionSpan) and entry.is_file)
 
 
 def history_position(one: VersionSpan | Removal | int) -> int:

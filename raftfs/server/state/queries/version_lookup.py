@@ -11,7 +11,14 @@ from msgspec.structs import replace
 
 from raftfs.buckets import NULL_ID, Versioning, bucket_of
 from raftfs.server.state.commands import HistoryPolicy, Stat
-from raftfs.server.state.queries.path_history import PastVersion, PathHistory, Removal, VersionSpan, history_position
+from raftfs.server.state.queries.path_history import (
+    PastVersion,
+    PathHistory,
+    Removal,
+    VersionSpan,
+    history_position,
+    is_file_or_marker,
+)
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.history_policies import find_history_policy
 from raftfs.server.state.storage.kept_versions import KeptRow, find_kept_data, find_kept_id, has_keeping_jobs
@@ -69,7 +76,7 @@ def find_versions(
     versioning = load_versioning(db, path)
     history = PathHistory(db, current)
     rows = list(islice(history.iter_versions_and_deletions(path, with_kept=False), rows_max))
-    entries = [one for one in rows if isinstance(one, Removal) or (isinstance(one, VersionSpan) and one.is_file)]
+    entries = [one for one in rows if is_file_or_marker(one)]
     if versioning.status is None:
         is_current = bool(entries) and isinstance(entries[0], VersionSpan) and entries[0].until is None
         return {NULL_ID: FoundVersion(entries[0], {entries[0].revision})} if is_current and NULL_ID in ids else {}

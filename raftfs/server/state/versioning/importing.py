@@ -36,7 +36,13 @@ from raftfs.server.state.commands import (
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.lock_records import ObjectLock
 from raftfs.server.state.object_lock.guard import ObjectLockGuard
-from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan, history_position
+from raftfs.server.state.queries.path_history import (
+    PathHistory,
+    Removal,
+    VersionSpan,
+    history_position,
+    is_file_or_marker,
+)
 from raftfs.server.state.queries.version_lookup import HistoryTooLong, find_versions
 from raftfs.server.state.rejections import Rejected, check_content_type, check_metadata, check_path, check_range
 from raftfs.server.state.storage import namespace
@@ -156,12 +162,8 @@ class VersionImporter:
             return origins
         try:
             found = find_versions(self._db, self._meta.revision, path, [version_id], self._meta.rules.undelete_rows_max)
-        except MalformedSetting as error:
+        except (MalformedSetting, HistoryTooLong) as error:
             raise Rejected(Code.INVALID, str(error)) from None
-        except HistoryTooLong:
-            raise Rejected(
-                Code.INVALID, f"the history of {path} is too long to search: set an unlimited history policy"
-            ) from None
         return origins + [origin_of(one.entry.version) for one in found.values() if isinstance(one.entry, VersionSpan)]
 
     def _id_of(self, path: str, version: VersionRow) -> str:
@@ -347,7 +349,7 @@ class VersionImporter:
     def _entries(self, history: PathHistory, path: str, before: int | None, count: int) -> list[HistoryEntry]:
         """Return up to ``count`` file versions and markers beneath a position, from a bounded number of rows."""
         rows = islice(history.iter_versions_and_deletions(path, before), self._meta.rules.undelete_rows_max)
-        entries = (one for one in rows if isinstance(one, Removal) or (isinstance(one, VersionSpan) and one.is_file))
+        entries = (one for one in rows if is_file_or_marker(one))
         return list(islice(entries, count))
 
     def _kept_row(self, path: str, entry: HistoryEntry) -> KeptRow:

@@ -12,7 +12,7 @@ from raftfs.server.state.commands import Code, Forget, ReleaseWithheld, Result, 
 from raftfs.server.state.erasure.batches import enqueue_unless_in_history
 from raftfs.server.state.files.standby import StandbyState
 from raftfs.server.state.files.tree import FileTree
-from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan
+from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan, is_file_or_marker
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.forgotten import add_forgotten_version
@@ -69,9 +69,7 @@ class WithholdingCommandHandler:
             if scanned >= rules.undelete_rows_max:
                 break
             rows = list(islice(history.iter_versions_and_deletions(path, with_kept=False), rules.undelete_rows_max))
-            entries = [
-                one for one in rows if isinstance(one, Removal) or (isinstance(one, VersionSpan) and one.is_file)
-            ]
+            entries = [one for one in rows if is_file_or_marker(one)]
             self._withhold_versions_of_path(path, revisions, entries)
             scanned += len(rows)
             finished += 1
