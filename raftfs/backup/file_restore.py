@@ -301,12 +301,16 @@ class FileRestore:
             else:
                 is_large = item.size > limits.INLINE_BYTES_MAX
                 data = BackupFileBody(self._chunk_reader, item.chunks)
+                body = data if is_large else self._chunk_reader.read_all(item.chunks)
                 tx.write(
-                    pair.path, data if is_large else self._chunk_reader.read_all(item.chunks),  # type: ignore[arg-type]
+                    pair.path,
+                    body,  # type: ignore[arg-type]
                     if_absent=existing is None,
-                    if_match=None if existing is None else existing.revision, content_type=item.content_type,
-                    metadata=item.metadata, parents=True,
-                )  # fmt: skip
+                    if_match=None if existing is None else existing.revision,
+                    content_type=item.content_type,
+                    metadata=item.metadata,
+                    parents=True,
+                )
                 changes = {} if existing is None else undo_inherited(item.metadata, existing.metadata)
             if changes:
                 tx.set_metadata(pair.path, changes)
@@ -335,9 +339,14 @@ class FileRestore:
             data = await asyncio.to_thread(self._chunk_reader.read_all, item.chunks)
         try:
             written = await self._client.write(
-                pair.path, data, if_absent=existing is None, if_match=None if existing is None else existing.revision,
-                content_type=item.content_type, metadata=item.metadata, parents=True,
-            )  # fmt: skip
+                pair.path,
+                data,
+                if_absent=existing is None,
+                if_match=None if existing is None else existing.revision,
+                content_type=item.content_type,
+                metadata=item.metadata,
+                parents=True,
+            )
             if changes := undo_inherited(item.metadata, written.metadata):  # a replaced file keeps its owner and mode
                 await self._client.set_metadata(pair.path, changes, if_match=written.revision)
         except (AlreadyExists, PreconditionFailed) as error:

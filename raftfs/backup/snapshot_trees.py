@@ -75,7 +75,8 @@ class SnapshotTrees:
         query = """
             SELECT key, line, (SELECT line FROM difference WHERE key = old.key AND revision >= ? ORDER BY revision)
             FROM difference AS old WHERE revision >= ? AND revision < ? ORDER BY key"""
-        for _, group in groupby(self._db.execute(query, (newer, start, stop)), key=lambda row: row[0]):
+        rows = self._db.execute(query, (newer, start, stop))
+        for _, group in groupby(rows, key=lambda row: row[0]):
             _, old_lines, new_lines = zip(*group, strict=True)
             old = [_decode(line) for line in old_lines]
             new = AbsentLine(old[0].path) if new_lines[0] is None else _decode(new_lines[0])

@@ -13,8 +13,15 @@ from raftfs.models.configuration import PublicShareRecord, Section, TokenRecord
 from raftfs.portable.legacy_configuration import is_part_of_policy
 
 EXTRAS: Final = (
-    "bindings", "personal-keys", "policies", "quotas", "scheduled-snapshots", "settings", "shares", "tokens",
-)  # fmt: skip
+    "bindings",
+    "personal-keys",
+    "policies",
+    "quotas",
+    "scheduled-snapshots",
+    "settings",
+    "shares",
+    "tokens",
+)
 ALL: Final = "all"
 DEFAULT: Final = "default"
 """Requests what the command does without options: a new standby becomes complete, a complete one keeps its choice, and

@@ -113,8 +113,9 @@ class S3Source:
         self._secret = secret
         self._session_token = session_token
         self._region = region or os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION") or "us-east-1"
+        ca_path = None if ca is None else Path(ca)
         try:
-            self._tls = tls.client_context(None if ca is None else Path(ca)) if origin.scheme == "https" else None
+            self._tls = tls.client_context(ca_path) if origin.scheme == "https" else None
         except OSError as error:
             raise errors.ConfigError(f"cannot use {ca} as a CA certificate: {error}") from None
         self._timeout = aiohttp.ClientTimeout(sock_connect=timeout_s, sock_read=timeout_s)

@@ -262,7 +262,11 @@ def restore(
                     history=not no_history,
                     **options,
                 )
-            existing: Existing = "replace" if replace else "skip" if skip else "refuse"
+            existing: Existing = "refuse"
+            if replace:
+                existing = "replace"
+            elif skip:
+                existing = "skip"
             return await backups.restore_paths(
                 client, opened, path, to=to, existing=existing, snapshot=snapshot, object_lock=object_lock, **options
             )
