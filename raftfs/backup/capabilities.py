@@ -1,4 +1,4 @@
-"""What a cluster and the client's permissions allow a backup or a restore to do."""
+"""The backup and restore features that the cluster supports and the client's permissions allow."""
 
 from __future__ import annotations
 

@@ -40,7 +40,7 @@ class BackupContents:
         self._name = names[-1] if name is None else name
         self.chunks = BackupChunkReader(source)
         self.omissions = Omissions()
-        """What the backup lacks, and what this release cannot read of it."""
+        """The backup's omissions, including the records that this release cannot read."""
         self.secrets: SealedSecrets | None = None
         self._has_versions = False
         with source.open_manifest(self._name) as file:

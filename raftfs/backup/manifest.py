@@ -290,7 +290,7 @@ def build_backup_info(name: str, head: HeaderLine, tail: TrailerLine) -> Info:
 
 
 class _Totals:
-    """What the trailer says about the lines before it. Files and directories count only in the current tree."""
+    """The trailer's totals of the preceding lines. Files and directories count only in the current tree."""
 
     def __init__(self) -> None:
         self.hash = blake3()

@@ -103,7 +103,7 @@ class Progress(_Response):
     - ``missing_versions``: where versions or their locks could not be copied; ``files`` counts versions.
     - ``surplus_versions``: where the standby has versions or locks that the source lacks, and keeps them.
     - ``configuration``: the configuration that the standby lacks.
-    - ``lost_etags``: the number of files and versions whose metadata had no room for their S3 ETag.
+    - ``lost_etags``: the number of files and versions whose S3 ETag would exceed the metadata limits.
     - ``delayed_settings``: by the names of the settings.
     - ``copies``: the names of the "bindings", "personal-keys" and "shares" that replicators have created.
     - ``own_until``: the standby's revision when its marker got the turn ``own_turn``. Versions up to it are the
