@@ -83,6 +83,7 @@ def _repair_file_system(disk: Path, image: Path) -> None:
     """Repair and remount the file system, as an operator would. Use a copy of the image, because the kernel reuses the
     broken file system for as long as any mount namespace on this machine has it."""
     subprocess.run(["umount", str(disk)], check=True)
+    subprocess.run(["mount", "-o", f"remount,size={2 * DISK_BYTES}", str(image.parent)], check=True)  # for both images
     new = image.with_name("new-image")
     subprocess.run(["cp", "--sparse=always", str(image), str(new)], check=True)
     assert subprocess.run(["e2fsck", "-p", str(new)], check=False, capture_output=True).returncode in (0, 1)
@@ -121,18 +122,21 @@ def test_leader_with_a_hanging_or_failing_disk_is_replaced_without_data_loss(dis
             assert ended.si_status == FSYNC_FAILED_EXIT
             assert "Stopping now, because written data may not have reached the disk" in cluster.log_tail(leader)
             wait_for_writes("without it", 20)
-            again = _start_again(cluster, leader)
-            # The node detects the read-only file system at startup, fails on its next write, or cannot read its data.
-            messages = {
-                2: "Read-only file system", FSYNC_FAILED_EXIT: "Stopping now", exit_codes.CORRUPT_DATA: "raftfs fsck"
-            }  # fmt: skip
-            assert messages.get(again.returncode, "another code") in again.stderr, again
-            ballast.unlink()
-            _repair_file_system(cluster.data_dir(leader), below / "image")
-            # Data that the node acknowledged just before the failure may still be missing from its disk.
-            if fsck(cluster.data_dir(leader))[0] == exit_codes.CORRUPT_DATA:
-                assert fsck(cluster.data_dir(leader), "--repair")[0] == 0
+        # Nobody writes during the repair: it takes longer on a slow machine, and the disks would fill.
+        again = _start_again(cluster, leader)
+        # The node detects the read-only file system at startup, fails on its next write, or cannot read its data.
+        messages = {
+            2: "Read-only file system", FSYNC_FAILED_EXIT: "Stopping now", exit_codes.CORRUPT_DATA: "raftfs fsck"
+        }  # fmt: skip
+        assert messages.get(again.returncode, "another code") in again.stderr, again
+        ballast.unlink()
+        _repair_file_system(cluster.data_dir(leader), below / "image")
+        # Data that the node acknowledged just before the failure may still be missing from its disk.
+        if fsck(cluster.data_dir(leader))[0] == exit_codes.CORRUPT_DATA:
+            assert fsck(cluster.data_dir(leader), "--repair")[0] == 0
+        with Writers(ledger, cluster.url, seed=secrets.randbits(32), clients=4, large=False):
             cluster.start(leader)
+            wait_for_writes("after its return", 20)
         verify_converged(cluster)
         for name, url in {"frontend": cluster.url, **cluster.node_urls}.items():
             complaints = ledger.check(fetcher(url))
