@@ -51,9 +51,6 @@ PAGES = (
 MAIN_PAGES = (
     "README.md",
     "docs/getting-started/tutorial.md",
-    "docs/migrate.md",
-    "docs/how-to/s3.md",
-    "docs/operations/backup.md",
     "docs/how-to/python.md",
 )
 """The pages that CI has time for."""
