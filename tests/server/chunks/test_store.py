@@ -65,7 +65,8 @@ def collect(
     is_referenced: Callable[[bytes], bool] | None = None,
 ) -> GarbageCollectionReport:
     """Run a collection now, with a state that references only ``referenced``."""
-    return store.collect(lambda _: set(referenced), is_referenced or referenced.__contains__, store.clock() - grace_s)
+    store.report_unreferenced(set(store.digests()) - set(referenced))
+    return store.collect(is_referenced or referenced.__contains__, store.clock() - grace_s)
 
 
 def test_get_returns_what_put_stored(store: ChunkStore, tmp_path: Path) -> None:

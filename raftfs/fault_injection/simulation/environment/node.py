@@ -10,7 +10,7 @@ import asyncio
 import random
 import sqlite3
 import uuid
-from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence, Set
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from contextvars import Context
 from dataclasses import dataclass
@@ -37,6 +37,7 @@ from raftfs.fault_injection.simulation.environment.event_loop import ProcessEnde
 from raftfs.fault_injection.simulation.environment.network import SimNetwork, SimTransport
 from raftfs.server.chunks import ChunkCorrupt, ChunkMissing, GarbageCollectionReport
 from raftfs.server.chunks.evicted import EvictedReplicas
+from raftfs.server.chunks.garbage_queue import GarbageQueue
 from raftfs.server.chunks.store import Data
 from raftfs.server.consensus import Configuration, Consensus, RejoinFile, Roster, decode_configuration
 from raftfs.server.consensus.interfaces import LogSizeLimits, MemberComponents, MemberEnvironment
@@ -68,6 +69,7 @@ class EmptyChunkStore(SimChunkStore):
         self._open_fds = set()
         self.clock = float  # unused, because there are no chunks
         self.evicted = EvictedReplicas(root, None)
+        self.garbage = GarbageQueue(self.clock, slots_to_compare=())
 
     def put(self, digest: bytes, data: Data, *, verified: bool = False) -> bool:
         raise NotImplementedError("there are no large files in this simulation")
@@ -89,9 +91,10 @@ class EmptyChunkStore(SimChunkStore):
     def digests_in_slot(self, slot: int) -> set[bytes]:
         return set()
 
-    def collect(
-        self, held: Callable[[int], Set[bytes]], is_referenced: Callable[[bytes], bool], due_s: float
-    ) -> GarbageCollectionReport:
+    def report_unreferenced(self, digests: Iterable[bytes]) -> None:
+        pass
+
+    def collect(self, *_: object, **__: object) -> GarbageCollectionReport:
         return GarbageCollectionReport(0, 0, 0)
 
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from operator import itemgetter
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -11,6 +13,7 @@ from msgspec.structs import replace
 from raftfs.fault_injection.overrides import OverridingProxy, override
 from raftfs.fault_injection.simulation.environment.chunk_files import SimChunkStore
 from raftfs.server.chunks import GarbageCollectionReport
+from raftfs.server.chunks.garbage_queue import GarbageQueue, QueueContents
 from raftfs.server.chunks.store import Data, StagedChunk
 from raftfs.server.service.cluster.status import NodeStatus
 from raftfs.server.service.service import Service
@@ -20,25 +23,44 @@ def is_chunk_path(path: Path) -> bool:
     return path.parts[0] == "chunks"
 
 
+@contextmanager
+def keeping_grace_periods(garbage: GarbageQueue, digests: Iterable[bytes]) -> Iterator[None]:
+    """Let the running grace periods of these chunks continue, although the block ends them."""
+    waiting = garbage._waiting_since_s
+    kept = {digest: waiting[digest] for digest in digests if digest in waiting}
+    try:
+        yield
+    finally:
+        if kept:
+            garbage._waiting_since_s = dict(sorted((garbage._waiting_since_s | kept).items(), key=itemgetter(1)))
+
+
 class KeepsGarbageMarkOnPut(SimChunkStore):
     """Planted bug: storing a chunk again does not clear the mark that schedules it for garbage collection."""
 
     def write(self, chunks: Mapping[bytes, Data], *, verified: bool = False) -> list[StagedChunk]:
-        marks = {digest: self._unreferenced[digest[0]].get(digest) for digest in chunks}
-        written = super().write(chunks, verified=verified)
-        for digest, since_s in marks.items():
-            if since_s is not None:
-                self._unreferenced[digest[0]][digest] = since_s
-        return written
+        with keeping_grace_periods(self.garbage, chunks):
+            return super().write(chunks, verified=verified)
 
 
 class SkipsGracePeriod(SimChunkStore):
     """Planted bug: unreferenced chunks are deleted without a grace period."""
 
     def collect(
-        self, held: Callable[[int], Set[bytes]], is_referenced: Callable[[bytes], bool], due_s: float
+        self, is_referenced: Callable[[bytes], bool], due_s: float, is_spared: Callable[[bytes], bool] = lambda _: False
     ) -> GarbageCollectionReport:
-        return super().collect(held, is_referenced, math.inf)
+        return super().collect(is_referenced, math.inf, is_spared)
+
+
+def keep_grace_period_on_release(garbage: GarbageQueue) -> None:
+    """Planted bug: a chunk that is referenced and released during its grace period does not get a new one."""
+    add = garbage.add
+
+    def add_without_restart(contents: QueueContents) -> None:
+        with keeping_grace_periods(garbage, contents.digests):
+            add(contents)
+
+    override(garbage, add=add_without_restart)
 
 
 def collect_from_stale_state(service: Service) -> None:

@@ -7,6 +7,7 @@ from typing import Any
 
 from raftfs.fault_injection.overrides import OverridingProxy, override
 from raftfs.fault_injection.simulation.environment.chunk_files import SimChunkStore
+from raftfs.fault_injection.simulation.planted.chunk_faults import keep_grace_period_on_release, keeping_grace_periods
 from raftfs.server.service.placement import eviction_rule
 from raftfs.server.service.placement.eviction_rule import CONDITIONS, Condition
 from raftfs.server.service.service import Service
@@ -38,14 +39,15 @@ def evict_after_one_confirmation(service: Service) -> None:
 
 
 def confirm_without_renewing_grace(service: Service) -> None:
-    """Planted bug: confirming a replica neither restarts its grace period nor cancels its pending eviction."""
+    """Planted bug: confirming a replica neither restarts its grace period nor cancels its pending eviction. The release
+    of a chunk, which would mostly hide this, does not restart its grace period either."""
     store = service.replicas.store
+    keep_grace_period_on_release(store.garbage)
 
     def confirm(digest: bytes) -> bool:
-        marked_s, is_candidate = store._unreferenced[digest[0]].get(digest), digest in store._eviction_candidates
-        found = store.confirm(digest)
-        if marked_s is not None:
-            store._unreferenced[digest[0]][digest] = marked_s
+        is_candidate = digest in store._eviction_candidates
+        with keeping_grace_periods(store.garbage, [digest]):
+            found = store.confirm(digest)
         if is_candidate:
             store._eviction_candidates.add(digest)
         return found

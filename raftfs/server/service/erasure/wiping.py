@@ -52,6 +52,7 @@ class ErasureWiper:
         self._cluster, self._collector, self._store, self._status = cluster, collector, store, cluster.erasure
         self._data_dir, self._grace_s = context.config.data_dir, context.config.chunk_grace_s
         self._finished_index = self._state_index = self._chunks_index = self._load_wiped_log_index()
+        collector.collected_index = self._finished_index
         self._covered_indexes: dict[int, int] = {}  # seal → log index up to which the seal covers forgotten versions
         self._log_truncation: _PendingLogTruncation | None = None
         self._next_state_s = float("-inf")

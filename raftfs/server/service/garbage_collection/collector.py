@@ -8,15 +8,18 @@ import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Set
 from contextlib import suppress
-from typing import Final
+from functools import partial
+from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidRequest, Pruned, RaftfsError, Unavailable
 from raftfs.server.chunks import ChunkStore, GarbageCollectionReport
+from raftfs.server.chunks.garbage_queue import QueueContents
 from raftfs.server.service.cluster.disk_capacity import FullDiskPolicy
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
 from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.garbage_collection.saved_queue import queue_released_chunks
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Prune, SnapshotCreate, SnapshotDelete, UploadExpire
@@ -46,19 +49,29 @@ def undecided_chunks(statuses: Mapping[str, NodeStatus | None]) -> set[bytes]:
     return {digest for status in statuses.values() if status is not None for digest in status.undecided_chunks}
 
 
+class _PendingSeal(NamedTuple):
+    log_index: int
+    queued_s: float
+
+
 class GarbageCollector:
     """Deletes chunks that have been unreferenced for a grace period, during which lagging members may still fetch them.
     Each round starts with a read barrier, because a command not yet applied here may reference a chunk that this node
     has acknowledged. The longest grace period configured on any member applies to all, because the leader relies on its
-    own value and expects the others to retain a write's chunks until the log references them."""
+    own value and expects the others to retain a write's chunks until the log references them.
+
+    A round looks only at the chunks in the store's ``GarbageQueue``. All its steps run in the housekeeping thread, so
+    the steps of concurrent rounds never overlap."""
 
     def __init__(self, context: ServiceContext, store: ChunkStore, cluster: ClusterView) -> None:
         self._store, self._reader, self._consensus = store, context.housekeeping, context.consensus
         self._cluster, self._timeout_s = cluster, context.config.request_deadline_s
         self._verify_pages = context.verify_pages
+        self._loop_reader = context.reader
         self.collected_index = 0
         """The latest erasure seal (see ``erasure``) whose unreferenced chunks have all been deleted."""
-        self._pending_seals: deque[tuple[int, float]] = deque()  # (later seal, end time of the first round after it)
+        # Later seals, oldest first. Invariant: each chunk that was unreferenced at a seal was waiting by its time.
+        self._pending_seals: deque[_PendingSeal] = deque()
 
     async def run_round(self) -> GarbageCollectionReport:
         """Run one collection. Raises Unavailable or DeadlineExceeded if the read barrier fails, the local state is
@@ -78,23 +91,66 @@ class GarbageCollector:
             raise Unavailable(
                 f"this member cannot determine which chunks are still referenced: {self._consensus.rejoin_reason}"
             )
-        return await self._reader.call(lambda reader: self._collect(reader, due_s, undecided))
+        sealed = self._loop_reader.erasure_log_indexes().sealed  # first, so that all releases before it are queued
+        await self._queue_released_chunks()
+        await self._reader.call(self._check_suspects)
+        await self._compare_slots(is_urgent=sealed > self.collected_index or self._store.evicted.is_low_on_space)
+        return await self._reader.call(lambda reader: self._collect(reader, due_s, undecided, sealed))
 
-    def _collect(self, reader: Reader, due_s: float, undecided: Set[bytes]) -> GarbageCollectionReport:
-        store, seals, sealed = self._store, self._pending_seals, reader.erasure_log_indexes().sealed
-        if not reader.verifies_pages and store.oldest_garbage_timestamp_s() <= due_s:
+    async def _queue_released_chunks(self) -> None:
+        await self._consensus.run_between_entries(partial(queue_released_chunks, self._store))
+
+    def _check_suspects(self, reader: Reader) -> None:
+        """Start the grace period of the chunks that were stored or released since the last round and are garbage."""
+        with self._store.garbage.checking_suspects() as suspects:
+            for first in range(0, len(suspects), limits.SUSPECT_CHUNKS_PER_READ):
+                batch = suspects[first : first + limits.SUSPECT_CHUNKS_PER_READ]
+                with reader.transaction():
+                    unreferenced = [digest for digest in batch if not reader.is_chunk_referenced(digest)]
+                self._store.report_unreferenced(unreferenced)
+
+    async def _compare_slots(self, *, is_urgent: bool) -> None:
+        """Search the slots whose garbage may be missing from the queue, as far as one round's budget allows."""
+        garbage = self._store.garbage
+        if not garbage.slots_to_compare():
+            return
+        budget = limits.COMPARED_CHUNKS_PER_URGENT_ROUND if is_urgent else limits.COMPARED_CHUNKS_PER_ROUND
+        for slot in await self._reader.call(lambda _: self._skip_empty_slots()):
+            if budget <= 0 or not garbage.has_capacity:
+                return
+            budget -= await self._reader.call(partial(self._compare_slot, slot))
+
+    def _skip_empty_slots(self) -> list[int]:
+        """Count the empty slots as compared, which needs no query. Return the slots that remain."""
+        garbage = self._store.garbage
+        slots = garbage.slots_to_compare()
+        with garbage.comparing(slots):
+            occupied = self._store.occupied_slots(slots)
+            garbage.add(QueueContents([], occupied))
+        return occupied
+
+    def _compare_slot(self, slot: int, reader: Reader) -> int:
+        """Start the grace period of a slot's unreferenced chunks. Return the number of files or rows read."""
+        with self._store.garbage.comparing([slot]):
+            stored = self._store.digests_in_slot(slot)
+            referenced = reader.chunks_in_slot(slot)
+            self._store.report_unreferenced(stored - referenced.keys())
+        return max(len(stored), len(referenced))
+
+    def _collect(self, reader: Reader, due_s: float, undecided: Set[bytes], sealed: int) -> GarbageCollectionReport:
+        if not reader.verifies_pages and self._store.garbage.oldest_waiting_s() <= due_s:
             self._verify_database()  # or a corrupt page could make a chunk look unreferenced
-        report = store.collect(
-            lambda first: reader.chunks_in_slot(first).keys(),
-            lambda digest: digest in undecided or reader.is_chunk_referenced(digest),
-            due_s,
-        )
-        if sealed > (seals[-1][0] if seals else self.collected_index) and store.tracks_all_garbage:
-            seals.append((sealed, store.clock()))
-        oldest_s = store.oldest_garbage_timestamp_s() if seals else math.inf
-        while seals and seals[0][1] < oldest_s:
-            self.collected_index = seals.popleft()[0]
+        report = self._store.collect(reader.is_chunk_referenced, due_s, undecided.__contains__)
+        self._advance_collected_index(sealed)
         return report
+
+    def _advance_collected_index(self, sealed: int) -> None:
+        garbage, seals = self._store.garbage, self._pending_seals
+        newest = seals[-1].log_index if seals else self.collected_index
+        if sealed > newest and not garbage.slots_to_compare():
+            seals.append(_PendingSeal(sealed, self._store.clock()))
+        while seals and seals[0].queued_s < garbage.oldest_waiting_s():
+            self.collected_index = seals.popleft().log_index
 
     def _verify_database(self) -> None:
         first = 1

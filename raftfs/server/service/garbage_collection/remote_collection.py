@@ -1,10 +1,14 @@
 """Garbage collection on a member whose disk is too full to apply the log.
 
 Its own state never shows that files were deleted, so it queries the leader for the referenced chunks
-(``chunk.referenced``). The leader responds after a read barrier, so the rules of ``GarbageCollector`` still hold.
+(``chunk.referenced``). The leader responds after a read barrier, so the rules of ``GarbageCollector`` still hold. No
+queue tells it where the garbage is, so each round compares a bounded number of slots with the leader's state.
 """
 
 from __future__ import annotations
+
+import math
+from collections.abc import Set
 
 from raftfs import limits
 from raftfs.errors import InvalidRequest, Unavailable
@@ -21,6 +25,7 @@ class FullDiskGarbageCollector:
         self._thread, self._store, self._cluster = context.housekeeping, store, cluster
         self._workers, self._timeout_s = context.workers, context.config.request_deadline_s
         self._leader_index = 0  # the leader's applied index in the previous round
+        self._next_slot = 0  # where the next round continues
         self._transport.set_handler("chunk.referenced", self._on_referenced_chunks_request)
 
     async def run_round(self) -> None:
@@ -34,24 +39,37 @@ class FullDiskGarbageCollector:
         previous_index, self._leader_index = self._leader_index, status.applied_index
         if self._consensus.applied_index >= previous_index:
             return
-        unneeded = await self._find_unreferenced_chunks(leader) - undecided_chunks(statuses)
+        slots, unreferenced = await self._compare_next_slots(leader)
+        unneeded = unreferenced - undecided_chunks(statuses)
         due_s = started_s - max(one.chunk_grace_s for one in statuses.values() if one is not None)
-        await self._thread.call(  # in the thread of the regular collections, which must not overlap with this one
-            lambda _: self._store.collect(
-                lambda first: self._store.digests_in_slot(first) - unneeded,
-                lambda digest: digest not in unneeded,
-                due_s,
-            )
-        )
+        # Use the thread of the regular collections, which must not overlap with this one.
+        await self._thread.call(lambda _: self._collect(slots, unneeded, due_s))
 
-    async def _find_unreferenced_chunks(self, leader: str) -> set[bytes]:
-        unneeded = set[bytes]()
-        for first in await self._workers.run(self._store.occupied_slots, range(FOLDERS)):
-            here = await self._workers.run(self._store.digests_in_slot, first)
-            raw = await self._transport.request(leader, "chunk.referenced", bytes([first]), timeout_s=self._timeout_s)
-            here.difference_update(raw[at : at + DIGEST_BYTES] for at in range(0, len(raw), DIGEST_BYTES))
-            unneeded.update(sorted(here)[: limits.UNNEEDED_CHUNKS_MAX // FOLDERS])
-        return unneeded
+    async def _compare_next_slots(self, leader: str) -> tuple[set[int], set[bytes]]:
+        """Return the slots that this round has compared, and their chunks that the leader does not reference."""
+        slots = set[int]()
+        unreferenced = set[bytes]()
+        budget = limits.COMPARED_CHUNKS_PER_URGENT_ROUND
+        in_turn = [*range(self._next_slot, FOLDERS), *range(self._next_slot)]
+        for slot in await self._workers.run(self._store.occupied_slots, in_turn):
+            if budget <= 0 or len(unreferenced) >= limits.UNNEEDED_CHUNKS_MAX:
+                self._next_slot = slot
+                break
+            here = await self._workers.run(self._store.digests_in_slot, slot)
+            raw = await self._transport.request(leader, "chunk.referenced", bytes([slot]), timeout_s=self._timeout_s)
+            budget -= max(len(here), len(raw) // DIGEST_BYTES)
+            unreferenced |= here.difference(raw[at : at + DIGEST_BYTES] for at in range(0, len(raw), DIGEST_BYTES))
+            slots.add(slot)
+        return slots, unreferenced
+
+    def _collect(self, slots: Set[int], unneeded: Set[bytes], due_s: float) -> None:
+        """Delete those of the ``unneeded`` chunks that are due. About other slots, this round knows nothing."""
+        garbage = self._store.garbage
+        for digest in garbage.waiting_since(math.inf):
+            if digest[0] in slots and digest not in unneeded:
+                garbage.add_suspect(digest)  # it is referenced again, so its next release starts a new grace period
+        self._store.report_unreferenced(unneeded)
+        self._store.collect(lambda digest: digest not in unneeded, due_s, lambda digest: digest not in unneeded)
 
     async def _on_referenced_chunks_request(self, _peer: str, payload: memoryview) -> bytes:
         """Respond with the digests of the referenced chunks whose first digest byte is the request's payload."""

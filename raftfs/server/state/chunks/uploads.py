@@ -30,6 +30,7 @@ from raftfs.server.state.commands import (
 from raftfs.server.state.rejections import Rejected, check_content_type, check_metadata, check_path, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.contents import drop_content_chunk_refs
+from raftfs.server.state.storage.packs import StateConnection
 from raftfs.server.state.storage.pieces import find_whole_chunks
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 
@@ -85,7 +86,7 @@ def require_upload(db: sqlite3.Connection, upload_id: int) -> UploadState:
 class Uploads:
     """Applies the upload commands, which do not change the tree's revision."""
 
-    def __init__(self, db: sqlite3.Connection, meta: StateMeta, placement: PlacementCommandHandler) -> None:
+    def __init__(self, db: StateConnection, meta: StateMeta, placement: PlacementCommandHandler) -> None:
         self._db = db
         self._meta = meta
         self.placement = placement

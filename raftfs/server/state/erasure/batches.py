@@ -18,6 +18,7 @@ from raftfs.server.state.commands import Code, Erase, ReplaceChunk, Result, Trun
 from raftfs.server.state.rejections import Rejected, check_range
 from raftfs.server.state.storage.contents import ContentRefCounts, drop_content_chunk_refs
 from raftfs.server.state.storage.namespace import VersionRow, decode_record
+from raftfs.server.state.storage.packs import StateConnection
 from raftfs.server.state.storage.patches import find_patched
 from raftfs.server.state.storage.retained_versions import retained_size_of_content
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
@@ -117,7 +118,7 @@ def result_without_metadata(result: Result) -> Result:
 
 
 class ErasureCommandHandler:
-    def __init__(self, db: sqlite3.Connection, meta: StateMeta, contents: ContentRefCounts, uploads: Uploads) -> None:
+    def __init__(self, db: StateConnection, meta: StateMeta, contents: ContentRefCounts, uploads: Uploads) -> None:
         self._db, self._meta, self._contents, self._uploads = db, meta, contents, uploads
 
     def truncate(self, command: TruncateContent) -> Result:

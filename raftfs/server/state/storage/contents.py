@@ -8,14 +8,13 @@ may delete its bytes. A patch series references its base as a version does, and 
 
 from __future__ import annotations
 
-import sqlite3
-
 from raftfs.server.state.storage.pack_writer import PackWriter
+from raftfs.server.state.storage.packs import StateConnection
 from raftfs.server.state.storage.patches import PatchedContent, find_patched, supports_patches
 
 
 class ContentRefCounts:
-    def __init__(self, db: sqlite3.Connection, packs: PackWriter) -> None:
+    def __init__(self, db: StateConnection, packs: PackWriter) -> None:
         self._db = db
         self.packs = packs
 
@@ -96,7 +95,7 @@ class ContentRefCounts:
         return len(rows)
 
 
-def drop_content_chunk_refs(db: sqlite3.Connection, content: int, *, start: int = 0, limit: int = -1) -> int:
+def drop_content_chunk_refs(db: StateConnection, content: int, *, start: int = 0, limit: int = -1) -> int:
     """Remove up to ``limit`` chunks (-1: all) of a content from byte ``start`` on, and return the number removed."""
     rows = db.execute(
         "SELECT content, offset, digest FROM content_chunk WHERE content = ? AND offset >= ? ORDER BY offset LIMIT ?",
@@ -105,5 +104,6 @@ def drop_content_chunk_refs(db: sqlite3.Connection, content: int, *, start: int 
     digests = [(row[2],) for row in rows]
     db.executemany("UPDATE chunk SET holds = holds - 1 WHERE digest = ?", digests)
     db.executemany("DELETE FROM chunk WHERE digest = ? AND holds = 0", digests)
+    db.released_chunks.add(digest for (digest,) in digests)
     db.executemany("DELETE FROM content_chunk WHERE content = ? AND offset = ?", [row[:2] for row in rows])
     return len(rows)

@@ -29,6 +29,7 @@ from raftfs.errors import CorruptData
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES, sidecar_path
 from raftfs.server.state.storage.page_verifier import PageVerifier
 from raftfs.server.state.storage.read_hooks import FileHook
+from raftfs.server.state.storage.released_chunks import ReleasedChunks
 
 _CHECKSUM: Final = struct.Struct("<I")
 _CONTENT_ID: Final = struct.Struct("<Q")
@@ -229,6 +230,7 @@ class StateConnection(sqlite3.Connection):
     """A SQLite connection to a state database, together with the database's packs."""
 
     packs: PackReader
+    released_chunks: ReleasedChunks
     verifier: PageVerifier
     """Set only for the writer."""
     hooks: tuple[FileHook, ...] = ()

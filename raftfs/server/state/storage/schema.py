@@ -41,6 +41,7 @@ from raftfs.server.state.storage.read_hooks import (
     hookable_vfs,
     record_opened_files,
 )
+from raftfs.server.state.storage.released_chunks import ReleasedChunks
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -497,6 +498,7 @@ def _connect(path: Path, uri_params: str) -> StateConnection:
     except SQLITE_ERRORS as error:
         raise translate_error_or_abort(path, error) from error
     db.packs = PackReader(path)
+    db.released_chunks = ReleasedChunks()
     return db
 
 

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import errors, limits
+from raftfs.fault_injection.simulation.planted.chunk_faults import keeping_grace_periods
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.chunks.store import Data
 from raftfs.server.service import WriteOptions
@@ -26,11 +27,8 @@ class StoreThatIgnoresRepeatedPuts(ChunkStore):
     """An injected fault: storing an unreferenced chunk again does not restart its grace period."""
 
     def put(self, digest: bytes, data: Data, *, verified: bool = False) -> bool:
-        noted = self._unreferenced[digest[0]].copy()
-        try:
+        with keeping_grace_periods(self.garbage, [digest]):
             return super().put(digest, data, verified=verified)
-        finally:
-            self._unreferenced[digest[0]] = noted
 
 
 async def _leave_orphan_chunks(three: FakeCluster, data: bytes) -> None:
@@ -145,11 +143,11 @@ async def test_slow_reader_keeps_its_chunks_after_they_become_unreferenced(three
     opened = await three.leader.files.open("/f", LINEAR)
     async with aclosing(opened.read(0, len(data))) as stream:
         got = [await anext(stream)]
-        for _ in range(2):
-            store.collect(lambda _: set(), lambda _: False, store.clock())
+        store.report_unreferenced(store.digests())
+        store.collect(lambda _: False, store.clock())
         got += [piece async for piece in stream]
     assert b"".join(got) == data
-    assert store.collect(lambda _: set(), lambda _: False, store.clock()).deleted == 2
+    assert store.collect(lambda _: False, store.clock()).deleted == 2
 
 
 async def test_nothing_is_collected_by_a_node_that_may_lag(three: FakeCluster) -> None:
