@@ -116,22 +116,24 @@ def read_segment(path: Path, on_record: Callable[[SegmentRecord], None], *, last
     """Call ``on_record`` with each record in order (a list could hold hundreds of thousands). Return the segment's
     length in bytes without padding and torn tail, which only the ``last`` segment may have. Raises CorruptData with
     file and offset for any other defect."""
-    raw = path.read_bytes()
     number = segment_number(path)
-    if raw[:SEGMENT_HEADER_BYTES] not in (encode_header(number), encode_header(number, base=True)):
-        # A crash right after the file was created leaves an incomplete header and no durable record.
-        if last and not any(record.synced > 0 for record in _scan_records(number, raw, 0)):
-            return 0
-        raise CorruptData(f"{path}: corrupt segment header at offset 0")
     offset = SEGMENT_HEADER_BYTES
-    while offset < len(raw):
-        record = decode_record(number, offset, raw, offset)
-        if record is None:
-            if not last or _NOT_ZERO.search(raw, offset):  # padding is removed before the next segment starts
-                _raise_if_corrupt(path, raw, offset, last=last)
-            break
-        on_record(record)
-        offset = record.end_offset
+    with path.open("rb") as file:
+        if file.read(SEGMENT_HEADER_BYTES) not in (encode_header(number), encode_header(number, base=True)):
+            # A crash right after the file was created leaves an incomplete header and no durable record.
+            if last and not any(record.synced > 0 for record in _scan_records(number, path.read_bytes(), 0)):
+                return 0
+            raise CorruptData(f"{path}: corrupt segment header at offset 0")
+        while head := file.read(RECORD_HEADER_BYTES):
+            length = int.from_bytes(head[:4], "little")
+            record = decode_record(number, offset, head + file.read(min(length, ENTRY_DATA_BYTES_MAX)))
+            if record is None:
+                file.seek(offset)
+                if not last or _NOT_ZERO.search(file.read()):  # padding is removed before the next segment starts
+                    _raise_if_corrupt(path, path.read_bytes(), offset, last=last)
+                break
+            on_record(record)
+            offset = record.end_offset
     return offset
 
 

@@ -115,22 +115,34 @@ class PageChecksums:
         with self.path.open("rb") as file:
             return self._newest_header(file.read(_CHECKSUMS_OFFSET)).pages == 0
 
-    def verify_offline(self, wal: WalState) -> bool:
+    def verify_offline(self, wal: WalState, pages_max: int | None = None) -> bool:
         """Verify all pages of the database, to which this process must have no open connection. Return False if the WAL
-        is truncated and must be deleted; the database has all its pages. Raises CorruptData with file and offset."""
+        is truncated and must be deleted; the database has all its pages. Raises CorruptData with file and offset.
+
+        ``pages_max``: unless the WAL is truncated, verify only this many pages from the start, and the last page, which
+        shows whether the database or this file is truncated.
+        """
         with self.path.open("rb") as file:
             header = self._newest_header(file.read(_CHECKSUMS_OFFSET))
-            sums = _read_checksums(file, 1, header.pages)
         lost = wal.salts == header.salts and wal.frames < header.frames
-        superseded = set() if lost else _superseded_pages(self._valid_frame_headers(wal.frames), header.pages)
-        for page, data in self._read_pages(header.pages):
-            if page not in superseded and page != LOCK_PAGE and page_checksum(page, data) != sums[page - 1]:
-                raise CorruptData(
-                    f"{self._database}: page {page}, at offset {(page - 1) * PAGE_BYTES}, is corrupt: it does not "
-                    f"match the checksum at offset {_CHECKSUMS_OFFSET + (page - 1) * _CHECKSUM.size} of "
-                    f"{self.path.name}"
-                )
+        skipped = set() if lost else _superseded_pages(self._valid_frame_headers(wal.frames), header.pages)
+        skipped.add(LOCK_PAGE)
+        if lost or pages_max is None or pages_max >= header.pages:
+            self._verify_range(1, header.pages, skipped)
+        else:
+            self._verify_range(1, pages_max, skipped)
+            self._verify_range(header.pages, header.pages, skipped)
         return not lost
+
+    def _verify_range(self, start: int, last: int, skipped: set[int]) -> None:
+        for first, found in self._compute_checksums(start, last):
+            stored = self.read(first, len(found))
+            for page, (checksum, expected) in enumerate(zip(found, stored, strict=True), first):
+                if checksum != expected and page not in skipped:
+                    raise CorruptData(
+                        f"{self._database}: page {page}, at offset {(page - 1) * PAGE_BYTES}, is corrupt: it does not "
+                        f"match the checksum at offset {_checksum_offset(page)} of {self.path.name}"
+                    )
 
     def verify_online(self, fd: int, first: int, count: int) -> int:
         """Verify up to ``count`` pages of an open database, starting at page ``first``, and return the number verified.
@@ -195,8 +207,8 @@ class PageChecksums:
     def load(self) -> array[int]:
         """Return the checksums of all pages. Raises CorruptData."""
         with self.path.open("rb") as file:
-            size = self._newest_header(file.read(_CHECKSUMS_OFFSET)).pages * _CHECKSUM.size
-            checksums = array("I", file.read(size).ljust(size, b"\0"))  # see ``_read_checksums``
+            checksums = array("I", [0]) * self._newest_header(file.read(_CHECKSUMS_OFFSET)).pages
+            file.readinto(checksums)  # the rest stays 0; see ``_read_checksums``
         if sys.byteorder == "big":
             checksums.byteswap()
         return checksums
@@ -217,12 +229,19 @@ class PageChecksums:
         """Create the checksum file for the database in its current state; the database need not exist yet. The WAL must
         be empty, and this process must have no open connection."""
         pages = self._database.stat().st_size // PAGE_BYTES if self._database.exists() else 0
-        sums = b"".join(_CHECKSUM.pack(page_checksum(page, data)) for page, data in self._read_pages(pages))
-        head = b"".join(
-            _encode_header(_EMPTY_HEADER._replace(generation=n, pages=pages)).ljust(_HEADER_SLOT_BYTES, b"\0")
-            for n in (0, 1)
-        )
-        fsync.write_durably(self.path, head.ljust(_CHECKSUMS_OFFSET, b"\0") + sums)
+        sums = b"".join(_encode_checksums(found) for _, found in self._compute_checksums(1, pages))
+        fsync.write_durably(self.path, _encode_new_headers(pages) + sums)
+
+    def create_without_checksums(self, pages: int) -> None:
+        """Create the checksum file for a database of ``pages`` pages that does not exist yet; see ``store``."""
+        fsync.write_durably(self.path, _encode_new_headers(pages))
+
+    def store(self, first: int, data: bytes) -> None:
+        """Write the checksums of the pages in ``data``, which start at page ``first``, without an fsync. Only for a
+        database that is not in use."""
+        with self.path.open("r+b") as file:
+            sums = _encode_checksums(_checksums_of_pages(first, data, len(data) // PAGE_BYTES))
+            fsync.write_all(file.fileno(), sums, _checksum_offset(first))
 
     def reserve(self, pages: int) -> None:
         """Extend the file to hold ``pages`` checksums. Raises OSError, changing nothing, if the disk is full."""
@@ -262,7 +281,7 @@ class PageChecksums:
             # A crash may persist only part of this write. The WAL still has every affected page.
             with fsync.guard_write(self.path):
                 for first, run in runs:
-                    os.pwrite(fd, run, _CHECKSUMS_OFFSET + (first - 1) * _CHECKSUM.size)
+                    os.pwrite(fd, run, _checksum_offset(first))
                 os.pwrite(fd, _encode_header(header), header.generation % 2 * _HEADER_SLOT_BYTES)
             fsync.sync_data(fd, self.path)
         finally:
@@ -278,15 +297,34 @@ class PageChecksums:
                 block = os.pread(file.fileno(), size, WAL_HEADER_BYTES + first * FRAME_BYTES)
                 yield from _WHOLE_FRAME.iter_unpack(block)
 
-    def _read_pages(self, pages: int) -> Iterator[tuple[int, bytes]]:
-        """Yield (number, bytes) for the first ``pages`` pages of the database. Pages past its end are empty."""
-        if not pages:
+    def _compute_checksums(self, start: int, last: int) -> Iterator[tuple[int, list[int]]]:
+        """Yield (first page, checksums) in batches for the pages from ``start`` to ``last`` of the database file."""
+        if last < start:
             return
         with self._database.open("rb") as file:
-            for first in range(0, pages, _PAGES_PER_READ):
-                block = file.read(min(_PAGES_PER_READ, pages - first) * PAGE_BYTES)
-                for at in range(min(_PAGES_PER_READ, pages - first)):
-                    yield first + at + 1, block[at * PAGE_BYTES : (at + 1) * PAGE_BYTES]
+            file.seek((start - 1) * PAGE_BYTES)
+            for first in range(start, last + 1, _PAGES_PER_READ):
+                count = min(_PAGES_PER_READ, last + 1 - first)
+                yield first, _checksums_of_pages(first, file.read(count * PAGE_BYTES), count)
+
+
+def _checksums_of_pages(first: int, data: bytes, count: int) -> list[int]:
+    """Return the checksums of ``count`` consecutive pages. Those past the end of ``data`` are empty."""
+    return [page_checksum(first + at, data[at * PAGE_BYTES : (at + 1) * PAGE_BYTES]) for at in range(count)]
+
+
+def _encode_checksums(checksums: list[int]) -> bytes:
+    return struct.pack(f"<{len(checksums)}I", *checksums)
+
+
+def _checksum_offset(page: int) -> int:
+    return _CHECKSUMS_OFFSET + (page - 1) * _CHECKSUM.size
+
+
+def _encode_new_headers(pages: int) -> bytes:
+    headers = (_EMPTY_HEADER._replace(generation=generation, pages=pages) for generation in (0, 1))
+    slots = b"".join(_encode_header(header).ljust(_HEADER_SLOT_BYTES, b"\0") for header in headers)
+    return slots.ljust(_CHECKSUMS_OFFSET, b"\0")
 
 
 def _superseded_pages(frame_headers: Iterable[tuple[int, int]], last_page: int) -> set[int]:
@@ -325,7 +363,7 @@ def find_flipped_bit(page: int, data: bytes, checksum: int) -> FlippedBit | None
 def _read_checksums(file: BinaryIO, first: int, count: int) -> tuple[int, ...]:
     """Return the checksums of ``count`` pages from ``first`` on. Those past the end of the file read as 0: a crash may
     have preserved the header but not the file's new length, and the WAL still has these pages."""
-    file.seek(_CHECKSUMS_OFFSET + (first - 1) * _CHECKSUM.size)
+    file.seek(_checksum_offset(first))
     return struct.unpack(f"<{count}I", file.read(count * _CHECKSUM.size).ljust(count * _CHECKSUM.size, b"\0"))
 
 

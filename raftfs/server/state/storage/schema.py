@@ -27,6 +27,7 @@ from raftfs.errors import CorruptData, DataTooNew, DataTooOld, RaftfsError, Stor
 from raftfs.limits import (
     STATE_READER_CACHE_BYTES,
     STATE_SPARE_BYTES,
+    STATE_STARTUP_PAGES,
     STATE_WAL_BYTES,
     STATE_WRITER_CACHE_BYTES,
 )
@@ -251,13 +252,15 @@ def migrate_schema(db: sqlite3.Connection, current: int, version: int) -> None:
 
 
 def open_writer(path: Path, version: int = UNDECIDED, *, verify_reads: bool = True) -> StateConnection:
-    """Open the database for its only writer and verify all pages, or create it with the format ``version``.
+    """Open the database for its only writer, or create it with the format ``version``.
 
-    ``verify_reads``: also verify each page that this connection, or a reader that is opened later, reads from a file.
-    The caller must checkpoint only with ``checkpoint_wal``, and close the connection with ``close_writer``. Raises
-    DataTooNew, DataTooOld, CorruptData, StorageFull.
+    ``verify_reads``: verify each page that this connection, or a reader that is opened later, reads from a file. If
+    that is off or impossible, all pages are verified now; otherwise only a fixed number. The caller must checkpoint
+    only with ``checkpoint_wal``, and close the connection with ``close_writer``. Raises DataTooNew, DataTooOld,
+    CorruptData, StorageFull.
     """
     sums = PageChecksums(path)
+    vfs = _vfs_for_verified_reads(path) if verify_reads else None
     if not path.exists():
         # The WAL of an earlier database must not be applied to the new one.
         _delete_wal(path)
@@ -266,7 +269,7 @@ def open_writer(path: Path, version: int = UNDECIDED, *, verify_reads: bool = Tr
             open_private(path, "xb").close()
     else:
         if sums.path.exists():
-            _verify_pages(path, sums)
+            _verify_pages(path, sums, None if vfs is None else STATE_STARTUP_PAGES)
         else:
             _verify_and_create_checksums(path, sums)
         if wal_references_lost_bytes(path):
@@ -278,7 +281,6 @@ def open_writer(path: Path, version: int = UNDECIDED, *, verify_reads: bool = Tr
             _delete_wal(path)
     for suffix in ("", "-wal", "-shm"):
         remove_world_access(sidecar_path(path, suffix))
-    vfs = _vfs_for_verified_reads(path) if verify_reads else None
     with record_opened_files() as files:
         db = _open_and_validate(
             path, "mode=rwc" if vfs is None else f"mode=rwc&vfs={vfs}", writer=True, version=version
@@ -287,10 +289,19 @@ def open_writer(path: Path, version: int = UNDECIDED, *, verify_reads: bool = Tr
         db.verifier = PageVerifier(path, vfs)
         if vfs is not None:
             _hook_reads(db, path, files, db.verifier, is_writer=True)
+            _verify_schema_pages(db, path)
     except BaseException:
         _close_without_checkpoint(db, path)
         raise
     return db
+
+
+def _verify_schema_pages(db: StateConnection, path: Path) -> None:
+    """Read the schema again, because SQLite has parsed it before its reads were verified. Raises CorruptData."""
+    try:
+        db.execute("SELECT CAST(sql AS BLOB) FROM sqlite_master").fetchall()
+    except SQLITE_ERRORS as error:
+        raise translate_error_or_abort(path, error) from error
 
 
 def _vfs_for_verified_reads(path: Path) -> str | None:
@@ -317,8 +328,8 @@ def _hook_reads(
     db.execute("PRAGMA shrink_memory")  # drops the pages that were read so far
 
 
-def _verify_pages(path: Path, sums: PageChecksums) -> None:
-    """Verify all pages against their checksums, and delete a truncated WAL. Raises CorruptData."""
+def _verify_pages(path: Path, sums: PageChecksums, pages_max: int | None) -> None:
+    """Verify pages as ``PageChecksums.verify_offline`` does, and delete a truncated WAL. Raises CorruptData."""
     if sums.has_no_checkpointed_pages():
         return
     db = open_reader(path)
@@ -330,7 +341,7 @@ def _verify_pages(path: Path, sums: PageChecksums) -> None:
         raise translate_error_or_abort(path, error) from error
     finally:
         db.close()
-    if not sums.verify_offline(wal):
+    if not sums.verify_offline(wal, pages_max):
         log.warning(
             "the write-ahead log of %s is truncated, and the database already contains its changes; deleted the "
             "write-ahead log",

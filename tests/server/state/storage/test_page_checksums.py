@@ -18,6 +18,7 @@ from pathlib import Path
 
 import pytest
 
+from raftfs import limits
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import CorruptData
 from raftfs.server.state import Reader, StateMachine
@@ -305,6 +306,44 @@ def test_crash_after_a_checkpoint_shrank_the_database_is_not_corruption(tmp_path
             assert machine.applied_index == index - 1
             assert machine.verify_pages(1, 10_000) > 0
             machine.apply(index, 1, [random_envelope(index)])
+
+
+@pytest.fixture
+def large(tmp_path: Path) -> Iterator[Path]:
+    """A database that is larger than what a start verifies, and has a table definition near its end."""
+    path = tmp_path / "state.db"
+    size = (limits.STATE_STARTUP_PAGES + 2000) * page_checksums.PAGE_BYTES
+    with closing(StateMachine(path, version=FORMAT_VERSION)) as machine, machine.node_local_transaction() as (db, _):
+        db.execute("INSERT INTO content VALUES (1, zeroblob(?))", (size,))
+        db.execute(f"CREATE TABLE late (value TEXT DEFAULT '{'x' * 8000}marker')")
+        db.execute("INSERT INTO content VALUES (2, zeroblob(50000))")
+    yield path
+    path.unlink()
+
+
+def test_start_leaves_most_pages_of_a_large_database_to_their_readers(large: Path) -> None:
+    page = limits.STATE_STARTUP_PAGES + 1000
+    flip_bit(large, (page - 1) * page_checksums.PAGE_BYTES + 100)
+    with pytest.raises(CorruptData, match=f"page {page},"):
+        StateMachine(large, verify_reads=False)
+    with closing(StateMachine(large)) as machine:
+        assert not machine.corruption.done()
+        with pytest.raises(CorruptData, match=f"page {page},"), machine.node_local_transaction() as (db, _):
+            db.execute("SELECT data FROM content").fetchall()
+        assert machine.corruption.done()
+
+
+def test_start_verifies_the_whole_schema_of_a_large_database(large: Path) -> None:
+    flip_bit(large, large.read_bytes().rindex(b"marker"))
+    with pytest.raises(CorruptData, match=r"state\.db: page"):
+        StateMachine(large)
+
+
+def test_start_notices_truncated_checksums_of_a_large_database(large: Path) -> None:
+    sums = large.with_name("state.db-sums")
+    os.truncate(sums, sums.stat().st_size - 400)
+    with pytest.raises(CorruptData, match=r"state\.db-sums"):
+        StateMachine(large)
 
 
 @pytest.mark.deep
