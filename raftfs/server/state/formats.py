@@ -360,6 +360,11 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         """CREATE TABLE keeping_job (
             id INTEGER PRIMARY KEY, path TEXT NOT NULL UNIQUE, first INTEGER NOT NULL, after TEXT NOT NULL,
             before INTEGER)""",
+        "CREATE INDEX keeping_job_by_first ON keeping_job (first)",
+        # See ``storage.pruning_cursors`` and ``history.index_pruning``. The first two are MessagePack.
+        "ALTER TABLE pruning ADD COLUMN age_row BLOB",
+        "ALTER TABLE pruning ADD COLUMN count_row BLOB",
+        "ALTER TABLE pruning ADD COLUMN last_marker INTEGER",
         "ALTER TABLE quota ADD COLUMN counts_kept INTEGER",
         # See ``storage.directory_times``. A column without NOT NULL is added without a scan of its table.
         "ALTER TABLE below ADD COLUMN names_revision INTEGER",

@@ -22,6 +22,7 @@ from raftfs.server.state.files.snapshot_schedule import (
 )
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import Rules
+from raftfs.server.state.storage.pruning_cursors import rescan_after
 from raftfs.server.state.storage.revision_spans import effective_read_revision
 from raftfs.server.state.storage.schema import StateMeta
 from raftfs.server.state.storage.settings import load_settings
@@ -89,7 +90,7 @@ def load_pinned_read_revision(db: sqlite3.Connection) -> int | None:
 def delete_snapshot(db: sqlite3.Connection, name: str, revision: int) -> None:
     db.execute("DELETE FROM snapshot WHERE name = ?", (name,))
     # Rows retained only for this snapshot ended after its revision, so pruning must rescan from there.
-    db.execute("UPDATE pruning SET by_age = min(by_age, :at), by_number = min(by_number, :at)", {"at": revision})
+    rescan_after(db, revision)
 
 
 def find_snapshot(db: sqlite3.Connection, name: str, meta: StateMeta | None = None) -> Snapshot:

@@ -5,6 +5,7 @@ their runs with its ``horizon``, the oldest revision that reads and watches can 
 below the horizon. A pass starts only after as many revisions as there are files, which bounds its cost per write.
 
 ``authorship_pruning`` has the position of the pass: the next ``inode`` to mark, then the next ``revision`` to sweep.
+If both are set, the versions of that inode from that revision on are marked already.
 """
 
 from __future__ import annotations
@@ -13,10 +14,11 @@ import sqlite3
 from itertools import pairwise
 from typing import Final
 
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.authorship import has_authorship
 from raftfs.server.state.storage.kept_versions import supports_kept_versions
-from raftfs.server.state.storage.schema import ROOT_INODE
+from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 
 _MARK_RUNS: Final = (
     "UPDATE authorship SET marked = (SELECT horizon FROM authorship_pruning) WHERE revision IN"
@@ -42,13 +44,15 @@ def does_authorship_need_pruning(db: sqlite3.Connection, rules: Rules) -> bool:
     return inode is not None or revision is not None or _horizon_if_pass_is_due(db, last, rules) is not None
 
 
-def prune_authorship(db: sqlite3.Connection, limit: int, rules: Rules) -> int:
+def prune_authorship(db: sqlite3.Connection, limit: int, rules: Rules, version: int) -> int:
     """Process about ``limit`` rows, and return a number that is positive unless there was nothing to do."""
     if not limit or not has_authorship(db):
         return 0
     horizon, inode, revision = db.execute("SELECT horizon, inode, revision FROM authorship_pruning").fetchone()
-    if inode is not None:
-        _mark(db, inode, limit)
+    if inode is not None and version >= Since.BOUNDED_STEPS:
+        _mark_versions(db, inode, revision or INTEGER_MAX, limit)
+    elif inode is not None:
+        _mark_inodes(db, inode, limit)
     elif revision is not None:
         _sweep(db, horizon, revision, limit)
     elif (horizon := _horizon_if_pass_is_due(db, horizon, rules)) is not None:
@@ -76,9 +80,33 @@ def _horizon_if_pass_is_due(db: sqlite3.Connection, last: int, rules: Rules) -> 
     return int(horizon)
 
 
-def _mark(db: sqlite3.Connection, high: int, limit: int) -> None:
-    """Mark the runs of some inodes, from ``high`` downwards. A version moves between the two tables, so both are
-    visited in one step."""
+def _mark_versions(db: sqlite3.Connection, high: int, before: int, limit: int) -> None:
+    """Mark the runs of some versions, downwards from those of the inode ``high`` that started before ``before``. A
+    version moves between the two tables, so both are visited in one step."""
+    last_live = db.execute(
+        "SELECT inode, 0 FROM version WHERE inode <= ? ORDER BY inode DESC LIMIT 1 OFFSET ?", (high, limit // 2)
+    ).fetchone()
+    last_past = db.execute(
+        "SELECT inode, rev_from FROM version_past WHERE (inode, rev_from) < (?, ?)"
+        " ORDER BY inode DESC, rev_from DESC LIMIT 1 OFFSET ?",
+        (high, before, limit // 2),
+    ).fetchone()
+    low, since = max(last_live or (ROOT_INODE, 0), last_past or (ROOT_INODE, 0))
+    db.execute(_MARK_RUNS.format("SELECT rev_from FROM version WHERE inode BETWEEN ? AND ?"), (low, high))
+    past = "SELECT rev_from FROM version_past WHERE (inode, rev_from) >= (?, ?) AND (inode, rev_from) < (?, ?)"
+    db.execute(_MARK_RUNS.format(past), (low, since, high, before))
+    position: tuple[int | None, int | None]
+    if since:
+        position = (low, since)
+    elif low > ROOT_INODE:
+        position = (low - 1, None)
+    else:
+        position = (None, 0)
+    db.execute("UPDATE authorship_pruning SET inode = ?, revision = ?", position)
+
+
+def _mark_inodes(db: sqlite3.Connection, high: int, limit: int) -> None:
+    """Like ``_mark_versions``, before format 6: a step marks all versions of an inode, however many it has."""
     tables, low = ("version", "version_past"), ROOT_INODE
     for table in tables:
         query = f"SELECT inode FROM {table} WHERE inode <= ? ORDER BY inode DESC LIMIT 1 OFFSET ?"

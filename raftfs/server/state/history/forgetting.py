@@ -11,7 +11,8 @@ unchanged. Forgetting a file's last removal restores the file in the same way.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -39,6 +40,7 @@ from raftfs.server.state.storage.forgotten import add_forgotten_version, find_fo
 from raftfs.server.state.storage.kept_versions import find_import_address
 from raftfs.server.state.storage.locked_versions import origin_of
 from raftfs.server.state.storage.namespace import VERSION_COLUMNS, VersionRow
+from raftfs.server.state.storage.pruning_cursors import restart_revision
 from raftfs.server.state.storage.revision_spans import first_revision_of_command, last_revision_before_command
 from raftfs.server.state.storage.schema import INTEGER_MAX
 
@@ -103,10 +105,11 @@ class VersionForgetter:
         if not is_complete:  # hide what the search did not reach, and leave its rows to pruning
             for revision in sorted(requested):
                 add_forgotten_version(self._db, path, revision, before + 1)
+        ordered = sorted(requested)
         spans = [
             span
             for binding in bindings
-            for span in self._find_requested_versions(binding, requested)
+            for span in self._find_requested_versions(binding, ordered)
             if self._was_ever_readable(span)
         ]
         for span in spans:
@@ -185,14 +188,20 @@ class VersionForgetter:
         add_forgotten_version(self._db, path, old.revision, old.until, reinstated_at=revision, since=since)
         return Result(resolved.write_result_code, revision, namespace.to_stat(path, restored))
 
-    def _find_requested_versions(self, binding: NameBinding, requested: frozenset[int]) -> list[_VersionAtPath]:
-        """Return the versions with the ``requested`` revisions that the path had while it referred to one inode."""
+    def _find_requested_versions(self, binding: NameBinding, requested: Sequence[int]) -> list[_VersionAtPath]:
+        """Return the versions with the sorted ``requested`` revisions that the path had during one binding."""
+        wanted = [*requested[bisect_right(requested, binding.since) : bisect_left(requested, binding.until)]]
+        first = namespace.start_of_version_at(self._db, binding.inode, binding.since)  # it may have been moved here
+        if first is not None and bisect_left(requested, first) < bisect_right(requested, first):
+            wanted.append(first)
+        if not wanted:
+            return []
         rows = self._db.execute(
             f"SELECT {VERSION_COLUMNS}, :never FROM version WHERE {_IS_REQUESTED} AND rev_from < :until UNION ALL"
             f" SELECT {VERSION_COLUMNS}, rev_to FROM version_past"
             f" WHERE {_IS_REQUESTED} AND rev_from < :until AND rev_to > :since",
             {"inode": binding.inode, "since": binding.since, "until": binding.until, "never": INTEGER_MAX,
-             "wanted": msgspec.json.encode(sorted(requested)).decode()},
+             "wanted": msgspec.json.encode(wanted).decode()},
         )  # fmt: skip
         return [_VersionAtPath(binding, VersionRow(*columns), until) for *columns, until in rows.fetchall()]
 
@@ -215,6 +224,7 @@ class VersionForgetter:
         by_number = self._db.execute("SELECT by_number FROM pruning").fetchone()[0]
         for span in spans:
             inode, until = span.version.inode, span.end
+            restart_revision(self._db, until)
             snapshot_name = self._find_snapshot_in_range(span.revision, until)
             if span.until > span.binding.until and not self._try_archive_removed_file(path, span):
                 add_forgotten_version(self._db, path, span.revision, until)

@@ -19,7 +19,7 @@ from __future__ import annotations
 import sqlite3
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Iterator
+from contextlib import closing
 from typing import NamedTuple
 
 from raftfs.compatibility.formats import Since
@@ -27,6 +27,7 @@ from raftfs.server.state.commands import Code, Prune, Result
 from raftfs.server.state.files.quotas import Quotas
 from raftfs.server.state.files.snapshots import Snapshots, do_snapshots_need_prune
 from raftfs.server.state.history.authorship_pruning import does_authorship_need_pruning, prune_authorship
+from raftfs.server.state.history.index_pruning import do_indexes_need_pruning, prune_indexes
 from raftfs.server.state.queries.deleted_entries import prune_removals
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage import namespace
@@ -39,40 +40,26 @@ from raftfs.server.state.storage.forgotten import (
 )
 from raftfs.server.state.storage.locked_versions import delete_locked_row, do_locks_need_pruning, find_ended_rows
 from raftfs.server.state.storage.namespace import PRUNED_INODE
+from raftfs.server.state.storage.pruning_cursors import (
+    PastRow,
+    find_next_row,
+    load_cursors,
+    read_rows_after,
+    store_cursors,
+)
 from raftfs.server.state.storage.revision_spans import prune_revision_spans
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 from raftfs.server.state.storage.settings import load_settings
 from raftfs.server.state.storage.time_index import prune_minute_index
-from raftfs.server.state.storage.version_ids import prune_marker_ids
 from raftfs.server.state.versioning.change_tracker import ChangeTracker, do_kept_versions_need_pruning
 
-_SELECT_PAST_ROWS = (
-    "SELECT rev_from, rev_to, ended_ms, inode, NULL, parent, name, gone FROM dirent_past"
-    " WHERE rev_to > :after AND rev_to <= :until UNION ALL"
-    " SELECT rev_from, rev_to, ended_ms, inode, content, NULL, NULL, 0 FROM version_past"
-    " WHERE rev_to > :after AND rev_to <= :until ORDER BY rev_to LIMIT :limit"
-)
-
 # A file whose last version was forgotten does not count as removed: an older version may have replaced it.
-_NAME_NOT_FORGOTTEN = " AND (gone OR inode = 0 OR EXISTS (SELECT 1 FROM version WHERE inode = d.inode))"
+_IS_NAME_COUNTED = "gone OR inode = 0 OR EXISTS (SELECT 1 FROM version WHERE inode = d.inode)"
 _VERSION_NOT_FORGOTTEN = " AND NOT EXISTS (SELECT 1 FROM forgotten WHERE inode = p.inode AND revision = p.rev_from)"
 
 
 _PastVersion = tuple[int, int, int | None, int]
 """(``rev_from``, ``rev_to``, ``content``, ``size``)"""
-
-
-class _HistoryRow(NamedTuple):
-    """A row of ``dirent_past`` if ``name`` is set, otherwise of ``version_past``; see ``schema`` for the fields."""
-
-    rev_from: int
-    rev_to: int
-    ended_ms: int
-    inode: int
-    content: int | None
-    parent: int | None
-    name: str | None
-    gone: int
 
 
 class _PruneCutoffTimes(NamedTuple):
@@ -100,26 +87,16 @@ def is_prune_due(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
         return True
     if do_locks_need_pruning(db, now_ms, rules) or does_authorship_need_pruning(db, rules):
         return True
-    if do_kept_versions_need_pruning(db, now_ms, rules):
+    if do_kept_versions_need_pruning(db, now_ms, rules) or do_indexes_need_pruning(db):
         return True
     cutoffs = _compute_cutoff_times(db, now_ms, rules)
-    oldest, by_age, by_number = db.execute("SELECT oldest, by_age, by_number FROM pruning").fetchone()
-    first = next(_history_rows_ended_after(db, by_age, 1), None)
+    (oldest,) = db.execute("SELECT oldest FROM pruning").fetchone()
+    by_age, by_count = load_cursors(db)
+    first = find_next_row(db, by_age)
     if first is not None and (first.ended_ms <= cutoffs.age_ms or first.rev_to <= oldest):
         return True
-    first = next(_history_rows_ended_after(db, by_number, 1), None)
+    first = find_next_row(db, by_count)
     return first is not None and first.ended_ms <= cutoffs.count_ms
-
-
-def _history_rows_ended_after(db: sqlite3.Connection, after: int, limit: int) -> Iterator[_HistoryRow]:
-    """Return about ``limit`` old versions and names that were superseded after revision ``after``, oldest first. The
-    rows of one revision are never split."""
-    rows = db.execute(_SELECT_PAST_ROWS, {"after": after, "until": INTEGER_MAX, "limit": limit}).fetchall()
-    if len(rows) == limit:
-        last = rows[-1][1]
-        whole = db.execute(_SELECT_PAST_ROWS, {"after": last - 1, "until": last, "limit": -1}).fetchall()
-        rows = [row for row in rows if row[1] < last] + whole
-    return map(_HistoryRow._make, rows)
 
 
 class HistoryPruner:
@@ -153,6 +130,7 @@ class HistoryPruner:
         step.prune_forgotten_table()
         step.release_ended_locks(self._meta.clock_ms, self._meta.steady_ms)
         step.prune_authorship()
+        step.prune_indexes()
         return Result(Code.OK, self._meta.revision, pruned=expired + kept + step.rows_done)
 
 
@@ -163,11 +141,10 @@ class _PruneStep:
         self._db, self._version, self._rules = db, version, rules
         self._contents, self._quotas = contents, quotas
         self._snapshot_revisions = sorted(row[0] for row in db.execute("SELECT revision FROM snapshot"))
-        self._oldest_readable, self._oldest_complete, self._age_cursor, self._count_cursor = db.execute(
-            "SELECT oldest, whole, by_age, by_number FROM pruning"
-        ).fetchone()
+        self._oldest_readable, self._oldest_complete = db.execute("SELECT oldest, whole FROM pruning").fetchone()
+        self._age_cursor, self._count_cursor = load_cursors(db)
         self._has_forgotten = has_forgotten_rows(db)
-        self._oldest_before = self._oldest_readable
+        self._rows_searched = 0  # older rows of the same files and names that pruning by count has read
         self.last_revision = INTEGER_MAX  # rows that ended later must stay for now; see ``keeping_jobs``
         self.rows_done = 0
 
@@ -176,15 +153,17 @@ class _PruneStep:
         return max(0, self._rules.prune_rows_max - self.rows_done)
 
     def save_progress(self) -> None:
-        self._db.execute(
-            "UPDATE pruning SET oldest = ?, whole = ?, by_age = ?, by_number = ?",
-            (self._oldest_readable, self._oldest_complete, self._age_cursor, self._count_cursor),
-        )
-        if self._version >= Since.MINUTES:
+        self._db.execute("UPDATE pruning SET oldest = ?, whole = ?", (self._oldest_readable, self._oldest_complete))
+        store_cursors(self._db, self._age_cursor, self._count_cursor)
+        if Since.MINUTES <= self._version < Since.BOUNDED_STEPS:
             prune_minute_index(self._db, self._oldest_readable)
             prune_removals(self._db, self._oldest_readable)
-        if self._version >= Since.VERSION_IDS:
-            prune_marker_ids(self._db, self._oldest_before, self._oldest_readable)
+
+    def prune_indexes(self) -> None:
+        """These rows are cheap to delete, so they have a budget of their own."""
+        if self._version >= Since.BOUNDED_STEPS:
+            deleted = prune_indexes(self._db, self._oldest_readable, self._rules.prune_rows_max)
+            self.rows_done = max(self.rows_done, deleted)
 
     def prune_revision_spans(self) -> None:
         self.rows_done += prune_revision_spans(self._db, self._remaining_row_budget)
@@ -200,7 +179,7 @@ class _PruneStep:
                 self.rows_done += 1
 
     def prune_authorship(self) -> None:
-        self.rows_done += prune_authorship(self._db, self._remaining_row_budget, self._rules)
+        self.rows_done += prune_authorship(self._db, self._remaining_row_budget, self._rules, self._version)
 
     def delete_unreferenced_contents(self) -> None:
         self.rows_done += self._contents.delete_unreferenced(self._remaining_row_budget)
@@ -230,12 +209,12 @@ class _PruneStep:
         """Delete the old versions and names superseded by ``cutoff_ms``, unless a snapshot includes them."""
         if not self._remaining_row_budget:
             return
-        for past in _history_rows_ended_after(self._db, self._age_cursor, self._remaining_row_budget):
+        for past, cursor in read_rows_after(self._db, self._age_cursor, self._remaining_row_budget):
             is_retained = past.ended_ms > cutoff_ms or past.rev_to > self.last_revision
             if is_retained and past.rev_to > self._oldest_readable:
                 break
             self._prune_expired_row(past)
-            self._age_cursor = past.rev_to
+            self._age_cursor = cursor
             self._oldest_readable = max(self._oldest_readable, past.rev_to)
             self._oldest_complete = max(self._oldest_complete, self._oldest_readable)
             self.rows_done += 1
@@ -244,7 +223,7 @@ class _PruneStep:
         """Keep at most ``versions`` old versions of each file or name that was superseded by ``cutoff_ms``."""
         if not self._remaining_row_budget:
             return
-        for past in _history_rows_ended_after(self._db, self._count_cursor, self._remaining_row_budget):
+        for past, cursor in read_rows_after(self._db, self._count_cursor, self._remaining_row_budget):
             if past.ended_ms > cutoff_ms or past.rev_to > self.last_revision:
                 break
             if past.name is None:
@@ -252,14 +231,16 @@ class _PruneStep:
                     self._drop_excess_versions(past, versions)
             else:
                 self._drop_oldest_file_at_name(past, versions)
-            self._count_cursor = past.rev_to
+            self._count_cursor = cursor
             self.rows_done += 1
+            if self._version >= Since.BOUNDED_STEPS and self._rows_searched >= self._rules.undelete_rows_max:
+                break
 
     def _is_range_in_any_snapshot(self, rev_from: int, rev_to: int) -> bool:
         at = bisect_left(self._snapshot_revisions, rev_from)
         return at < len(self._snapshot_revisions) and self._snapshot_revisions[at] < rev_to
 
-    def _prune_expired_row(self, past: _HistoryRow) -> None:
+    def _prune_expired_row(self, past: PastRow) -> None:
         """Delete an old version or name that is past its retention, unless a snapshot includes it."""
         is_retained = self._is_range_in_any_snapshot(past.rev_from, past.rev_to)
         if past.name is None:
@@ -292,7 +273,7 @@ class _PruneStep:
         self._db.execute("DELETE FROM version_past WHERE inode = ? AND rev_from = ?", (inode, rev_from))
         self._contents.release(content)
 
-    def _drop_if_forgotten(self, past: _HistoryRow) -> bool:
+    def _drop_if_forgotten(self, past: PastRow) -> bool:
         """Delete a forgotten version, unless a snapshot needs it, and return True if so. A deleted version does not
         count towards the version limit."""
         if not self._has_forgotten or self._is_range_in_any_snapshot(past.rev_from, past.rev_to):
@@ -303,8 +284,10 @@ class _PruneStep:
         self._oldest_complete = max(self._oldest_complete, past.rev_to)
         return True
 
-    def _drop_excess_versions(self, newest: _HistoryRow, versions: int) -> None:
+    def _drop_excess_versions(self, newest: PastRow, versions: int) -> None:
         """Of the inode's old versions up to the row ``newest``, delete the oldest beyond the limit of ``versions``."""
+        if not self._has_more_rows(versions, "version_past WHERE inode = ?", newest.inode, newest.rev_from):
+            return
         counted = _VERSION_NOT_FORGOTTEN if self._has_forgotten else ""
         query = (
             f"SELECT rev_from, rev_to, content, size FROM version_past p WHERE inode = ? AND rev_from <= ?{counted}"
@@ -318,36 +301,63 @@ class _PruneStep:
                 {"inode": newest.inode, "at": newest.rev_to},
             ).fetchone()
             rows = self._db.execute(query, (newest.inode, newest.rev_from, -1, 0)).fetchall()
+            self._rows_searched += len(rows)
             beyond = _excess_versions(rows, versions, following)
         for rev_from, rev_to, content, _ in beyond:
             if not self._is_range_in_any_snapshot(rev_from, rev_to):
                 self._drop_version(newest.inode, rev_from, content)
                 self._oldest_complete = max(self._oldest_complete, rev_to)
 
-    def _drop_oldest_file_at_name(self, newest: _HistoryRow, versions: int) -> None:
+    def _drop_oldest_file_at_name(self, newest: PastRow, versions: int) -> None:
         """If more than ``versions`` files had this name up to the row ``newest``, delete the oldest of them.
         Directories are pruned only by age."""
-        counted = _NAME_NOT_FORGOTTEN if self._version >= Since.FORGETTING else ""
-        row = self._db.execute(
-            "SELECT inode, rev_from, rev_to, ended_ms, gone FROM dirent_past d WHERE parent = ? AND name = ?"
-            f" AND rev_from <= ?{counted} ORDER BY rev_from DESC LIMIT 1 OFFSET ?",
-            (newest.parent, newest.name, newest.rev_from, versions),
-        ).fetchone()
-        if row is None or row[0] == PRUNED_INODE or self._is_range_in_any_snapshot(row[1], row[2]):
+        row = self._find_excess_name(newest, versions)
+        if row is None:
             return
         inode, rev_from, rev_to, ended_ms, gone = row
+        if inode == PRUNED_INODE or self._is_range_in_any_snapshot(rev_from, rev_to):
+            return
         if gone:
             if namespace.current_version(self._db, inode).is_directory:
                 return
             self._retire_removed_inode(inode, rev_to, ended_ms)
             older = self._db.execute("SELECT rev_from, rev_to, content FROM version_past WHERE inode = ?", (inode,))
             for version in older.fetchall():
+                self._rows_searched += 1
                 if not self._is_range_in_any_snapshot(version[0], version[1]):
                     self._drop_version(inode, version[0], version[2])
         self._write_pruned_tombstone(newest, rev_from, rev_to, ended_ms)
         self._oldest_complete = max(self._oldest_complete, rev_to)
 
-    def _write_pruned_tombstone(self, past: _HistoryRow, rev_from: int, rev_to: int, ended_ms: int) -> None:
+    def _find_excess_name(self, newest: PastRow, versions: int) -> tuple[int, int, int, int, int] | None:
+        """Return (``inode``, ``rev_from``, ``rev_to``, ``ended_ms``, ``gone``) of the row that is ``versions`` older
+        than ``newest``. A row behind too many forgotten files is not found, and is left to pruning by age."""
+        key = (newest.parent, newest.name, newest.rev_from)
+        if not self._has_more_rows(versions, "dirent_past WHERE parent = ? AND name = ?", *key):
+            return None
+        is_counted = _IS_NAME_COUNTED if self._version >= Since.FORGETTING else "TRUE"
+        limit = versions + 1 + self._rules.undelete_rows_max if self._version >= Since.BOUNDED_STEPS else -1
+        query = (
+            f"SELECT inode, rev_from, rev_to, ended_ms, gone, {is_counted} FROM dirent_past d"
+            " WHERE parent = ? AND name = ? AND rev_from <= ? ORDER BY rev_from DESC LIMIT ?"
+        )
+        newer = 0
+        with closing(self._db.execute(query, (*key, limit))) as rows:
+            for inode, rev_from, rev_to, ended_ms, gone, counts in rows:
+                self._rows_searched += 1
+                if counts and newer == versions:
+                    return inode, rev_from, rev_to, ended_ms, gone
+                newer += counts
+        return None
+
+    def _has_more_rows(self, number: int, source: str, *key: object) -> bool:
+        """Return True if a file or a name has more than ``number`` rows up to the last value of ``key``."""
+        query = f"SELECT count(*) FROM (SELECT 1 FROM {source} AND rev_from <= ? LIMIT ?)"
+        (found,) = self._db.execute(query, (*key, number + 1)).fetchone()
+        self._rows_searched += found
+        return bool(found > number)
+
+    def _write_pruned_tombstone(self, past: PastRow, rev_from: int, rev_to: int, ended_ms: int) -> None:
         """Bind a past name to PRUNED_INODE, so that reads at its revisions raise Pruned. If the preceding row is
         already such a tombstone, extend it instead, unless a snapshot between the two must stay readable."""
         key = (past.parent, past.name)

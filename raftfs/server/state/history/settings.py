@@ -8,6 +8,7 @@ from raftfs.server.state.commands import Code, Result, SetSettings
 from raftfs.server.state.files.snapshot_schedule import require_valid_schedule
 from raftfs.server.state.files.snapshots import Snapshots
 from raftfs.server.state.rejections import Rejected, check_range
+from raftfs.server.state.storage.pruning_cursors import rescan_after
 from raftfs.server.state.storage.schema import StateMeta
 from raftfs.server.state.storage.settings import load_settings
 
@@ -33,6 +34,7 @@ class SettingsCommandHandler:
             else:
                 self._db.execute("REPLACE INTO setting VALUES (?, ?)", (name, value))
         # The version limit may be lower now, also for files that never change again, so pruning must rescan all rows.
-        self._db.execute("UPDATE pruning SET by_number = min(by_number, oldest)")
+        (oldest,) = self._db.execute("SELECT oldest FROM pruning").fetchone()
+        rescan_after(self._db, oldest, only_by_count=True)
         self._snapshots.create_scheduled_if_due()  # a new schedule protects the files at once
         return Result(Code.OK, self._meta.revision)

@@ -185,7 +185,7 @@ class Expirer:
         """Delete the last version of a deleted file, which is still among the live rows."""
         if found.directories:
             # The name must not reappear if its directory is restored. It ends at a new revision rather than with the
-            # directory, because pruning handles all rows of one revision in a single step.
+            # directory, because format 5 prunes all rows of one revision in a single step.
             revision = self._meta.allocate_revision() if self._meta.revision == before else self._meta.revision
             namespace.retire_name(self._db, found.parent, found.name, revision, self._meta.clock_ms, moved=True)
             self._tree.quotas.add_usage_to_directories(found.directories, Usage(-1, -version.size))

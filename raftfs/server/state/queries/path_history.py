@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterator
+from functools import cached_property
 from itertools import chain
 from typing import NamedTuple, TypeGuard
 
@@ -171,13 +172,14 @@ class PathHistory:
     def __init__(self, db: sqlite3.Connection, current: int) -> None:
         self._db, self._current = db, current
         (self.oldest_revision,) = db.execute("SELECT oldest FROM pruning").fetchone()  # older ones need a snapshot
-        self._snapshot_revisions = [
-            row[0] for row in db.execute("SELECT revision FROM snapshot ORDER BY revision DESC")
-        ]
         self._has_forgotten = has_forgotten_rows(db)
         self._has_marker_ids = supports_version_ids(db)
         self.has_locked_versions = has_locked_versions(db)
         self.has_kept_versions = has_kept_versions(db)
+
+    @cached_property
+    def _snapshot_revisions(self) -> list[int]:
+        return [revision for (revision,) in self._db.execute("SELECT revision FROM snapshot ORDER BY revision DESC")]
 
     @property
     def has_retained_versions(self) -> bool:
@@ -353,7 +355,10 @@ class PathHistory:
             rows = self._db.execute(
                 f"SELECT {VERSION_COLUMNS}, :now, NULL FROM version WHERE inode = :inode AND rev_from < :limit"
                 f" UNION ALL SELECT {VERSION_COLUMNS}, rev_to, ended_ms FROM version_past"
-                " WHERE inode = :inode AND rev_from < :limit AND rev_to > :since ORDER BY rev_from DESC LIMIT :rows",
+                " WHERE inode = :inode AND rev_from < :limit AND rev_to > :since"
+                # Skips the versions from before the file was moved here.
+                " AND rev_from >= coalesce((SELECT max(rev_from) FROM version_past"
+                " WHERE inode = :inode AND rev_from <= :since), 0) ORDER BY rev_from DESC LIMIT :rows",
                 {
                     "inode": binding.inode,
                     "since": binding.since,

@@ -124,8 +124,8 @@ def lookup_inode_at(db: sqlite3.Connection, parent: int, name: str, revision: in
     """Return the inode that ``name`` in the directory ``parent`` referred to at ``revision``, if any. Raises Pruned."""
     row = db.execute(
         "SELECT inode FROM dirent WHERE parent = :parent AND name = :name AND rev_from <= :at UNION ALL"
-        " SELECT inode FROM dirent_past"
-        " WHERE parent = :parent AND name = :name AND rev_from <= :at AND rev_to > :at",
+        " SELECT inode FROM (SELECT inode, rev_to FROM dirent_past WHERE parent = :parent AND name = :name"
+        " AND rev_from <= :at ORDER BY rev_from DESC LIMIT 1) WHERE rev_to > :at",
         {"parent": parent, "name": name, "at": revision},
     ).fetchone()
     if row and row[0] == PRUNED_INODE:
@@ -141,12 +141,23 @@ def version_at(db: sqlite3.Connection, inode: int, revision: int) -> VersionRow:
     """Return an inode's version at a ``revision`` at which the inode had a name. Raises Pruned."""
     row = db.execute(
         f"SELECT {VERSION_COLUMNS} FROM version WHERE inode = :inode AND rev_from <= :at UNION ALL"
-        f" SELECT {VERSION_COLUMNS} FROM version_past WHERE inode = :inode AND rev_from <= :at AND rev_to > :at",
+        f" SELECT {VERSION_COLUMNS} FROM (SELECT * FROM version_past WHERE inode = :inode AND rev_from <= :at"
+        " ORDER BY rev_from DESC LIMIT 1) WHERE rev_to > :at",
         {"inode": inode, "at": revision},
     ).fetchone()
     if row is None:
         raise Pruned(f"some of the entries at revision {revision} were pruned from the history")
     return _to_version_row(row)
+
+
+def start_of_version_at(db: sqlite3.Connection, inode: int, revision: int) -> int | None:
+    """Return ``rev_from`` of an inode's newest version that started at or before ``revision``, if it has one."""
+    row = db.execute(
+        "SELECT rev_from FROM version WHERE inode = :inode AND rev_from <= :at UNION ALL"
+        " SELECT max(rev_from) FROM version_past WHERE inode = :inode AND rev_from <= :at",
+        {"inode": inode, "at": revision},
+    ).fetchall()[0]
+    return None if row[0] is None else int(row[0])
 
 
 def version_or_placeholder_at(db: sqlite3.Connection, inode: int, revision: int) -> VersionRow:
