@@ -18,20 +18,32 @@ from bench.run import Run
 
 _REQUEST_SETS = ("s3", "library", "etcd")
 _OPTIONS = (  # flag, type, default, description, and the sets whose results depend on it
-    ("--rounds", int, 3, "measurements of each workload", (*_REQUEST_SETS, "programs", "mount", "growth", "recovery")),
+    (
+        "--rounds",
+        int,
+        3,
+        "measurements of each workload",
+        (*_REQUEST_SETS, "programs", "mount", "growth", "recovery", "scale"),
+    ),
     (
         "--seconds",
         float,
         3.0,
         "duration of one measurement",
-        (*_REQUEST_SETS, "mount", "growth", "memory", "lifecycle"),
+        (*_REQUEST_SETS, "mount", "growth", "memory", "lifecycle", "scale"),
     ),
-    ("--clients", int, 32, "concurrent requests", (*_REQUEST_SETS, "growth", "memory", "recovery")),
+    ("--clients", int, 32, "concurrent requests", (*_REQUEST_SETS, "growth", "memory", "recovery", "scale")),
     ("--objects", int, 2000, "distinct small objects that are read", _REQUEST_SETS),
     ("--large-mib", int, 64, "size of a large object in MiB", ("s3", "library", "programs", "mount")),
     ("--tree-files", int, 500, "files in the tree that programs copy", ("programs", "mount")),
     ("--failovers", int, 10, "how often the leader is killed, and how often it is frozen", ("failover",)),
-    ("--files", int, 100_000, "number of files to which the store grows", ("growth", "lifecycle")),
+    (
+        "--files",
+        int,
+        100_000,
+        "number of files in the store; for scale, in the smaller one",
+        ("growth", "lifecycle", "scale"),
+    ),
     ("--copied", int, 2000, "objects in the smaller of the two stores that are copied", ("recovery",)),
     ("--time-limit", float, math.inf, "seconds for the whole run; rounds after the first are skipped to meet it", ()),
 )

@@ -30,11 +30,13 @@ class Sample(msgspec.Struct, omit_defaults=True):
     cpu_ms: float | None = None
 
 
-class Row(msgspec.Struct):
-    """One workload. ``samples`` maps each column, usually a system, to one sample per round."""
+class Row(msgspec.Struct, omit_defaults=True):
+    """One workload. ``samples`` maps each column, usually a system, to one sample per round. ``ratio``: of the second
+    column to the first, in a set that compares two sizes."""
 
     unit: str
     samples: dict[str, list[Sample]] = {}
+    ratio: float | None = None
 
     def median(self, column: str, field: str = "value") -> float | None:
         values = [getattr(sample, field) for sample in self.samples.get(column, [])]

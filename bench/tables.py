@@ -45,6 +45,10 @@ def _values_table(result: Result) -> str:
         header.append(f"speedup over {'the best peer' if len(result.peers) > 1 else result.peers[0]}")
         for cells, row in zip(rows, result.rows.values(), strict=True):
             cells.append(_speedup(row, result))
+    if any(row.ratio is not None for row in result.rows.values()):
+        header.append("ratio")
+        for cells, row in zip(rows, result.rows.values(), strict=True):
+            cells.append("" if row.ratio is None else f"**{row.ratio:.2f}**")
     return table(header, rows)
 
 

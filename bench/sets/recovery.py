@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import random
-import resource
 import tempfile
-import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 from bench import load, processes, servers
-from bench.machine import cpu_time_s
+from bench.commands import Cost, time_command, time_raftfs
 from bench.objects import Payload
 from bench.results import Sample
 from bench.run import Run, verify
@@ -22,22 +19,13 @@ from bench.signing import BUCKET, REGION
 from bench.stores import S3Store
 from raftfs import LocalCluster
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from raftfs.testing.processes import raftfs_command
 
 _OBJECT_BYTES: Final = 4096
 _BASELINE_OBJECTS: Final = 2
 _DIRECTORY_FILES: Final = 100
 _CHECKED_FILES: Final = 50
-_COMMAND_TIMEOUT_S: Final = 3600.0
 _IMPORT: Final = "Import"
 _RCLONE: Final = "`rclone sync`"
-
-
-class _Cost(NamedTuple):
-    """``cpu_s`` is the CPU time of the command and of the servers on both sides."""
-
-    elapsed_s: float
-    cpu_s: float
 
 
 def measure(run: Run) -> None:
@@ -55,33 +43,31 @@ def measure(run: Run) -> None:
             run.record(f"Speedup of the import over {_RCLONE}", "×", column, Sample(speedup))
 
 
-def _measure_size(run: Run, objects: int) -> dict[str, _Cost]:
+def _measure_size(run: Run, objects: int) -> dict[str, Cost]:
     directory = Path(tempfile.mkdtemp(dir=run.directory))
     return _measure_recovery(directory, objects) | _measure_migration(directory, objects, run.options.clients)
 
 
-def _measure_recovery(directory: Path, objects: int) -> dict[str, _Cost]:
+def _measure_recovery(directory: Path, objects: int) -> dict[str, Cost]:
     """Half of the objects are current versions, and the others are noncurrent versions of the same keys."""
     keys = objects // 2
     backups = directory / "backups"
     costs = {}
     with _cluster(directory / "source") as source:
         _write_two_versions(source, keys)
-        costs["Backup"] = _time_raftfs(["backup", "create", backups, "--endpoint", source.url], servers.pids_of(source))
+        costs["Backup"] = time_raftfs(["backup", "create", backups, "--endpoint", source.url], servers.pids_of(source))
         with _cluster(directory / "standby") as standby:
             follow = ["follow", "--from", source.url, "--to", standby.url, "--once"]
-            costs["Initial copy to a standby"] = _time_raftfs(
-                follow, servers.pids_of(source) + servers.pids_of(standby)
-            )
+            costs["Initial copy to a standby"] = time_raftfs(follow, servers.pids_of(source) + servers.pids_of(standby))
             _verify_copy(standby, keys, versions=2)
     with _cluster(directory / "restored") as restored:
         restore = ["backup", "restore", backups, "--endpoint", restored.url]
-        costs["Restore"] = _time_raftfs(restore, servers.pids_of(restored))
+        costs["Restore"] = time_raftfs(restore, servers.pids_of(restored))
         _verify_copy(restored, keys, versions=2)
     return costs
 
 
-def _measure_migration(directory: Path, objects: int, clients: int) -> dict[str, _Cost]:
+def _measure_migration(directory: Path, objects: int, clients: int) -> dict[str, Cost]:
     """Each key has one version, as rclone copies no others."""
     (directory / "minio").mkdir()
     costs = {}
@@ -90,7 +76,7 @@ def _measure_migration(directory: Path, objects: int, clients: int) -> dict[str,
         with _cluster(directory / "imported") as target:
             variables = {"AWS_ACCESS_KEY_ID": minio.access_key, "AWS_SECRET_ACCESS_KEY": minio.secret_key}
             arguments = ["import", minio.url, "--endpoint", target.url]
-            costs[_IMPORT] = _time_raftfs(arguments, minio.pids + servers.pids_of(target), variables)
+            costs[_IMPORT] = time_raftfs(arguments, minio.pids + servers.pids_of(target), variables)
             _verify_copy(target, objects, versions=1)
         with _cluster(directory / "synced") as target:
             gateway = servers.raftfs_endpoint(target)
@@ -103,7 +89,7 @@ def _measure_migration(directory: Path, objects: int, clients: int) -> dict[str,
                 f"old:{BUCKET}",
                 f"new:{BUCKET}",
             ]
-            costs[_RCLONE] = _time(sync, minio.pids + gateway.pids, variables)
+            costs[_RCLONE] = time_command(sync, minio.pids + gateway.pids, variables)
             _verify_copy(target, objects, versions=1)
     return costs
 
@@ -164,19 +150,3 @@ def _verify_copy(cluster: LocalCluster, keys: int, versions: int) -> None:
             path = f"/{BUCKET}/{_key(number)}"
             found = [client.read(path, revision=one.at) for one in reversed(client.history(path).versions)]
             verify(found == [_content(number, version) for version in range(versions)], f"wrong versions of {path}")
-
-
-def _time_raftfs(arguments: Sequence[object], pids: list[int], variables: Mapping[str, str] | None = None) -> _Cost:
-    return _time([*raftfs_command(), *arguments], pids, variables)
-
-
-def _time(command: Sequence[object], pids: list[int], variables: Mapping[str, str] | None) -> _Cost:
-    def total_cpu_s() -> float:
-        finished_children = resource.getrusage(resource.RUSAGE_CHILDREN)
-        return cpu_time_s(pids) + finished_children.ru_utime + finished_children.ru_stime
-
-    os.sync()
-    cpu_before_s = total_cpu_s()
-    started = time.perf_counter()
-    processes.output(command, variables, timeout_s=_COMMAND_TIMEOUT_S)
-    return _Cost(time.perf_counter() - started, total_cpu_s() - cpu_before_s)
