@@ -28,7 +28,7 @@ TREES: Final = 10
 """The files are spread evenly over this many top-level directories."""
 
 _DIRECTORY_FILES: Final = 1000
-_ENTRY_COMMANDS: Final = 1000
+_ENTRY_COMMANDS: Final = 20_000  # large entries rewrite the pages of the chunk table less often
 _CHUNK_BYTES: Final = 64  # a chunk needs the same bookkeeping at any size
 
 
