@@ -67,7 +67,7 @@ class History:
         weights = {
             self._put: 12, self._reference: 10, self._release: 8, self._toggle_pin: 3, self._toggle_proposal: 3,
             self._collect: 20, self._seal: 3, self._restart: 3, self._crash: 1, self._install_snapshot: 1,
-            self._restore_file: 1, self._release_beyond_capacity: 1, self._settle: 3, self._reference_briefly: 5,
+            self._restore_file: 1, self._release_beyond_capacity: 1, self._settle: 3, self._reference_briefly: 5, self._put_during_grace: 3,
         }  # fmt: skip
         for step in self._rng.choices(list(weights), list(weights.values()), k=steps):
             await step(self._rng.choice(list(CONTENTS)))
@@ -83,6 +83,12 @@ class History:
     async def _put(self, digest: bytes) -> None:
         self.store.put(digest, CONTENTS[digest])
         self._note_needed(digest)
+
+    async def _put_during_grace(self, digest: bytes) -> None:
+        await self._collect_after(0)
+        self._single.clock.advance(GRACE_S * 0.6)
+        await self._put(digest)
+        await self._collect_after(GRACE_S * 0.6)
 
     async def _reference(self, digest: bytes) -> None:
         """Reference a chunk without storing it, as happens on a member that the write quorum did not need."""
