@@ -74,7 +74,7 @@ TRANSIENT = {
     "the history of changes, which is addressed by revisions of one cluster": "event minute rule_purge version_change",
     "what was deleted permanently, and is absent from the export": "erasure erasure_queue forgotten",
     "the progress of background work": (
-        "authorship_pruning directory_gone keeping_job lifecycle_hour lifecycle_step pruning"
+        "authorship_pruning clock_rewind directory_gone keeping_job lifecycle_hour lifecycle_step pruning"
     ),
     "held by running clients, which must start again": "delegation lease lock outcome upload",
     "the role of one cluster in replication, and reports about its copies": (

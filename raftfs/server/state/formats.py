@@ -167,6 +167,7 @@ FIELD_FORMATS: Final[Mapping[type[Command], Mapping[str, int]]] = {
     ReturnDelegation: {"inode": Since.INODE_LOCKS},
     ShareCreate: {"lists": Since.POLICIES},
     TokenRevoke: {"shares": Since.OWNERS},
+    TruncateContent: {"queued": Since.BOUNDED_STEPS},
     Forget: {"as_replicator": Since.OWNERS, "bypass_governance": Since.OBJECT_LOCK, "version_ids": Since.VERSION_IDS},
 }
 """For each command, maps the fields that were added later to the format that added them."""
@@ -365,6 +366,10 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         "ALTER TABLE pruning ADD COLUMN age_row BLOB",
         "ALTER TABLE pruning ADD COLUMN count_row BLOB",
         "ALTER TABLE pruning ADD COLUMN last_marker INTEGER",
+        # See ``storage.clock_rewinds``. after is MessagePack.
+        """CREATE TABLE clock_rewind (
+            id INTEGER PRIMARY KEY CHECK (id = 1), time_ms INTEGER NOT NULL, revision INTEGER NOT NULL,
+            table_name TEXT NOT NULL, after BLOB NOT NULL)""",
         "ALTER TABLE quota ADD COLUMN counts_kept INTEGER",
         # See ``storage.directory_times``. A column without NOT NULL is added without a scan of its table.
         "ALTER TABLE below ADD COLUMN names_revision INTEGER",

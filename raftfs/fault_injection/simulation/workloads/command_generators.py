@@ -455,12 +455,12 @@ def _truncate_content(s: CommandSource) -> Script:
     """Cut the contents of forgotten versions to what the history needs, as if none were locked or kept."""
     query = (
         "SELECT content, (SELECT coalesce(max(size), 1) FROM (SELECT content, size FROM version UNION ALL"
-        " SELECT content, size FROM version_past) WHERE content = q.content) FROM erasure_queue q"
+        " SELECT content, size FROM version_past) WHERE content = q.content), min(id) FROM erasure_queue q"
         " WHERE content NOT IN (SELECT base FROM series) GROUP BY content"
     )
-    for content, size in s.rows(query):
+    for content, size, queued in s.rows(query):
         if size < s.reader.run_query(content_size, content):
-            yield c.TruncateContent(content, size)
+            yield c.TruncateContent(content, size, queued if size % 4 else 0)
 
 
 def _erase(s: CommandSource) -> c.Erase:

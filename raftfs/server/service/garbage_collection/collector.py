@@ -211,8 +211,10 @@ class RetentionEnforcer:
         return self._consensus.is_leader and self._clocks.is_safe_for_expiry and not self._cluster.state_time_ahead_ms
 
     async def expire_uploads(self) -> None:
-        if self.may_delete_by_age and self._reader.has_expired_uploads(self._clocks.time_ms()):
+        while self.may_delete_by_age and self._reader.has_expired_uploads(self._clocks.time_ms()):
+            started_s = self._clock.monotonic()
             await self._proposer.propose(UploadExpire())
+            await asyncio.sleep(limits.PRUNE_REST_TIMES * (self._clock.monotonic() - started_s))
 
     async def prune_history(self) -> None:
         """Delete all history that is past its retention, in bounded steps with pauses for other requests."""

@@ -11,6 +11,7 @@ import sqlite3
 from typing import NoReturn
 
 from raftfs import paths
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.chunks.placement import PlacementCommandHandler
 from raftfs.server.state.commands import (
     ChunkRef,
@@ -159,7 +160,10 @@ class Uploads:
         """Return the chunks of a range. Reject a range that does not consist of whole chunks."""
         check_range("start of the copied range", part.start, 0, self._meta.rules.file_bytes_max)
         check_range("content", part.content, 1, self._meta.last_content)
-        found = find_whole_chunks(self._db, part.content, part.start, part.start + part.length)
+        limit = self._meta.rules.copy_entries_max + 1 if self._meta.format >= Since.BOUNDED_STEPS else -1
+        found = find_whole_chunks(self._db, part.content, part.start, part.start + part.length, limit)
+        if len(found) == limit:  # the caller rejects so many
+            return found
         if sum(chunk.length for _, chunk in found) != part.length:
             raise Rejected(
                 Code.SOURCE_CHANGED,
@@ -170,16 +174,20 @@ class Uploads:
 
     def abort(self, command: UploadAbort) -> Result:
         upload = require_upload(self._db, command.upload)
-        self._delete_upload(upload.id)
+        self._delete_upload(upload.id, self._rows_per_command())
         return Result(Code.OK, self._meta.revision)
 
     def delete_expired_uploads(self, command: UploadExpire) -> Result:
-        expired = self._db.execute(
-            "SELECT id FROM upload WHERE expires_at_ms <= ? ORDER BY id", (self._meta.clock_ms,)
-        ).fetchall()
-        for (upload_id,) in expired:
-            self._delete_upload(upload_id)
+        budget = self._rows_per_command()
+        query = "SELECT id FROM upload WHERE expires_at_ms <= ? ORDER BY expires_at_ms, id LIMIT ?"
+        for (upload_id,) in self._db.execute(query, (self._meta.clock_ms, budget)).fetchall():
+            if budget <= 0:
+                break
+            budget -= 1 + self._delete_upload(upload_id, budget)
         return Result(Code.OK, self._meta.revision)
+
+    def _rows_per_command(self) -> int:
+        return self._meta.rules.prune_rows_max if self._meta.format >= Since.BOUNDED_STEPS else INTEGER_MAX
 
     def require_upload_size(self, upload_id: int, size: int) -> None:
         """Reject the command unless the upload has exactly ``size`` bytes."""
@@ -228,9 +236,13 @@ class Uploads:
                 "INSERT INTO chunk VALUES (?, ?, 1, ?)", (chunk.digest, chunk.length, self._meta.last_chunk)
             )
 
-    def _delete_upload(self, upload_id: int) -> None:
-        drop_content_chunk_refs(self._db, upload_id)
+    def _delete_upload(self, upload_id: int, limit: int) -> int:
+        """Delete an upload with up to ``limit`` of its chunks, and return their number. Pruning drops the others."""
+        dropped = drop_content_chunk_refs(self._db, upload_id, limit=limit)
+        if dropped == limit:
+            self._db.execute("INSERT INTO content_freed VALUES (?)", (upload_id,))
         self._db.execute("DELETE FROM upload WHERE id = ?", (upload_id,))
+        return dropped
 
 
 def _validate_upload_plan(plan: UploadPlan, rules: Rules) -> None:

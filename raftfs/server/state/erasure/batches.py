@@ -125,7 +125,9 @@ class ErasureCommandHandler:
         content = command.content
         check_range("content", content, 1, self._meta.last_content)
         check_range("size", command.size, 1, self._meta.rules.file_bytes_max)
-        if not self._db.execute("SELECT 1 FROM erasure_queue WHERE content = ?", (content,)).fetchone():
+        check_range("row number", command.queued, 0, INTEGER_MAX)
+        query = "SELECT 1 FROM erasure_queue WHERE id BETWEEN ? AND ? AND content = ?"
+        if not self._db.execute(query, (command.queued, command.queued or INTEGER_MAX, content)).fetchone():
             raise Rejected(Code.NOT_FOUND, f"content {content} does not belong to a permanently deleted version")
         if retained_size_of_content(self._db, content) > command.size:
             raise Rejected(Code.OBJECT_LOCKED, f"a retained version needs more than {command.size} bytes of {content}")

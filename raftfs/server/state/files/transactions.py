@@ -63,6 +63,7 @@ class TransactionCommandHandler:
             except Rejected as rejection:
                 raise Rejected(rejection.code, f"if[{number}]: {rejection.detail}") from None
         self._tree.transaction = command
+        self._tree.searched_rows = 0
         try:
             if command.marker is None:
                 return self._apply_operations(command)
@@ -119,7 +120,7 @@ class TransactionCommandHandler:
         self._meta.revision = max(self._meta.revision, command.revision_floor)
         for number, operation in enumerate(command.operations):
             self._tree.version_ids.supplied_id = command.version_ids[number] if command.version_ids else ""
-            result = self._execute(operation)
+            result = self._execute_within_search_limit(operation)
             if result.code >= Code.NOT_FOUND:
                 self._roll_back(before)
                 self._tree.contents.packs.roll_back_to(packed)
@@ -133,6 +134,14 @@ class TransactionCommandHandler:
         self._rows.flush()
         self._db.execute("RELEASE before_operations")
         return Result(Code.OK, self._meta.revision, operations=done)
+
+    def _execute_within_search_limit(self, operation: Operation) -> Result:
+        """Each operation on an old version may search a long history, so their sum has a limit too. Only operations
+        that format 6 has added count towards it, and the first operation always runs."""
+        if self._tree.searched_rows > self._meta.rules.searched_rows_max:
+            detail = "the earlier operations have searched too much history: split the transaction into smaller ones"
+            return Result(Code.INVALID, self._meta.revision, detail=detail)
+        return self._execute(operation)
 
     def _require_precondition(self, condition: Condition) -> None:
         path = condition.path

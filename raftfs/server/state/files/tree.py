@@ -80,6 +80,7 @@ class FileTree:
         self.quotas = quotas
         self._uploads = uploads
         self.copied_entries = 0  # files, directories and pieces that the current command has copied
+        self.searched_rows = 0  # history entries that the current transaction has searched for old versions
         self.revision_before_command = 0  # reads never see the revisions between this and the command's last one
         self.transaction: Transaction | None = None  # while its operations are being applied
         self.is_importing = False  # while a version with ``CommitFile.imported`` is being written
@@ -447,6 +448,9 @@ class FileTree:
         self.copied_entries += number
         if self.copied_entries > self.meta.rules.copy_entries_max:
             raise Rejected(Code.INVALID, rejection)
+
+    def count_searched_rows(self, number: int) -> None:
+        self.searched_rows += number
 
     def put_version(self, resolved: ResolvedPath, new: VersionRow, revision: int) -> None:
         """Store a new version of the file at a path, creating the file if necessary."""

@@ -31,6 +31,7 @@ from raftfs.server.state.history.index_pruning import do_indexes_need_pruning, p
 from raftfs.server.state.queries.deleted_entries import prune_removals
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.clock_rewinds import load_clock_rewind
 from raftfs.server.state.storage.contents import ContentRefCounts
 from raftfs.server.state.storage.forgotten import (
     delete_obsolete_forgotten_rows,
@@ -81,7 +82,7 @@ def is_prune_due(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
         "SELECT EXISTS (SELECT 1 FROM content_freed) OR EXISTS (SELECT 1 FROM directory_gone)"
         " OR COALESCE((SELECT last FROM jump ORDER BY first LIMIT 1) <= (SELECT oldest FROM pruning), 0)"
     )
-    if do_snapshots_need_prune(db, now_ms, rules):
+    if do_snapshots_need_prune(db, now_ms, rules) or load_clock_rewind(db) is not None:
         return True
     if db.execute(waiting).fetchone()[0] or (has_forgotten_rows(db) and has_obsolete_forgotten_rows(db)):
         return True

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Sequence
 
 import msgspec
 
@@ -28,7 +29,7 @@ class LockedDirectories:
 
     def reload(self) -> None:
         self.by_path = {one.path: one for one in load_lock_configurations(self._db)}
-        self._with_ancestors = {each for path in self.by_path for each in path_and_ancestors(path)}
+        self._with_ancestors = Counter(each for path in self.by_path for each in path_and_ancestors(path))
 
     def covering(self, path: str) -> LockConfiguration | None:
         """Return the configuration of the directory at or above ``path``, if any."""
@@ -36,7 +37,7 @@ class LockedDirectories:
         return next((by_path[each] for each in path_and_ancestors(path) if each in by_path), None) if by_path else None
 
     def at_or_below(self, path: str) -> list[str]:
-        if path not in self._with_ancestors:
+        if not self._with_ancestors[path]:
             return []
         return [each for each in self.by_path if paths.is_inside(each, path)]
 
@@ -53,12 +54,21 @@ class LockedDirectories:
         result = self._tree.set_metadata(SetMetadata(path, self._changes_to_enable_versioning(path, found)))
         columns = (None, None, None) if default is None else msgspec.structs.astuple(default)
         self._db.execute("REPLACE INTO lock_configuration VALUES (?, ?, ?, ?)", (path, *columns))
-        self.reload()
+        if path not in self.by_path:
+            self._with_ancestors.update(path_and_ancestors(path))
+        self.by_path = self.by_path | {path: LockConfiguration(path, default)}  # other threads read the old one
         return result
 
-    def drop(self, directories: Iterable[str]) -> None:
+    def drop(self, directories: Sequence[str]) -> None:
         self._db.executemany("DELETE FROM lock_configuration WHERE path = ?", [(path,) for path in directories])
-        self.reload()
+        remaining = self.by_path.copy()
+        for path in directories:
+            del remaining[path]
+            for each in path_and_ancestors(path):
+                self._with_ancestors[each] -= 1
+                if not self._with_ancestors[each]:
+                    del self._with_ancestors[each]
+        self.by_path = remaining
 
     def _check_default(self, default: DefaultRetention) -> None:
         if (default.days is None) == (default.years is None):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from itertools import islice
 from typing import NamedTuple
 
@@ -68,14 +68,20 @@ def add_version_ids(db: sqlite3.Connection, versions: list[PastVersion], removal
 
 
 def find_versions(
-    db: sqlite3.Connection, current: int, path: str, ids: Collection[str], rows_max: int
+    db: sqlite3.Connection,
+    current: int,
+    path: str,
+    ids: Collection[str],
+    rows_max: int,
+    count_searched: Callable[[int], None] = lambda _rows: None,
 ) -> dict[str, FoundVersion]:
     """Return those versions and markers of a path that have one of the ``ids``, by ID. Without versioning, only the
     current version has an ID, which is null. The work does not depend on the number of kept versions, and is at most
-    ``rows_max`` other entries. Raises MalformedSetting, HistoryTooLong."""
+    ``rows_max`` other entries, whose number ``count_searched`` gets. Raises MalformedSetting, HistoryTooLong."""
     versioning = load_versioning(db, path)
     history = PathHistory(db, current)
     rows = list(islice(history.iter_versions_and_deletions(path, with_kept=False), rows_max))
+    count_searched(len(rows))
     entries = [one for one in rows if is_file_or_marker(one)]
     if versioning.status is None:
         is_current = bool(entries) and isinstance(entries[0], VersionSpan) and entries[0].until is None

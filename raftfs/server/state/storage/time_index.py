@@ -13,6 +13,7 @@ from typing import Final
 from raftfs.compatibility.formats import Since
 from raftfs.errors import Pruned
 from raftfs.server.state.rules import Rules
+from raftfs.server.state.storage.clock_rewinds import load_clock_rewind
 
 _MINUTE_MS: Final = 60_000
 
@@ -44,9 +45,14 @@ def find_revision_at_time(db: sqlite3.Connection, time_ms: int, rules: Rules) ->
     oldest = db.execute("SELECT since FROM event ORDER BY revision LIMIT 1").fetchone()
     first = int(current if oldest is None else oldest[0])  # the event that produced this revision is pruned
 
+    rewind = load_clock_rewind(db)
+
     def event_time_ms(revision: int) -> int:
         query = "SELECT time_ms FROM event WHERE revision >= ? ORDER BY revision LIMIT 1"
-        return int(db.execute(query, (revision,)).fetchone()[0])
+        found_ms = int(db.execute(query, (revision,)).fetchone()[0])
+        if rewind is not None and revision <= rewind.revision:  # its time may not be corrected yet
+            return min(found_ms, rewind.time_ms)
+        return found_ms
 
     later = bisect_right(range(first + 1, current + 1), time_ms, key=event_time_ms)
     if later or not first:

@@ -160,8 +160,11 @@ class VersionImporter:
         is_all_kept = self._tree.history_policies.nearest(path) == HistoryPolicy() and not has_keeping_jobs(self._db)
         if is_all_kept or self._tree.version_ids.versioning(path).status is None:
             return origins
+        rows_max = self._meta.rules.undelete_rows_max
         try:
-            found = find_versions(self._db, self._meta.revision, path, [version_id], self._meta.rules.undelete_rows_max)
+            found = find_versions(
+                self._db, self._meta.revision, path, [version_id], rows_max, self._tree.count_searched_rows
+            )
         except (MalformedSetting, HistoryTooLong) as error:
             raise Rejected(Code.INVALID, str(error)) from None
         return origins + [origin_of(one.entry.version) for one in found.values() if isinstance(one.entry, VersionSpan)]
@@ -348,9 +351,14 @@ class VersionImporter:
 
     def _entries(self, history: PathHistory, path: str, before: int | None, count: int) -> list[HistoryEntry]:
         """Return up to ``count`` file versions and markers beneath a position, from a bounded number of rows."""
-        rows = islice(history.iter_versions_and_deletions(path, before), self._meta.rules.undelete_rows_max)
-        entries = (one for one in rows if is_file_or_marker(one))
-        return list(islice(entries, count))
+        entries = []
+        for one in islice(history.iter_versions_and_deletions(path, before), self._meta.rules.undelete_rows_max):
+            self._tree.count_searched_rows(1)
+            if is_file_or_marker(one):
+                entries.append(one)
+                if len(entries) == count:
+                    break
+        return entries
 
     def _kept_row(self, path: str, entry: HistoryEntry) -> KeptRow:
         """Return the row of a noncurrent entry, adding one if only the history has the entry."""

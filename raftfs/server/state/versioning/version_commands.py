@@ -41,8 +41,9 @@ class VersionCommandHandler:
 
     def _find(self, path: str, ids: Collection[str]) -> dict[str, FoundVersion]:
         check_path(path, self._meta.rules)
+        rows_max = self._meta.rules.undelete_rows_max
         try:
-            return find_versions(self._db, self._meta.revision, path, ids, self._meta.rules.undelete_rows_max)
+            return find_versions(self._db, self._meta.revision, path, ids, rows_max, self._tree.count_searched_rows)
         except (MalformedSetting, HistoryTooLong) as error:
             raise Rejected(Code.INVALID, str(error)) from None
 
