@@ -42,7 +42,7 @@ from raftfs.server.state.commands import (
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.authorship import load_authors
 from raftfs.server.state.storage.batch_insert import InsertBuffer
-from raftfs.server.state.storage.schema import ROOT_INODE, StateMeta
+from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE, StateMeta
 from raftfs.server.state.storage.time_index import record_minute_start_revision
 
 
@@ -235,11 +235,18 @@ class EventLog:
             revision = since - (last - revision)
         return revision
 
-    def prune(self) -> None:
-        """Delete all events beyond the maximum count, and a bounded number of expired ones. Called once per entry."""
+    def prune(self, commands: int) -> None:
+        """Delete the events beyond the maximum count, and a bounded number of expired ones. Called once per entry, with
+        its number of ``commands``."""
         rules, last = self._meta.rules, self._meta.revision
         if self._oldest is None or self._oldest[0] <= last - rules.events_max:
-            self._db.execute("DELETE FROM event WHERE revision <= ?", (self._revision_before(rules.events_max),))
+            # One command can use a million revisions, and so put all events beyond the maximum.
+            limit = rules.events_pruned_max + commands if self._meta.format >= Since.BOUNDED_STEPS else INTEGER_MAX
+            self._db.execute(
+                "DELETE FROM event WHERE revision <= (SELECT max(revision) FROM"
+                " (SELECT revision FROM event WHERE revision <= ? ORDER BY revision LIMIT ?))",
+                (self._revision_before(rules.events_max), limit),
+            )
             self._oldest = self._db.execute("SELECT revision, time_ms FROM event ORDER BY revision LIMIT 1").fetchone()
         cutoff_ms, retained_from = self._meta.clock_ms - rules.event_age_ms_max, last - rules.events_min + 1
         if self._oldest is not None and self._oldest[1] < cutoff_ms and self._oldest[0] < retained_from:
