@@ -48,7 +48,8 @@ class GarbageQueue:
         # chunks that are listed here may be deleted.
         self._waiting_since_s: dict[bytes, float] = {}
         # Slots that may contain garbage that is not listed above. A slot, too, is removed before its comparison starts.
-        self._slots_to_compare = set(slots_to_compare)
+        # They take turns, so that a queue that keeps overflowing starves none of them.
+        self._slots_to_compare = dict.fromkeys(slots_to_compare)
 
     def __repr__(self) -> str:
         return f"<GarbageQueue: {len(self._suspects)} suspects, {self.waiting_count} waiting>"
@@ -60,17 +61,17 @@ class GarbageQueue:
             if len(self._suspects) < self._capacity:
                 self._suspects.add(digest)
             else:
-                self._slots_to_compare.add(digest[0])
+                self._slots_to_compare.setdefault(digest[0])
 
     def add(self, contents: QueueContents) -> None:
         for digest in contents.digests:
             self.add_suspect(digest)
         with self._lock:
-            self._slots_to_compare.update(contents.slots)
+            self._slots_to_compare.update(dict.fromkeys(contents.slots))
 
     def contents(self) -> QueueContents:
         with self._lock:
-            return QueueContents([*self._suspects.union(self._waiting_since_s)], sorted(self._slots_to_compare))
+            return QueueContents([*self._suspects.union(self._waiting_since_s)], [*self._slots_to_compare])
 
     def restore(self, contents: QueueContents) -> None:
         """Continue from the ``contents`` of an earlier process, before any other use. Grace periods start over."""
@@ -91,13 +92,14 @@ class GarbageQueue:
 
     def slots_to_compare(self) -> list[int]:
         with self._lock:
-            return sorted(self._slots_to_compare)
+            return [*self._slots_to_compare]
 
     @contextmanager
     def comparing(self, slots: list[int]) -> Iterator[None]:
         """Count ``slots`` as compared, unless the block raises. It must read both the state and the directories."""
         with self._lock:
-            self._slots_to_compare.difference_update(slots)
+            for slot in slots:
+                self._slots_to_compare.pop(slot, None)
         try:
             yield
         except BaseException:
@@ -113,7 +115,7 @@ class GarbageQueue:
                 # Read the clock under the lock, so that the time is never before that of the chunk's last put.
                 self._waiting_since_s[digest] = self._clock()
             else:
-                self._slots_to_compare.add(digest[0])
+                self._slots_to_compare.setdefault(digest[0])
 
     def waiting_since(self, due_s: float) -> list[bytes]:
         """Return the chunks whose grace period started at ``due_s`` or earlier."""

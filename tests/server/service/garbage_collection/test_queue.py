@@ -82,6 +82,13 @@ def test_failed_check_is_repeated() -> None:
     assert garbage.contents() == QueueContents([ORPHAN], [7])
 
 
+def test_slot_that_overflows_again_waits_for_its_turn() -> None:
+    garbage = GarbageQueue(float, slots_to_compare=[0, 1], capacity=0)
+    with garbage.comparing([0]):
+        garbage.add_suspect(bytes(32))
+    assert garbage.slots_to_compare() == [1, 0]
+
+
 async def test_clean_restart_keeps_the_queue_and_compares_nothing(tmp_path: Path) -> None:
     member = MemberConfig(id="n1", peer=free_address(), url=f"http://{free_address()}")
     config = NodeConfig(id="n1", cluster_id="c", data_dir=tmp_path, reserve_bytes=SMALL_RESERVE_BYTES, members=[member])
