@@ -6,10 +6,10 @@ entries are applied to a copy of the state.
 
 from __future__ import annotations
 
-import os
 import shutil
-from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
+from bisect import bisect_left
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Final, Literal
 
@@ -17,10 +17,21 @@ import msgspec
 
 from raftfs import limits
 from raftfs.errors import ConfigError, Conflict
-from raftfs.server.chunks import is_whole
+from raftfs.server.chunks import FOLDERS, is_whole
+from raftfs.server.chunks.store import iter_slot
 from raftfs.server.consensus import CommittedEntry, Configuration, Journal, decode_configuration, decode_entry
 from raftfs.server.data_directory import Identity
-from raftfs.server.state import ChunkUse, Code, Reader, Result, StateMachine, commands, copy_database, decode_envelope
+from raftfs.server.state import (
+    ChunkRef,
+    ChunkUse,
+    Code,
+    Reader,
+    Result,
+    StateMachine,
+    commands,
+    copy_database,
+    decode_envelope,
+)
 
 _PREFIX_BYTES: Final = 6  # of a digest: enough to distinguish millions of chunks
 
@@ -84,7 +95,7 @@ class Survey(msgspec.Struct, frozen=True, kw_only=True):
     lost_versions: list[Lost]
     lost_uploads: list[Lost]
     held_chunks: bytes = b""
-    """The concatenated digest prefixes of all local chunks; empty unless there is a placement table."""
+    """The concatenated digest prefixes of all local chunks, sorted; empty unless there is a placement table."""
 
     @property
     def last_term_and_index(self) -> tuple[int, int]:
@@ -128,10 +139,13 @@ def take_survey(
         index, configuration = newest_configuration(data_dir, journal)
         own_member, open_entries = configuration.get(identity.id), range(applied + 1, journal.last_index + 1)
         with _preview_state_after_entries(data_dir, journal, open_entries) as (reader, changes):
-            missing = missing_chunks(reader, data_dir / "chunks", read_chunks)
-            for other in others:
-                held = _unpack_digest_prefixes(other.held_chunks)
-                missing = {digest: size for digest, size in missing.items() if digest[:_PREFIX_BYTES] not in held}
+            absent = iter_missing_chunks(
+                reader,
+                data_dir / "chunks",
+                read=read_chunks,
+                is_expected=lambda digest: not any(_has_digest_prefix(other.held_chunks, digest) for other in others),
+            )
+            missing = {chunk.digest: chunk.length for chunk in absent}
             is_placed = bool(reader.placement().slots)
             uses = (reader.find_chunk_uses(missing.keys()) if missing else []) + _uses_of_corrupt_contents(reader)
             revision_after, clock_ms = reader.newest_revision(), reader.clock_ms()
@@ -255,28 +269,42 @@ def _describe_command(command: commands.Command, result: Result) -> tuple[list[s
     return [path for path in found if path], template.format(command)
 
 
-def missing_chunks(reader: Reader, store: Path, read: bool, member: str | None = None) -> dict[bytes, int]:
-    """Return digest → length of each referenced chunk that is missing or corrupt. ``read``: also verify the digests.
-    ``member``: consider only the chunks that are placed on this member."""
-    missing: dict[bytes, int] = {}
-    table = reader.placement()
+def iter_missing_chunks(
+    reader: Reader, store: Path, *, read: bool, is_expected: Callable[[bytes], bool]
+) -> Iterator[ChunkRef]:
+    """Yield each referenced chunk that ``is_expected`` here, but is missing or corrupt. ``read``: also verify the
+    digests."""
     after = b""
     while page := reader.chunks_by_digest(after, limits.BACKFILL_PAGE_CHUNKS):
-        placed = [ref for ref in page if member is None or table.owns_slot(member, ref.digest[0])]
-        missing |= {ref.digest: ref.length for ref in placed if not is_whole(store, ref.digest, ref.length, read=read)}
+        for chunk in page:
+            if is_expected(chunk.digest) and not is_whole(store, chunk.digest, chunk.length, read=read):
+                yield chunk
         after = page[-1].digest
-    return missing
+
+
+def iter_stored_chunks(store: Path) -> Iterator[bytes]:
+    """Yield the digests of all chunk files in ascending order. Only one directory is in memory at a time."""
+    for slot in range(FOLDERS):
+        with suppress(FileNotFoundError):
+            yield from sorted(iter_slot(store, slot))
 
 
 def _packed_chunk_digest_prefixes(store: Path) -> bytes:
-    directories = sorted(store.glob("[0-9a-f][0-9a-f]"))
-    return b"".join(
-        bytes.fromhex(name[: 2 * _PREFIX_BYTES]) for folder in directories for name in sorted(os.listdir(folder))
-    )
+    prefixes = bytearray()
+    for digest in iter_stored_chunks(store):
+        prefixes += digest[:_PREFIX_BYTES]
+    return bytes(prefixes)
 
 
-def _unpack_digest_prefixes(prefixes: bytes) -> set[bytes]:
-    return {prefixes[at : at + _PREFIX_BYTES] for at in range(0, len(prefixes), _PREFIX_BYTES)}
+def _has_digest_prefix(prefixes: bytes, digest: bytes) -> bool:
+    """Search the packed prefixes in place: a set would take ten times their memory."""
+
+    def prefix_at(offset: int) -> bytes:
+        return prefixes[offset : offset + _PREFIX_BYTES]
+
+    wanted = digest[:_PREFIX_BYTES]
+    position = bisect_left(range(0, len(prefixes), _PREFIX_BYTES), wanted, key=prefix_at)
+    return prefix_at(position * _PREFIX_BYTES) == wanted
 
 
 def _uses_of_corrupt_contents(reader: Reader) -> list[ChunkUse]:

@@ -402,6 +402,12 @@ def test_corrupt_chunk_is_found_and_moved_aside(node: Path) -> None:
     assert RejoinFile(node).stage is None  # backfill restores it; no guarantee of the log is affected
 
 
+def test_files_that_are_not_chunks_are_ignored(node: Path) -> None:
+    (node / "chunks" / "00" / "notes.txt").write_text("left by an operator")
+    report = examine(node, chunks=True)
+    assert (report.findings, report.chunks) == ([], 1)
+
+
 def test_missing_chunks_are_reported_as_a_note(node: Path) -> None:
     state = StateMachine(node / "state.db")
     (begun,) = state.apply(APPLIED + 1, 3, [encode(Envelope(UploadBegin("/f", 10**9), 9))])
