@@ -51,21 +51,31 @@ class ErasureCoordinator:
         self._clock, self._period_s, self._erasure = context.clock, context.config.collect_period_s, cluster.erasure
         self._next_batch_s = float("-inf")
         self._unfinished_batch: list[QueuedVersion] = []  # the last batch, if it was sealed while remnants remained
+        self._idle_index: int | None = None  # an applied index at which no version was ready for erasure
+        # ``StateMachine.chunk_cuts`` before a scan that found no partially used chunk. Until it grows, there is none.
+        self._clean_chunk_cuts: int | None = None
 
     async def run_round(self) -> None:
         """Erase the next batch if it is due, and append an entry if a member needs one to truncate its log."""
         if not self._consensus.is_leader or not any(self._reader.erasure_log_indexes()):
             self._erasure.batch_problem = None
             return
-        if self._clock.monotonic() >= self._next_batch_s and (
-            batch := await self._query_state(remnants.find_next_erasure_batch)
-        ):
+        if self._clock.monotonic() >= self._next_batch_s and (batch := await self._find_next_batch()):
             self._next_batch_s = self._clock.monotonic() + self._period_s
             await self._erase_batch(batch)
         if not self._erasure.have_all_members_erased_up_to(self._reader.erasure_log_indexes().sealed):
             statuses = await self._cluster.query_statuses()
             if any(one and one.erasure and one.erasure.needs_entry for one in statuses.values()):
                 await self._propose_throttled(Erase())
+
+    async def _find_next_batch(self) -> list[QueuedVersion]:
+        index = self._consensus.applied_index
+        if index == self._idle_index:  # the queue can be long, because snapshots keep versions in it
+            return []
+        batch = await self._query_state(remnants.find_next_erasure_batch)
+        if not batch:
+            self._idle_index = index
+        return batch
 
     async def _query_state(self, query: Callable[..., T], *arguments: Any) -> T:
         return await self._housekeeping.call(lambda reader: reader.run_query(query, *arguments))
@@ -126,16 +136,27 @@ class ErasureCoordinator:
                 await self._compactor.compact(content, limits.ERASURE_COMPACTION_S_MAX)
         else:
             raise Unavailable("the files' patches (small writes stored separately) could not be compacted into chunks")
+        await self._replace_partial_chunks()
+
+    async def _replace_partial_chunks(self) -> None:
+        """Finding these chunks takes a scan of all contents, so skip it if there can be none."""
+        cuts = await self._consensus.run_between_entries(lambda machine: machine.chunk_cuts)
+        if cuts == self._clean_chunk_cuts:
+            return
+        is_clean = True
         after: tuple[int, int] | None = (0, 0)
         while after is not None:
             pieces, after = await self._query_state(remnants.find_partially_used_chunks, after)
             for piece in pieces:
+                is_clean = False
                 try:
                     await self._replace_partial_chunk(piece)
                 except UploadNotFound:  # the replacement has expired, so the old chunk is still in use
                     raise
                 except (NotFound, Pruned):  # deleted in the meantime
                     pass
+        if is_clean:
+            self._clean_chunk_cuts = cuts
 
     async def _replace_partial_chunk(self, piece: PartiallyUsedChunk) -> None:
         """Replace a reference to the start of a chunk with a new chunk that has only the referenced bytes."""

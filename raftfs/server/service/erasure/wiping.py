@@ -54,6 +54,7 @@ class ErasureWiper:
         self._finished_index = self._state_index = self._chunks_index = self._load_wiped_log_index()
         collector.collected_index = self._finished_index
         self._covered_indexes: dict[int, int] = {}  # seal → log index up to which the seal covers forgotten versions
+        self._progress: ErasureProgress | None = None
         self._log_truncation: _PendingLogTruncation | None = None
         self._next_state_s = float("-inf")
         self._problem: str | None = None  # why the state could not be wiped
@@ -78,7 +79,7 @@ class ErasureWiper:
         if self._consensus.rejoin_reason is not None:
             self._status.activity = "waiting until it has rejoined the cluster"
             return
-        progress = await self._housekeeping.call(lambda reader: reader.run_query(load_erasure_progress))
+        progress = await self._current_progress()
         sealed = progress.sealed
         if sealed > self._finished_index:
             self._covered_indexes[sealed] = progress.covered
@@ -88,6 +89,12 @@ class ErasureWiper:
             await self._purge_evicted_and_quarantined()
             await self._record_wiped_log_index()
         self._update_status(progress)
+
+    async def _current_progress(self) -> ErasureProgress:
+        """Scan the erasure queue only if the state has changed. Snapshots can keep many versions in that queue."""
+        if self._progress is None or self._progress.applied != self._consensus.applied_index:
+            self._progress = await self._housekeeping.call(lambda reader: reader.run_query(load_erasure_progress))
+        return self._progress
 
     async def _truncate_log(self, sealed: int) -> None:
         """Close the current log segment, and delete it and all older ones once every member has their entries. A member

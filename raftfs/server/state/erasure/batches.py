@@ -149,6 +149,7 @@ class ErasureCommandHandler:
             "INSERT OR IGNORE INTO content_truncated VALUES (:id)",
         ):
             self._db.execute(statement, end)
+        self._db.chunk_cuts += 1
         return Result(Code.OK, self._meta.revision, pruned=int(beyond is not None))
 
     def replace_chunk(self, command: ReplaceChunk) -> Result:

@@ -145,6 +145,7 @@ class AppendCommandHandler:
                     "INSERT INTO content_chunk VALUES (?, ?, ?, ?)", (content, piece.offset, piece.digest, length)
                 )
                 self._uploads.add_chunk_reference(piece.chunk)
+                self._db.chunk_cuts += 1
         return content
 
     def compact(self, command: CompactAppends) -> Result:

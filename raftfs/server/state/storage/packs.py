@@ -231,6 +231,8 @@ class StateConnection(sqlite3.Connection):
 
     packs: PackReader
     released_chunks: ReleasedChunks
+    chunk_cuts = 0
+    """Invariant: grows whenever this connection may have made a content use only the start of a chunk."""
     verifier: PageVerifier
     """Set only for the writer."""
     hooks: tuple[FileHook, ...] = ()

@@ -75,6 +75,7 @@ class Repacker:
         self._scanned = self._scan_stop = 0  # the last content id scanned, and the last one to scan
         self._current_pack: int | None = None  # the pack being evacuated; its records are sorted
         self._corrupt_packs: dict[int, int] = {}  # pack number → rounds for which it is still skipped
+        self._idle_at: tuple[int, DiskPressure] | None = None  # changed rows and pressure when no pack was chosen
 
     def step(self, budget: ReclaimStepBudget, pressure: DiskPressure) -> bool:
         """Run one step of repacking. Return False if there is nothing to do. Under ``pressure``, packs with fewer dead
@@ -104,6 +105,9 @@ class Repacker:
 
     def _plan_repack_round(self, pressure: DiskPressure) -> bool:
         """Choose the packs for a new round. Return False if none is worth repacking."""
+        now = (self._db.total_changes, pressure)
+        if now == self._idle_at:  # spare an idle node from sorting all packs every second
+            return False
         self._corrupt_packs = {number: rounds - 1 for number, rounds in self._corrupt_packs.items() if rounds}
         newest, size_max = self._packs.newest_pack_number, self._packs.sizes.pack_bytes_max
         newest_min = size_max // (4 if pressure is DiskPressure.NONE else limits.REPACK_URGENT_PACK_PARTS)
@@ -118,6 +122,7 @@ class Repacker:
                 self._packs.seal_newest_pack()
         self._planned_packs = {number: _PackRecords() for number in chosen}
         self._scanned, self._scan_stop, self._current_pack = 0, self._meta.last_content, None
+        self._idle_at = None if chosen or self._corrupt_packs else now
         return bool(chosen)
 
     def _last_id_of_next_scan(self, after: int) -> int:

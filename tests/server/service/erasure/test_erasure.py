@@ -352,3 +352,27 @@ async def test_versions_forgotten_in_format_4_are_erased_after_the_upgrade(tmp_p
         await three.leader.proposer.propose(SwitchFormat(4, 5))
         await run_erasure_rounds(three)
         assert (files_containing(SECRET, three.folder), await pending_erasures(three)) == ([], {})
+
+
+async def erase_unrelated_version(three: FakeCluster) -> None:
+    await forget(three, (await three.commit("/other", b"other")).revision, path="/other")
+    await run_erasure_rounds(three)
+
+
+@pytest.mark.parametrize("scene", [compacted_append, chunk_shared_with_a_fork])
+async def test_chunk_that_is_cut_after_an_earlier_erasure_is_found(three: FakeCluster, scene: Scenario) -> None:
+    await erase_unrelated_version(three)
+    await forget(three, *await scene(three))
+    await run_erasure_rounds(three)
+    assert files_containing(SECRET, three.folder) == []
+
+
+async def test_erasure_repeats_no_scan_without_a_change_that_needs_it(three: FakeCluster) -> None:
+    await erase_unrelated_version(three)
+    queries: list[str] = []
+    await three.leader.context.housekeeping.call(lambda reader: reader._db.set_trace_callback(queries.append))
+    await run_erasure_rounds(three)
+    assert not [query for query in queries if "erasure_queue" in query]
+    await erase_unrelated_version(three)
+    assert [query for query in queries if "erasure_queue" in query]
+    assert not [query for query in queries if "piece.length < chunk.length" in query]
