@@ -11,11 +11,11 @@ requested it. This package never imports the server.
 
 from pathlib import Path
 
-from raftfs.backup.create import Created, create, create_tar, create_tar_file
+from raftfs.backup.create import create, create_tar, create_tar_file
 from raftfs.backup.file_restore import Existing
 from raftfs.backup.manifest import Info
 from raftfs.backup.restore import restore, restore_paths, restore_secrets
-from raftfs.backup.result import Restored
+from raftfs.backup.result import Created, Restored
 from raftfs.backup.retention import Policy, Pruned, list_backups, prune
 from raftfs.backup.store import BackupDirectory, Source
 from raftfs.backup.tar import TarSource

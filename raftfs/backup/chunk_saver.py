@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
-from typing import NamedTuple
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
 
 from blake3 import blake3
 
@@ -15,8 +15,13 @@ from raftfs.backup.store import BackupDirectory
 from raftfs.backup.tar import TarWriter
 from raftfs.client import AsyncClient
 from raftfs.client.api.transfer import for_each
-from raftfs.errors import CorruptData
+from raftfs.client.http.request import Request
+from raftfs.client.http.responses import read_response
+from raftfs.errors import CorruptData, NoSuchRoute
+from raftfs.portable.version_export import split_for_urls
 from raftfs.revisions import StoreRevision
+
+_RANGE_BYTES: Final = 40  # of a revision, an offset and a length in a URL
 
 
 class FileData(NamedTuple):
@@ -37,6 +42,10 @@ class _MissingChunk(NamedTuple):
     file: FileData  # a file that contains the chunk
     offset: int  # within that file
 
+    @property
+    def stop(self) -> int:
+        return self.offset + self.length
+
 
 class ChunkSaver:
     def __init__(
@@ -46,15 +55,16 @@ class ChunkSaver:
         self._target = target
         self._catalog = catalog
         self._concurrency = concurrency
+        self._reads_batches = True  # until the server turns out to be too old
         self.new_objects = 0
         self.new_bytes = 0
 
     async def save(self, files: Sequence[FileData]) -> None:
         """Store the chunks that are not backed up yet. Raises CorruptData, and the errors of reading a file."""
         large, small = await asyncio.to_thread(self._find_missing_chunks, files)
-        await for_each(large, self._download_and_store_chunk, self._concurrency)
-        while small:
-            await self._download_next_bundle(small)
+        await for_each(_batches(large), self._save_as_objects, self._concurrency)
+        for batch in _batches(small):
+            await asyncio.to_thread(self._store_bundle, batch, await self._download(batch, self._concurrency))
 
     def locate(self, chunks: Sequence[tuple[str, int]]) -> list[BackupChunk]:
         """Return where the backup has these chunks, which were saved before. Blocks."""
@@ -67,12 +77,8 @@ class ChunkSaver:
             located.append(chunk)
         return located
 
-    def has(self, chunk: BackupChunk) -> bool:
-        """Return True if the object of a chunk in an earlier backup still exists. Blocks."""
-        return self._target.has_object(chunk.object_digest, None if chunk.bundle else chunk.length)
-
     def _find_missing_chunks(self, files: Sequence[FileData]) -> tuple[list[_MissingChunk], list[_MissingChunk]]:
-        """Return the distinct chunks that are not backed up yet, as (large chunks, small chunks in reverse order)."""
+        """Return the distinct chunks that are not backed up yet, as (large chunks, small chunks)."""
         large: dict[str, _MissingChunk] = {}
         small: dict[str, _MissingChunk] = {}
         for file in files:
@@ -84,54 +90,97 @@ class ChunkSaver:
                 elif digest not in small and self._catalog.find(digest, length) is None:
                     small[digest] = _MissingChunk(digest, length, file, offset)
                 offset += length
-        return list(large.values()), list(reversed(small.values()))
+        return list(large.values()), list(small.values())
 
-    async def _download_and_store_chunk(self, part: _MissingChunk) -> None:
-        data = await self._fetch_chunk(part)
-        await asyncio.to_thread(self._store_object, part.digest, data)
+    async def _save_as_objects(self, batch: list[_MissingChunk]) -> None:
+        found = await self._download(batch, 1)
+        await asyncio.to_thread(self._store_objects, batch, found)
+        self.new_objects += len(batch)
+        self.new_bytes += sum(part.length for part in batch)
 
-    async def _download_next_bundle(self, small: list[_MissingChunk]) -> None:
-        taken: list[_MissingChunk] = []
-        size = 0
-        while small and size < limits.BACKUP_BUNDLE_BYTES:
-            taken.append(small.pop())
-            size += taken[-1].length
-        found: dict[str, bytes] = {}
+    def _store_objects(self, batch: list[_MissingChunk], found: dict[str, bytes]) -> None:
+        _verify(batch, found)
+        self._target.put_objects(found)
 
-        async def fetch(part: _MissingChunk) -> None:
-            found[part.digest] = await self._fetch_chunk(part)
-
-        await for_each(taken, fetch, self._concurrency)
-        await asyncio.to_thread(self._store_bundle, [(part.digest, found[part.digest]) for part in taken])
-
-    def _store_bundle(self, contents: list[tuple[str, bytes]]) -> None:
-        data = b"".join(content for _, content in contents)
+    def _store_bundle(self, batch: list[_MissingChunk], found: dict[str, bytes]) -> None:
+        _verify(batch, found)
+        data = b"".join(found[part.digest] for part in batch)
         bundle = blake3(data).hexdigest()
-        self._store_object(bundle, data)
+        self._target.put_objects({bundle: data})
         at = 0
         chunks = []
-        for digest, content in contents:
-            chunks.append(BackupChunk(digest, len(content), bundle, at))
-            at += len(content)
-        self._catalog.index.add(chunks)
-
-    def _store_object(self, digest: str, data: bytes) -> None:
-        self._target.put_object(digest, data)
+        for part in batch:
+            chunks.append(BackupChunk(part.digest, part.length, bundle, at))
+            at += part.length
+        self._catalog.add_new_bundle(chunks)
         self.new_objects += 1
         self.new_bytes += len(data)
 
-    async def _fetch_chunk(self, part: _MissingChunk) -> bytes:
-        """Return the data of a chunk. Raises CorruptData if the data does not match its digest."""
-        file = part.file
-        stop = part.offset + part.length
-        if file.data is not None:
-            data = file.data[part.offset : stop]
-            hashed = blake3(data)
-        else:
-            data = await self._client.read(file.path, start=part.offset, stop=stop, revision=file.revision)
-            hashed = await asyncio.to_thread(blake3, data)
-        if hashed.hexdigest() != part.digest:
+    async def _download(self, batch: list[_MissingChunk], concurrency: int) -> dict[str, bytes]:
+        """Return the unverified data of the chunks, by digest."""
+        found = {one.digest: one.file.data[one.offset : one.stop] for one in batch if one.file.data is not None}
+
+        async def read_together(group: list[_MissingChunk]) -> None:
+            if self._reads_batches and len(group) > 1:
+                found.update(await self._read_ranges(group))
+
+        async def read_alone(part: _MissingChunk) -> None:
+            file = part.file
+            data = await self._client.read(file.path, start=part.offset, stop=part.stop, revision=file.revision)
+            found[part.digest] = data
+
+        await for_each(_split_for_urls([one for one in batch if one.digest not in found]), read_together, concurrency)
+        await for_each([one for one in batch if one.digest not in found], read_alone, concurrency)
+        return found
+
+    async def _read_ranges(self, group: list[_MissingChunk]) -> dict[str, bytes]:
+        """Return those of the chunks that the node can send with one response."""
+        query = {
+            "paths": "/".join(part.file.path for part in group),
+            "ranges": ".".join(f"{part.file.revision}-{part.offset}-{part.length}" for part in group),
+        }
+        try:
+            body = await self._client._transport.send(Request("GET", "/v1/export/ranges", query=query), read_response)
+        except NoSuchRoute:
+            self._reads_batches = False
+            return {}
+        found = {}
+        at = 0
+        for part in group:
+            at += 1
+            if body[at - 1 : at] == b"\1":
+                found[part.digest] = body[at : at + part.length]
+                at += part.length
+        return found
+
+
+def _batches(parts: list[_MissingChunk]) -> Iterator[list[_MissingChunk]]:
+    """Group the chunks so that each group fits into one bundle, and into one response."""
+    batch: list[_MissingChunk] = []
+    size = 0
+    for part in parts:
+        if batch and size + part.length > limits.BACKUP_BUNDLE_BYTES:
+            yield batch
+            batch = []
+            size = 0
+        batch.append(part)
+        size += part.length
+    if batch:
+        yield batch
+
+
+def _split_for_urls(parts: list[_MissingChunk]) -> Iterator[list[_MissingChunk]]:
+    start = 0
+    for group in split_for_urls([part.file.path for part in parts], _RANGE_BYTES):
+        yield parts[start : start + len(group)]
+        start += len(group)
+
+
+def _verify(batch: list[_MissingChunk], found: dict[str, bytes]) -> None:
+    for part in batch:
+        data = found[part.digest]
+        if len(data) != part.length or blake3(data).hexdigest() != part.digest:
             raise CorruptData(
-                f"checksum mismatch in bytes {part.offset} to {stop} of {file.path}: expected the digest {part.digest}"
+                f"checksum mismatch in bytes {part.offset} to {part.stop} of {part.file.path}: expected the digest "
+                f"{part.digest}"
             )
-        return data

@@ -17,6 +17,7 @@ from raftfs.backup.manifest import (
     EntryLine,
     FileLine,
     ManifestReader,
+    RecheckLine,
     SnapshotLine,
     VersionLine,
 )
@@ -58,7 +59,7 @@ class BackupContents:
         documents = defaultdict[str, list[str]](list)
         configured: list[DirectoryLine] = []
         snapshot_revision = None
-        for item in reader.items():
+        for item in reader.items(self._source.read_object):
             if isinstance(item, DocumentLine):
                 documents[item.name].append(item.text)
             elif isinstance(item, VersionLine):
@@ -66,6 +67,8 @@ class BackupContents:
             elif isinstance(item, SnapshotLine):
                 snapshot_revision = item.revision
                 self.snapshots.bases[item.revision] = item.base
+            elif isinstance(item, RecheckLine):
+                continue
             elif snapshot_revision is not None:
                 self.snapshots.add(snapshot_revision, [item])
             elif self.header.format == 1 and isinstance(item, DirectoryLine):
@@ -106,7 +109,7 @@ class BackupContents:
     def entries(self, revision: int | None = None) -> Generator[EntryLine, None, None]:
         """Yield the directories and files of the current tree, or of the snapshot at ``revision``."""
         with self._source.open_manifest(self._name) as file:
-            entries = ManifestReader(file, self._name).entries()
+            entries = ManifestReader(file, self._name).entries(self._source.read_object)
             if self.header.format == 1:
                 entries = format_1.add_ids_and_etags(entries)
             yield from entries if revision is None else self.snapshots.entries(revision, entries)
@@ -120,7 +123,8 @@ class BackupContents:
             yield from ([line] for line in format_1.locked_files(self.entries()))
             return
         with self._source.open_manifest(self._name) as file:
-            lines = (item for item in ManifestReader(file, self._name).items() if isinstance(item, VersionLine))
+            items = ManifestReader(file, self._name).items(self._source.read_object)
+            lines = (item for item in items if isinstance(item, VersionLine))
             for _, history in groupby(lines, key=lambda line: line.path):
                 yield list(history)
 

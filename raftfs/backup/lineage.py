@@ -1,12 +1,13 @@
 """Determines which earlier backup a new backup descends from.
 
-Digests decide which data is reused, so a backup is correct whatever happened to the store. Retention does depend on the
-lineage: after a rollback, earlier backups may be the only copy of the lost data, and new ones must not displace them.
+Only a backup from the store's own history can be the base of an incremental one. Retention depends on the lineage too:
+after a rollback, earlier backups may be the only copy of the lost data, and new ones must not displace them.
 """
 
 from __future__ import annotations
 
 from contextlib import suppress
+from typing import NamedTuple
 
 from raftfs.backup.manifest import HeaderLine, ManifestReader
 from raftfs.backup.store import BackupDirectory
@@ -15,22 +16,27 @@ from raftfs.errors import CorruptData, Diverged
 from raftfs.models import Bookmark
 
 
-def newest_header_per_history(target: BackupDirectory) -> list[HeaderLine]:
-    """Return the header of the newest backup of each history (a period between rollbacks of the store), newest first.
-    Skips corrupt manifests. Blocks."""
-    heads: dict[str, HeaderLine] = {}
+class EarlierBackup(NamedTuple):
+    name: str
+    header: HeaderLine
+
+
+def newest_backup_per_history(target: BackupDirectory) -> list[EarlierBackup]:
+    """Return the newest backup of each history (a period between rollbacks of the store), newest first. Skips corrupt
+    manifests. Blocks."""
+    newest: dict[str, EarlierBackup] = {}
     for name in reversed(target.names()):
         with suppress(CorruptData), target.open_manifest(name) as file:
             head = ManifestReader(file, name).header
-            heads.setdefault(head.history, head)
-    return list(heads.values())
+            newest.setdefault(head.history, EarlierBackup(name, head))
+    return list(newest.values())
 
 
-async def find_base_backup(client: AsyncClient, heads: list[HeaderLine]) -> HeaderLine | None:
-    """Return the first of the headers ``heads`` whose backed-up revision has not been rolled back, or None."""
-    for head in heads:
-        revision, timeline = head.bookmark or (head.revision, None)
+async def find_base_backup(client: AsyncClient, candidates: list[EarlierBackup]) -> EarlierBackup | None:
+    """Return the first of the ``candidates`` whose backed-up revision has not been rolled back, or None."""
+    for earlier in candidates:
+        revision, timeline = earlier.header.bookmark or (earlier.header.revision, None)
         with suppress(Diverged):
             await client.bookmark(Bookmark(revision=revision, timeline=timeline))
-            return head
+            return earlier
     return None

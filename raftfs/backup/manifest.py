@@ -1,11 +1,10 @@
 """The manifest of a backup, in JSON Lines: the current tree, sorted by path, and from format 2 on also documents, the
-histories of paths and the trees of snapshots. Reading and writing need little memory, regardless of the number of
-files. ``docs/design/clients.md`` describes the format."""
+histories of paths and the trees of snapshots. Format 2 keeps most lines in segments (see ``segments``), which the
+reader expands. Reading and writing need little memory. ``docs/design/clients.md`` describes the format."""
 
 from __future__ import annotations
 
-import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, BinaryIO, Final, Literal, NamedTuple, TypeAlias
@@ -16,7 +15,7 @@ from blake3 import blake3
 from raftfs import limits, paths
 from raftfs.client.export_pages import TreeAuthor, TreeEntry
 from raftfs.disk.file_attributes import MTIME, time_text
-from raftfs.errors import CorruptData, DataTooNew, InvalidPath
+from raftfs.errors import CorruptData, DataTooNew, InvalidPath, NotFound
 from raftfs.portable.versions import DirectoryRecord, VersionRecord, file_record
 from raftfs.wording import describe_decode_error
 
@@ -48,7 +47,8 @@ class _Line(msgspec.Struct, frozen=True, tag_field="type", omit_defaults=True):
 class HeaderLine(_Line, frozen=True, tag="raftfs-backup"):
     """The first line of a manifest. The backup holds the tree at ``revision``. ``bookmark`` is the store's position
     (revision and timeline) at the start of the backup, by which the next backup detects a rollback; older releases omit
-    it. ``history`` is shared by all backups between two rollbacks. ``created_ms`` is by the backup machine's clock."""
+    it. ``history`` is shared by all backups between two rollbacks. ``created_ms`` is by the backup machine's clock.
+    ``cursor``: where the next backup continues in the cluster's list of changes without an event."""
 
     format: int
     cluster_id: str
@@ -57,6 +57,7 @@ class HeaderLine(_Line, frozen=True, tag="raftfs-backup"):
     program: str
     history: str = ""
     bookmark: tuple[int, str | None] | None = None
+    cursor: str | None = None
 
 
 class DirectoryLine(_Line, frozen=True, tag="directory"):
@@ -162,6 +163,30 @@ class AbsentLine(_Line, frozen=True, tag="absent"):
     path: str
 
 
+class RecheckLine(_Line, frozen=True, tag="recheck"):
+    """A path whose versions the next backup must read again, even if the cluster reports no change."""
+
+    path: str
+
+
+SectionName = Literal["tree", "versions", "rechecks", "snapshot"]
+
+
+class SegmentLine(_Line, frozen=True, tag="segment"):
+    """Stands for the lines in an object, which cover the paths from ``first`` to ``last``. At a ``height`` above 0,
+    they are segment lines too. ``objects``: the digests of two copies. The totals are as in ``TrailerLine``."""
+
+    section: SectionName
+    height: int
+    objects: tuple[str, str]
+    first: str
+    last: str
+    files: int = 0
+    directories: int = 0
+    size: int = 0
+    versions: int = 0
+
+
 DocumentName = Literal["configuration", "secrets", "omissions"]
 
 
@@ -191,8 +216,14 @@ class TrailerLine(_Line, frozen=True, tag="end"):
 
 EntryLine: TypeAlias = DirectoryLine | FileLine
 Difference: TypeAlias = DirectoryLine | FileLine | AbsentLine
-Item: TypeAlias = DirectoryLine | FileLine | VersionLine | SnapshotLine | AbsentLine | DocumentLine
-Line: TypeAlias = HeaderLine | Item | ChunksLine | TrailerLine
+Item: TypeAlias = DirectoryLine | FileLine | VersionLine | SnapshotLine | AbsentLine | DocumentLine | RecheckLine
+BodyLine: TypeAlias = Item | ChunksLine | SegmentLine
+Line: TypeAlias = HeaderLine | BodyLine | TrailerLine
+ReadObject: TypeAlias = Callable[[str], bytes]
+
+
+class CorruptSegment(CorruptData):
+    """Both copies of a segment are corrupt or missing."""
 
 
 def build_entry_line(entry: TreeEntry, chunks: list[BackupChunk]) -> EntryLine:
@@ -225,16 +256,53 @@ def build_entry_line(entry: TreeEntry, chunks: list[BackupChunk]) -> EntryLine:
     )
 
 
-class _PathAndChunks(msgspec.Struct):
-    """The fields of a manifest line that locate file data. Decoding only these fields is faster."""
+def split_long_line(line: BodyLine) -> list[BodyLine]:
+    """Return the line and, if it has too many chunks, the lines that continue it."""
+    step = limits.MANIFEST_LINE_CHUNKS_MAX
+    if not isinstance(line, FileLine | VersionLine | ChunksLine) or len(line.chunks) <= step:
+        return [line]
+    lines: list[BodyLine] = [msgspec.structs.replace(line, chunks=line.chunks[:step], more=True)]
+    for at in range(step, len(line.chunks), step):
+        lines.append(ChunksLine(line.chunks[at : at + step], line.more or at + step < len(line.chunks)))
+    return lines
 
-    path: str = ""
-    chunks: list[BackupChunk] = []
+
+def chunks_of(line: Line) -> list[BackupChunk]:
+    return line.chunks if isinstance(line, FileLine | VersionLine | ChunksLine) else []
 
 
 _encoder: Final = msgspec.json.Encoder()
 _decode_line: Final = msgspec.json.Decoder(Line).decode
-_decode_chunk_lists: Final = msgspec.json.Decoder(_PathAndChunks).decode_lines
+_decode_body_lines: Final = msgspec.json.Decoder(BodyLine).decode_lines
+
+
+def read_segment(read_object: ReadObject, segment: SegmentLine) -> list[BodyLine]:
+    """Return the lines of a segment, from the first intact copy. Raises CorruptSegment, OSError."""
+    unreadable = None
+    for digest in filter(is_digest, segment.objects):
+        try:
+            data = read_object(digest)
+            if blake3(data).hexdigest() == digest:
+                lines: list[BodyLine] = _decode_body_lines(data)
+                if all(0 <= one.height < segment.height for one in lines if isinstance(one, SegmentLine)):
+                    return lines
+        except (CorruptData, NotFound, msgspec.MsgspecError, UnicodeDecodeError):
+            continue
+        except OSError as error:  # such as a bad sector
+            unreadable = error
+    raise unreadable or CorruptSegment(
+        f"the part of the manifest for {segment.first} to {segment.last} is corrupt or missing (object "
+        f"{segment.objects[0]} and its copy)"
+    )
+
+
+def expand_segments(read_object: ReadObject, lines: Iterable[BodyLine]) -> Iterator[Item | ChunksLine]:
+    """Replace each segment line with what it stands for. Raises CorruptSegment, OSError."""
+    for line in lines:
+        if isinstance(line, SegmentLine):
+            yield from expand_segments(read_object, read_segment(read_object, line))
+        else:
+            yield line
 
 
 def encode_line(line: Line) -> bytes:
@@ -289,30 +357,34 @@ def build_backup_info(name: str, head: HeaderLine, tail: TrailerLine) -> Info:
     )
 
 
-class _Totals:
-    """The trailer's totals of the preceding lines. Files and directories count only in the current tree."""
+@dataclass(slots=True)
+class Totals:
+    """The totals of some lines. Files and directories count only in the current tree."""
 
-    def __init__(self) -> None:
-        self.hash = blake3()
-        self.is_in_tree = True
-        self.directories = 0
-        self._files = 0
-        self._size = 0
-        self._versions = 0
+    is_in_tree: bool = True
+    files: int = 0
+    directories: int = 0
+    size: int = 0
+    versions: int = 0
 
-    def count(self, item: Item) -> None:
-        if not isinstance(item, DirectoryLine | FileLine):
+    def count(self, line: BodyLine) -> None:
+        if isinstance(line, FileLine):
+            if self.is_in_tree:
+                self.files += 1
+                self.size += line.size
+        elif isinstance(line, DirectoryLine):
+            self.directories += self.is_in_tree
+        elif isinstance(line, SegmentLine):
+            self.files += line.files
+            self.directories += line.directories
+            self.size += line.size
+            self.versions += line.versions
+        elif not isinstance(line, ChunksLine):
             self.is_in_tree = False
-            if isinstance(item, VersionLine) and not item.record.is_current:
-                self._versions += 1
-        elif self.is_in_tree and isinstance(item, DirectoryLine):
-            self.directories += 1
-        elif self.is_in_tree and isinstance(item, FileLine):
-            self._files += 1
-            self._size += item.size
+            self.versions += isinstance(line, VersionLine) and not line.record.is_current
 
-    def trailer(self) -> TrailerLine:
-        return TrailerLine(self._files, self.directories, self._size, self.hash.hexdigest(), self._versions)
+    def trailer(self, digest: str) -> TrailerLine:
+        return TrailerLine(self.files, self.directories, self.size, digest, self.versions)
 
 
 class ManifestWriter:
@@ -320,39 +392,30 @@ class ManifestWriter:
 
     def __init__(self, file: BinaryIO, head: HeaderLine) -> None:
         self._file = file
-        self._totals = _Totals()
+        self._totals = Totals()
+        self._hash = blake3()
         self._lines: list[Line] = [head]
 
-    def add(self, item: Item) -> None:
-        """Add a line with any number of chunks. If ``item.more`` is set, ``continue_chunk_list`` must add the rest."""
-        self._totals.count(item)
-        step = limits.MANIFEST_LINE_CHUNKS_MAX
-        if isinstance(item, FileLine | VersionLine) and len(item.chunks) > step:
-            self._lines.append(msgspec.structs.replace(item, chunks=item.chunks[:step], more=True))
-            self.continue_chunk_list(item.chunks[step:], more=item.more)
-        else:
-            self._lines.append(item)
+    def add(self, *lines: BodyLine) -> None:
+        """Add lines with any number of chunks."""
+        for line in lines:
+            self._totals.count(line)
+            self._lines += split_long_line(line)
 
     def add_document(self, name: DocumentName, data: bytes) -> None:
         text = data.decode()
         for at in range(0, len(text), _DOCUMENT_PIECE_CHARACTERS):
             self.add(DocumentLine(name, text[at : at + _DOCUMENT_PIECE_CHARACTERS]))
 
-    def continue_chunk_list(self, chunks: list[BackupChunk], *, more: bool) -> None:
-        step = limits.MANIFEST_LINE_CHUNKS_MAX
-        for at in range(0, len(chunks), step):
-            self._lines.append(ChunksLine(chunks[at : at + step], more or at + step < len(chunks)))
-
     def flush(self) -> None:
         data = _encoder.encode_lines(self._lines)
         self._lines.clear()
-        self._totals.hash.update(data)
-        self._file.seek(0, os.SEEK_END)  # a backup reads its own tree again, to compare snapshots with it
+        self._hash.update(data)
         self._file.write(data)
 
     def finish(self) -> TrailerLine:
         self.flush()
-        trailer = self._totals.trailer()
+        trailer = self._totals.trailer(self._hash.hexdigest())
         self._file.write(encode_line(trailer))
         return trailer
 
@@ -364,7 +427,8 @@ class ManifestReader:
         self._file = file
         self._name = name
         self._line_number = 0  # of the most recently read line, starting at 1
-        self._totals = _Totals()
+        self._totals = Totals()
+        self._hash = blake3()
         self._last_version_path = ""
         self._snapshot_revision: int | None = None  # of the snapshot whose entries are being read
         self._parent_names: list[str] = []  # path components of the current directory
@@ -384,40 +448,43 @@ class ManifestReader:
 
     def info(self) -> Info:
         """Return the summary of the backup, once the whole manifest has been read."""
-        return build_backup_info(self._name, self.header, self._totals.trailer())
+        return build_backup_info(self._name, self.header, self._totals.trailer(""))
 
-    def lines(self) -> Iterator[Item | ChunksLine]:
-        """Yield all lines between the header and the trailer, then check the trailer against them."""
+    def outline(self) -> Iterator[BodyLine]:
+        """Yield the lines between the header and the trailer without reading segments, then check the trailer."""
+        for line in self._iter_body():
+            self._totals.count(line)
+            yield line
+        self._check_trailer()
+
+    def lines(self, read_object: ReadObject) -> Iterator[Item | ChunksLine]:
+        """Like ``outline``, but expand the segments, and validate each line."""
         more = False
-        while not isinstance(line := self._read_and_hash_line(), TrailerLine):
-            if isinstance(line, HeaderLine) or isinstance(line, ChunksLine) != more:
+        for line in expand_segments(read_object, self._iter_body()):
+            if isinstance(line, ChunksLine) != more:
                 raise self._corruption_error("is not expected at this position")
             more = self._validate_and_count_line(line)
             yield line
-        if more or not self._totals.directories or self._raw != encode_line(self._totals.trailer()):
+        if more:
+            raise self._corruption_error(_TRAILER_MISMATCH)
+        self._check_trailer()
+
+    def _iter_body(self) -> Iterator[BodyLine]:
+        while not isinstance(line := self._read_and_hash_line(), TrailerLine):
+            if isinstance(line, HeaderLine) or (isinstance(line, SegmentLine) and self.header.format == 1):
+                raise self._corruption_error("is not expected at this position")
+            yield line
+
+    def _check_trailer(self) -> None:
+        if not self._totals.directories or self._raw != encode_line(self._totals.trailer(self._hash.hexdigest())):
             raise self._corruption_error(_TRAILER_MISMATCH)
         if self._file.read(1):
             raise self._corruption_error("should be the last line, but is not")
 
-    def iter_file_chunk_lists(self) -> Iterator[tuple[str, list[BackupChunk]]]:
-        """Yield (path, chunks) for each line that lists chunks, so a large file appears several times. Lines are not
-        validated, which would take most of the time: the manifest must have passed ``matches_trailer_digest``."""
-        path = ""
-        while block := _read_block_of_lines(self._file):
-            for line in _decode_chunk_lists(block):
-                path = line.path or path
-                if line.chunks:
-                    yield path, line.chunks
-
-    def bundled_chunks(self) -> Iterator[BackupChunk]:
-        """Yield the chunks that are stored in bundles. The manifest must have passed ``matches_trailer_digest``."""
-        for _, chunks in self.iter_file_chunk_lists():
-            yield from (chunk for chunk in chunks if chunk.bundle)
-
-    def items(self) -> Iterator[Item]:
+    def items(self, read_object: ReadObject) -> Iterator[Item]:
         """Like ``lines``, but yield each file and version with its complete chunk list."""
         pending: FileLine | VersionLine | None = None
-        for line in self.lines():
+        for line in self.lines(read_object):
             if isinstance(line, ChunksLine):
                 assert pending is not None, "lines() lets no other one begin with chunks"
                 pending.chunks.extend(line.chunks)
@@ -428,9 +495,9 @@ class ManifestReader:
             else:
                 yield line
 
-    def entries(self) -> Iterator[EntryLine]:
+    def entries(self, read_object: ReadObject) -> Iterator[EntryLine]:
         """Yield the directories and files of the current tree, and read no further."""
-        for item in self.items():
+        for item in self.items(read_object):
             if not isinstance(item, DirectoryLine | FileLine):
                 return
             yield item
@@ -445,7 +512,7 @@ class ManifestReader:
         except (msgspec.MsgspecError, UnicodeDecodeError) as error:
             raise self._corruption_error(f"is corrupt: {describe_decode_error(error)}") from None
         if not isinstance(line, TrailerLine):
-            self._totals.hash.update(self._raw)
+            self._hash.update(self._raw)
         return line
 
     def _validate_and_count_line(self, line: Item | ChunksLine) -> bool:
@@ -470,7 +537,7 @@ class ManifestReader:
         return line.more
 
     def _check_item_after_tree(self, item: Item) -> None:
-        if isinstance(item, DocumentLine):
+        if isinstance(item, DocumentLine | RecheckLine):
             is_expected = True
         elif isinstance(item, SnapshotLine):
             base = self.header.revision if self._snapshot_revision is None else self._snapshot_revision
@@ -513,25 +580,6 @@ def is_digest(text: str) -> bool:
     return len(text) == 64 and _HEX_DIGITS.issuperset(text)
 
 
-def _read_block_of_lines(file: BinaryIO) -> bytes:
-    """Read about 1 MiB of complete lines."""
-    return file.read(limits.MANIFEST_LINE_BYTES_MAX) + file.readline(limits.MANIFEST_LINE_BYTES_MAX)
-
-
-def matches_trailer_digest(file: BinaryIO) -> bool:
-    """Return True if the manifest matches the digest in its trailer. The file must be at offset 0, and is rewound."""
-    digest, held = blake3(), b""
-    while block := _read_block_of_lines(file):
-        digest.update(held)
-        held = block
-    file.seek(0)
-    above, end, last = held.removesuffix(b"\n").rpartition(b"\n")
-    digest.update(above + end)
-    with suppress(msgspec.MsgspecError, UnicodeDecodeError):
-        return msgspec.json.decode(last, type=TrailerLine).digest == digest.hexdigest()
-    return False
-
-
 def peek_backup_info(file: BinaryIO, name: str) -> Info:
     """Return the summary of a backup, reading only its manifest's header and trailer. Raises CorruptData."""
     head = ManifestReader(file, name).header
@@ -544,12 +592,8 @@ def peek_backup_info(file: BinaryIO, name: str) -> Info:
     return build_backup_info(name, head, tail)
 
 
-def chunks_in_unfinished_manifest(file: BinaryIO) -> Iterator[BackupChunk]:
-    """Yield the bundled chunks that an unfinished manifest lists, up to its first incomplete line."""
-    while (raw := file.readline(limits.MANIFEST_LINE_BYTES_MAX)).endswith(b"\n"):
-        try:
-            line: Line = _decode_line(raw)
-        except (msgspec.MsgspecError, UnicodeDecodeError):
-            return
-        if isinstance(line, FileLine | VersionLine | ChunksLine):
-            yield from (chunk for chunk in line.chunks if chunk.bundle)
+def chunks_in_unfinished_file(file: BinaryIO) -> Iterator[BackupChunk]:
+    """Yield the bundled chunks in the manifest lines that an interrupted backup has left, skipping invalid lines."""
+    while raw := file.readline(limits.MANIFEST_LINE_BYTES_MAX):
+        with suppress(msgspec.MsgspecError, UnicodeDecodeError):
+            yield from (chunk for chunk in chunks_of(_decode_line(raw)) if chunk.bundle)

@@ -1,4 +1,4 @@
-"""The result of a restore."""
+"""The results of a backup and of a restore."""
 
 from __future__ import annotations
 
@@ -6,6 +6,31 @@ from dataclasses import dataclass
 
 from raftfs.backup.manifest import Info
 from raftfs.revisions import StoreRevision
+
+
+@dataclass(frozen=True, slots=True)
+class Created:
+    """The result of ``create``."""
+
+    backup: Info
+    """The new backup."""
+    new_objects: int
+    """The number of objects (data files) added to the directory."""
+    new_bytes: int
+    """The size of the added objects in bytes."""
+    diverged: bool = False
+    """True if the store was rolled back or replaced since the earlier backups."""
+    notes: tuple[str, ...] = ()
+    """Sentences that tell the user what the backup does not include."""
+    snapshots: int = 0
+    """The number of snapshots in the backup."""
+    recipients: tuple[str, ...] = ()
+    """The public keys to which its secrets are encrypted. Empty if it has no secrets."""
+    unreadable: int = 0
+    """The number of old versions and snapshots that are left out because the cluster could not read their data."""
+    full_reason: str = ""
+    """Why all paths were compared, although the directory has an earlier backup. Empty for an incremental backup, a
+    first one, and one for which that was requested."""
 
 
 @dataclass(frozen=True, slots=True)

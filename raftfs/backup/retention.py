@@ -8,7 +8,6 @@ from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
-from raftfs.backup import manifest
 from raftfs.backup.manifest import Info
 from raftfs.backup.store import BackupDirectory
 from raftfs.backup.verify import ObjectReferences
@@ -84,8 +83,8 @@ def prune(directory: Path, policy: Policy, *, dry_run: bool = False, across_hist
         kept = [info for info in infos if info.name in keep]
         removed = [info for info in infos if info.name not in keep]
         for info in kept:
-            with target.open_manifest(info.name) as file:
-                references.add_manifest(manifest.ManifestReader(file, info.name))
+            references.add_manifest(target, info.name)
+        sealed = target.sealed_backup()
         if not dry_run:
             target.remove_backups(info.name for info in removed)
             target.delete_temporary_files()
@@ -96,4 +95,6 @@ def prune(directory: Path, policy: Policy, *, dry_run: bool = False, across_hist
                 size += target.object_size(digest)
                 if not dry_run:
                     target.remove_object(digest)
+        if sealed in keep and not dry_run:
+            target.seal(sealed)
         return Pruned(removed, kept, objects, size)

@@ -37,14 +37,6 @@ class SnapshotTrees:
         rows = ((_key(line.path), revision, encode_line(line)) for line in lines)
         self._db.executemany("INSERT OR REPLACE INTO difference VALUES (?, ?, ?)", rows)
 
-    def discard(self, revision: int) -> None:
-        self._db.execute("DELETE FROM difference WHERE revision = ?", (revision,))
-
-    def differences(self, revision: int) -> Iterator[Difference]:
-        """Yield the entries in which a snapshot differs from its base, in the order of the tree."""
-        for (line,) in self._db.execute("SELECT line FROM difference WHERE revision = ? ORDER BY key", (revision,)):
-            yield _decode(line)
-
     def entries(self, revision: int, current: Iterator[EntryLine]) -> Iterator[EntryLine]:
         """Yield the whole tree at ``revision``, given the ``current`` tree."""
         # With min(), SQLite takes the other columns from the row that has the minimum.

@@ -8,26 +8,30 @@ from __future__ import annotations
 
 import fcntl
 import os
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO, Final, Protocol
 
 import msgspec
+from blake3 import blake3
 
 from raftfs import limits
 from raftfs.backup.manifest import Info, is_digest, peek_backup_info
 from raftfs.disk import fsync
+from raftfs.disk.private_files import open_private
 from raftfs.disk.space import is_out_of_space
 from raftfs.errors import Conflict, CorruptData, DataTooNew, InvalidRequest, NotFound, StorageFull
 from raftfs.wording import describe_decode_error
 
 LAYOUT: Final = 1  # the version of the directory's layout; each manifest has a format of its own
 MARKER_FILE: Final = "raftfs-backups.json"
+SEAL_FILE: Final = "seal"
 OBJECTS_DIR: Final = "objects"
 BACKUPS_DIR: Final = "backups"
 UNFINISHED_DIR: Final = "unfinished"
 MANIFEST_SUFFIX: Final = ".jsonl"
+_OPEN_FILES_MAX: Final = 32  # per thread that writes objects
 
 
 class DirectoryMarker(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -198,7 +202,7 @@ class BackupDirectory:
         return False
 
     def strange(self) -> Iterator[str]:
-        known = {MARKER_FILE, OBJECTS_DIR, BACKUPS_DIR, UNFINISHED_DIR}
+        known = {MARKER_FILE, SEAL_FILE, OBJECTS_DIR, BACKUPS_DIR, UNFINISHED_DIR}
         yield from (name for name in sorted(os.listdir(self.path)) if name not in known)
         with suppress(FileNotFoundError):
             names = sorted(os.listdir(self.path / BACKUPS_DIR))
@@ -222,23 +226,45 @@ class BackupDirectory:
 
     # Writing
 
-    def put_object(self, digest: str, data: bytes) -> None:
-        """Write and fsync an object. Its name is durable only after ``finish``. Raises StorageFull, OSError."""
-        target = self.path / object_path(digest)
-        temporary = self.path / UNFINISHED_DIR / f"{digest}.part"
+    def put_objects(self, objects: Mapping[str, bytes]) -> None:
+        """Write and fsync objects, by digest. Their names are durable only after ``finish``. Raises StorageFull,
+        OSError."""
+        digests = list(objects)
         with translate_disk_full_error(self.path):
-            target.parent.mkdir(mode=0o700, exist_ok=True)
-            try:
-                fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-                try:
-                    fsync.write_all(fd, data)
+            for start in range(0, len(digests), _OPEN_FILES_MAX):
+                self._write_objects({digest: objects[digest] for digest in digests[start : start + _OPEN_FILES_MAX]})
+
+    def _write_objects(self, objects: Mapping[str, bytes]) -> None:
+        """Write all files before the first fsync, so that they share a commit of the file system's journal."""
+        temporaries = {digest: f"{self.path}/{UNFINISHED_DIR}/{digest}.part" for digest in objects}
+        try:
+            with ExitStack() as stack:
+                descriptors = {}
+                for digest, temporary in temporaries.items():
+                    descriptors[temporary] = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+                    stack.callback(os.close, descriptors[temporary])
+                    fsync.write_all(descriptors[temporary], objects[digest])
+                for temporary, fd in descriptors.items():
                     fsync.sync_data(fd, temporary)
-                finally:
-                    os.close(fd)
-                os.replace(temporary, target)
-            except OSError:
-                temporary.unlink(missing_ok=True)
-                raise
+            for digest, temporary in temporaries.items():
+                with suppress(FileExistsError):
+                    os.mkdir(f"{self.path}/{OBJECTS_DIR}/{digest[:2]}", 0o700)
+                os.replace(temporary, f"{self.path}/{object_path(digest)}")
+        except OSError:
+            for temporary in temporaries.values():
+                with suppress(FileNotFoundError):
+                    os.unlink(temporary)
+            raise
+
+    def has_intact_object(self, digest: str) -> bool:
+        with suppress(CorruptData, NotFound, OSError):
+            return blake3(self.read_object(digest)).hexdigest() == digest
+        return False
+
+    @property
+    def bundle_journal(self) -> Path:
+        """The path of the file in which a running or interrupted backup lists the contents of its bundles."""
+        return self.path / UNFINISHED_DIR / f"bundles{MANIFEST_SUFFIX}"
 
     @property
     def unfinished_manifest(self) -> Path:
@@ -257,10 +283,31 @@ class BackupDirectory:
             fsync.sync_directory(self.path / BACKUPS_DIR)
         self.delete_temporary_files()
 
-    def delete_temporary_files(self) -> None:
+    def delete_temporary_files(self, *, keep_journal: bool = False) -> None:
         """Delete the leftovers of an interrupted backup, except its objects."""
         for leftover in list((self.path / UNFINISHED_DIR).iterdir()):
-            leftover.unlink()
+            if not (keep_journal and leftover == self.bundle_journal):
+                leftover.unlink()
+
+    def seal(self, name: str) -> None:
+        """Record that the backup ``name`` has all its objects now. A missing or torn seal only costs time."""
+        with suppress(OSError), open_private(self.path / SEAL_FILE, "wb") as file:
+            file.write(f"{name} {self._fingerprint()}\n".encode())
+
+    def sealed_backup(self) -> str:
+        """Return the name that was last sealed, or "" if objects may have been deleted since. This spares a backup from
+        checking every object that it inherits."""
+        with suppress(OSError):
+            name, _, fingerprint = (self.path / SEAL_FILE).read_text(errors="replace").strip().rpartition(" ")
+            if fingerprint == self._fingerprint():
+                return name
+        return ""
+
+    def _fingerprint(self) -> str:
+        """Adding or deleting a file changes the times of its directory, and no copy can preserve the ctime."""
+        found = [(shard.name, shard.stat()) for shard in self._shard_directories()]
+        times = [(name, stat.st_mtime_ns, stat.st_ctime_ns, stat.st_size) for name, stat in found]
+        return blake3(msgspec.json.encode(times)).hexdigest()
 
     def remove_backups(self, names: Iterable[str]) -> None:
         for name in names:

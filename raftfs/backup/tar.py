@@ -11,7 +11,7 @@ import sqlite3
 import tarfile
 import tempfile
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import IO, BinaryIO, Final, cast
 
@@ -63,13 +63,17 @@ class TarWriter:
             found = self._object_index.execute("SELECT length FROM object WHERE digest = ?", (digest,)).fetchone()
         return found is not None and length in (None, found[0])
 
-    def put_object(self, digest: str, data: bytes) -> None:
-        """Write an object, unless the stream already contains it. Raises StorageFull, OSError."""
+    def has_intact_object(self, digest: str) -> bool:
+        return self.has_object(digest)
+
+    def put_objects(self, objects: Mapping[str, bytes]) -> None:
+        """Write the objects that the stream does not contain yet. Raises StorageFull, OSError."""
         with self._lock:
-            known = self._object_index.execute("SELECT 1 FROM object WHERE digest = ?", (digest,)).fetchone()
-            if known is None:
-                self._write_member(object_path(digest), io.BytesIO(data))
-                self._object_index.execute("INSERT INTO object VALUES (?, ?)", (digest, len(data)))
+            for digest, data in objects.items():
+                known = self._object_index.execute("SELECT 1 FROM object WHERE digest = ?", (digest,)).fetchone()
+                if known is None:
+                    self._write_member(object_path(digest), io.BytesIO(data))
+                    self._object_index.execute("INSERT INTO object VALUES (?, ?)", (digest, len(data)))
 
     def finish(self, name: str) -> None:
         """Write the manifest of the backup ``name``, and the end-of-archive blocks."""

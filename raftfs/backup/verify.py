@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing
 from dataclasses import dataclass, field
 from typing import Literal
@@ -58,16 +58,27 @@ class ObjectReferences:
             "CREATE TABLE part (bundle TEXT, at INTEGER, length INTEGER, digest TEXT, PRIMARY KEY (bundle, at, length))"
             " WITHOUT ROWID"
         )
+        # Apart from ``object``, because a file in the store can have the same bytes as a segment.
+        self._db.execute("CREATE TABLE visited_segment (digest TEXT PRIMARY KEY) WITHOUT ROWID")
 
-    def add_manifest(self, reader: manifest.ManifestReader) -> None:
-        """Add all objects that a manifest references, validating the manifest while reading it."""
-        path = ""
-        for line in reader.lines():
-            if isinstance(line, manifest.FileLine | manifest.VersionLine):
+    def add_manifest(self, source: Source, name: str) -> None:
+        """Add all objects that a backup references. Segments that an earlier call has visited are not read again.
+        Raises CorruptData, DataTooNew, OSError."""
+        with source.open_manifest(name) as file:
+            self._add_lines(source, manifest.ManifestReader(file, name).outline(), "", f"the manifest of backup {name}")
+
+    def _add_lines(self, source: Source, lines: Iterable[manifest.BodyLine], path: str, user: str) -> None:
+        """``path``: the file to which the first line belongs. ``user``: what to name as needing the segments."""
+        for line in lines:
+            if isinstance(line, manifest.SegmentLine):
+                for digest in line.objects:
+                    self._add_chunk(BackupChunk(digest, 0), user)
+                if self._db.execute("INSERT OR IGNORE INTO visited_segment VALUES (?)", line.objects[:1]).rowcount:
+                    self._add_lines(source, manifest.read_segment(source.read_object, line), line.first, user)
+                path = line.last
+            elif isinstance(line, manifest.FileLine | manifest.VersionLine):
                 path = line.path
-            elif not isinstance(line, manifest.ChunksLine):
-                continue
-            for chunk in line.chunks:
+            for chunk in manifest.chunks_of(line):
                 self._add_chunk(chunk, path)
 
     def _add_chunk(self, chunk: BackupChunk, path: str) -> None:
@@ -132,7 +143,9 @@ def _verify_manifest_into_report(source: Source, name: str, references: ObjectRe
                     f"it belongs to cluster {reader.header.cluster_id}, but {MARKER_FILE} names cluster "
                     f"{source.mark.cluster_id}"
                 )
-            references.add_manifest(reader)
+            references.add_manifest(source, name)
+            for _ in reader.lines(source.read_object):
+                pass
             report.backups.append(reader.info())
     except CorruptData as error:
         report.findings.append(Finding("damaged", f"backup {name}", error.detail))

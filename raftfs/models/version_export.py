@@ -16,6 +16,8 @@ class ExportedVersion(_Response):
     - ``version_id``: the ID that S3 shows, if the bucket has versioning.
     - ``is_hidden``: the deletion predates the bucket's versioning. S3 lists neither it nor an older "null" version.
       With the parameter ``positions``, it can also stand for an entry that is neither kept nor locked.
+    - ``is_kept``: a history policy keeps the entry, or it was imported or tagged. Other noncurrent entries without a
+      lock disappear when the history is pruned, which ``ChangedPaths`` does not report.
     - ``ended_ms``: when the version was replaced or deleted; null for the current version and for a marker.
     - ``at``: the revision to request in order to read the version.
 
@@ -28,6 +30,7 @@ class ExportedVersion(_Response):
     modified_ms: int
     is_marker: bool = False
     is_hidden: bool = False
+    is_kept: bool = False
     version_id: str | None = None
     contents_revision: int = 0
     at: StoreRevision = StoreRevision(0)
@@ -52,3 +55,20 @@ class VersionExportPage(_Response):
     versions: list[ExportedVersion]
     next: str | None
     revision: StoreRevision
+
+
+class ChangedPaths(_Response):
+    """One page of the paths whose entries or versions may have changed, as may the directories above them.
+
+    - ``trees``: everything at and below these paths may have changed.
+    - ``copied``: the sources of copies, which have not changed themselves.
+    - ``revision``, ``cursor``: the parameters ``since`` and ``after`` for the next page, which is needed if
+      ``has_more`` is set.
+    """
+
+    paths: list[str]
+    trees: list[str]
+    copied: list[str]
+    revision: StoreRevision
+    cursor: str
+    has_more: bool

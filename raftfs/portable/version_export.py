@@ -42,6 +42,7 @@ class _Entry(msgspec.Struct):
     modified_ms: int
     is_marker: bool = False
     is_hidden: bool = False
+    is_kept: bool = False
     version_id: str | None = None
     contents_revision: int = 0
     at: StoreRevision = StoreRevision(0)
@@ -98,7 +99,7 @@ async def export_versions(
         query["all_files"] = "true"
     async with aclosing(_iter_histories(client, query)) as histories:
         async for history in histories:
-            if history.versions and (all_files or not _is_plain_file(history)):
+            if history.versions and (all_files or not is_plain_file(history)):
                 yield history
 
 
@@ -115,7 +116,7 @@ async def read_histories(
     versions. With ``positions``, ``hidden`` also has the entries of the ordinary history that are not exported. The
     other arguments and the errors are as for ``export_versions``."""
     found = {path: KeyHistory(path, []) for path in map(normalize, paths)}
-    for group in _iter_groups(list(found)):
+    for group in split_for_urls(list(found)):
         query = _build_query(revision, chunks, data_since) | {"paths": "/".join(group)}
         if positions:
             query["positions"] = "true"
@@ -191,12 +192,12 @@ def _build_query(revision: StoreRevision | None, chunks: bool, data_since: int |
     return query
 
 
-def _iter_groups(paths: Sequence[str]) -> Iterator[list[str]]:
-    """Split the paths into groups that fit into a URL."""
+def split_for_urls(paths: Sequence[str], other_bytes: int = 0) -> Iterator[list[str]]:
+    """Split the paths into groups that fit into a URL, which has ``other_bytes`` more for each path."""
     group = list[str]()
     length = 0
     for path in paths:
-        needed = len(quote(path, safe="")) + len("%2F")
+        needed = len(quote(path, safe="")) + len("%2F") + other_bytes
         if group and (len(group) == limits.EXPORT_PATHS_MAX or length + needed > limits.EXPORT_PATHS_BYTES_MAX):
             yield group
             group = []
@@ -258,7 +259,9 @@ def _to_history(entries: list[_Entry]) -> KeyHistory:
             hidden.add(entry.position)
         else:
             record = _to_record(entry, version_id)
-            versions.append(StoredVersion(record, entry.revision, entry.at, entry.position, entry.data, origin))
+            is_transient = not (record.is_current or entry.is_kept or record.lock)
+            version = StoredVersion(record, entry.revision, entry.at, entry.position, entry.data, origin, is_transient)
+            versions.append(version)
         if not entry.is_hidden:
             seen_data.add(origin)
         if version_id is not None:
@@ -288,6 +291,7 @@ def _to_record(entry: _Entry, version_id: str | None) -> VersionRecord:
     return msgspec.structs.replace(record, etag=derived_etag(entry.path, entry.contents_revision))
 
 
-def _is_plain_file(history: KeyHistory) -> bool:
+def is_plain_file(history: KeyHistory) -> bool:
+    """Return True if a history that is not empty has only a current file without a lock."""
     first = history.versions[0].record
     return first.is_current and first.lock is None

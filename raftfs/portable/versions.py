@@ -103,6 +103,8 @@ class StoredVersion(NamedTuple):
     """The data of a small file, if it was requested."""
     contents_revision: int = 0
     """Identifies its data, as in ``Entry``."""
+    is_transient: bool = False
+    """True if it is neither current, kept nor locked, so that it disappears when the cluster prunes its history."""
 
 
 class KeyHistory(NamedTuple):

@@ -13,14 +13,12 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from raftfs import backup, errors
-from raftfs.backup.bundle_catalog import BundledChunkCatalog, BundledChunkIndex
-from raftfs.backup.manifest import ManifestReader
+from raftfs import Slice, backup, errors
 from raftfs.backup.store import BACKUPS_DIR, UNFINISHED_DIR, BackupDirectory, translate_disk_full_error
 from raftfs.client import AsyncClient, Progress, Transaction
 from raftfs.client.export_pages import TreePage
-from raftfs.server.chunks import hash_chunk
 from tests.backup.builders import CHUNK_BYTES, read_local_files, read_tree, write_sample_tree
+from tests.portable.conftest import Clusters
 
 
 class Interrupted(Exception):
@@ -80,46 +78,30 @@ async def test_data_in_earlier_backups_is_not_downloaded_again(tmp_path: Path, c
     assert len(backup_names(tmp_path / "b")) == 3
 
 
-async def test_bundle_index_checks_the_existence_of_each_bundle_only_once(tmp_path: Path, client: AsyncClient) -> None:
-    """This holds regardless of how many files a bundle has and how the bundles are interleaved."""
-    for part in range(2):
-        async with client.transaction() as tx:
-            for number in range(part, 40, 2):
-                tx.write(f"/{number:02}", b"%d" % number)
-        done = await backup.create(client, tmp_path / "b")
-    target, index, checked = BackupDirectory(tmp_path / "b", exclusive=False), BundledChunkIndex(), list[str]()
-
-    def exists(digest: str) -> bool:
-        checked.append(digest)
-        return target.has_object(digest)
-
-    with closing(target), closing(index), target.open_manifest(done.backup.name) as file:
-        index.add_if_bundle_exists(ManifestReader(file, done.backup.name).bundled_chunks(), exists)
-        assert sorted(checked) == sorted(target.objects())
-        assert len(checked) == 2
-        assert all(index.find(hash_chunk(b"%d" % number).hex(), 1) for number in range(40))
+@pytest.mark.parametrize("full", [False, True])
+async def test_small_files_are_found_in_bundles_after_moves_and_copies(
+    tmp_path: Path, client: AsyncClient, full: bool
+) -> None:
+    await client.create_bucket("docs", versioning="Enabled")
+    for name in ("moved", "copied", "replaced", "tree/inner"):
+        await client.write(f"/docs/{name}", name.encode(), parents=True)
+    await backup.create(client, tmp_path / "b")
+    await client.rename("/docs/moved", "/a")
+    await client.copy("/docs/copied", "/z")
+    await client.copy("/docs/tree", "/tree")
+    await client.write("/docs/replaced", b"new")
+    assert (await backup.create(client, tmp_path / "b", full=full)).new_bytes == len(b"new")
+    assert passes_verification(tmp_path / "b")
 
 
-async def test_bundle_catalog_finds_small_chunks_that_moved_to_other_paths(tmp_path: Path, client: AsyncClient) -> None:
-    names = [f"{number:02}" for number in range(20)]
-    async with client.transaction() as tx:
-        for name in names:
-            tx.write(f"/{name}", name.encode())
-    done = await backup.create(client, tmp_path / "b")
-    target = BackupDirectory(tmp_path / "b", exclusive=False)
-    with (
-        closing(target),
-        target.open_manifest(done.backup.name) as file,
-        closing(BundledChunkCatalog(target)) as catalog,
-    ):
-        chunks = {chunk.digest: chunk for chunk in ManifestReader(file, done.backup.name).bundled_chunks()}
-        digests = [hash_chunk(name.encode()).hex() for name in names]
-        catalog.scan_manifest_up_to("/04", digests, more=False)
-        assert catalog.find(digests[3], 2) == chunks[digests[3]]
-        catalog.scan_manifest_up_to("/09", digests, more=False)
-        for digest in (digests[7], digests[0], digests[19]):  # from the current, an earlier and a later path
-            assert catalog.find(digest, 2) == chunks[digest]
-        assert catalog.find(hash_chunk(b"new").hex(), 3) is None
+async def test_chunks_are_downloaded_in_batches_and_patched_ones_singly(tmp_path: Path, client: AsyncClient) -> None:
+    for number in range(40):
+        await client.write(f"/{number}", random.Random(number).randbytes(40_000))
+    await client.compose("/7", [Slice("/7", 0, 5), b"patch", Slice("/7", 10)])
+    async with InterceptingClient(client.options.endpoints) as reader:
+        done = await backup.create(reader, tmp_path / "b")
+        assert (done.new_objects, done.new_bytes, reader.reads) == (40, 40 * 40_000, 1)
+    assert passes_verification(tmp_path / "b")
 
 
 async def test_extracted_tar_stream_is_a_valid_backup_directory(tmp_path: Path, client: AsyncClient) -> None:
@@ -300,7 +282,8 @@ async def test_prune_removes_objects_that_only_expired_backups_reference(tmp_pat
     assert read_local_files(tmp_path / "b") == before
     done = backup.prune(tmp_path / "b", policy)
     assert done == planned
-    assert (done.removed, done.kept, done.objects, done.size) == ([first], [second], 1, CHUNK_BYTES)
+    assert (done.removed, done.kept, done.objects) == ([first], [second], 1 + 4)  # two segments and their copies
+    assert CHUNK_BYTES < done.size < CHUNK_BYTES + 20_000
     assert passes_verification(tmp_path / "b")
     assert backup.prune(tmp_path / "b", policy).objects == 0
     with pytest.raises(errors.InvalidRequest):
@@ -313,15 +296,16 @@ async def test_prune_removes_nothing_if_a_retained_manifest_is_corrupt(tmp_path:
     await client.write("/large", b"gone")
     newest = (await backup.create(client, tmp_path / "b")).backup
     manifest = tmp_path / "b" / BACKUPS_DIR / f"{newest.name}.jsonl"
-    manifest.write_bytes(manifest.read_bytes().replace(b"/docs/same", b"/docs/sane"))
+    manifest.write_bytes(manifest.read_bytes().replace(b"raftfs 0", b"raftfs 1"))
     before = read_local_files(tmp_path / "b")
     with pytest.raises(errors.CorruptData):
         backup.prune(tmp_path / "b", backup.Policy(last=1))
     assert read_local_files(tmp_path / "b") == before
 
 
-async def test_corrupt_manifest_does_not_corrupt_later_backups(tmp_path: Path, client: AsyncClient) -> None:
-    """The corruption is one digit of a small file's offset in its bundle."""
+async def test_corrupt_manifest_does_not_corrupt_later_backups(tmp_path: Path, clusters: Clusters) -> None:
+    """The corruption is one digit of a small file's offset in its bundle, which only format 1 has in the manifest."""
+    client = await clusters.start("old", version=5)
     await client.write("/a", b"alpha")
     await client.write("/b", b"beta!")
     first = await backup.create(client, tmp_path / "b")

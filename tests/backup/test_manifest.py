@@ -24,6 +24,7 @@ from raftfs.backup.manifest import (
 from raftfs.errors import CorruptData, DataTooNew
 
 HEADER = HeaderLine(1, "ours", 9, 1_700_000_000_000, "raftfs test")
+NO_OBJECTS = dict[str, bytes]().__getitem__
 
 
 def digest(number: int) -> str:
@@ -59,7 +60,7 @@ def encode_manifest(items: list[EntryLine], head: HeaderLine = HEADER) -> bytes:
 
 
 def decode_manifest(data: bytes) -> list[EntryLine]:
-    return list(ManifestReader(io.BytesIO(data), "b").entries())
+    return list(ManifestReader(io.BytesIO(data), "b").entries(NO_OBJECTS))
 
 
 def with_valid_trailer(lines: list[bytes]) -> bytes:
@@ -75,7 +76,7 @@ def test_manifest_round_trips() -> None:
     data = encode_manifest(ITEMS)
     assert decode_manifest(data) == ITEMS
     reader = ManifestReader(io.BytesIO(data), "b")
-    assert len(list(reader.lines())) == len(ITEMS) + 2
+    assert len(list(reader.lines(NO_OBJECTS))) == len(ITEMS) + 2
     info = reader.info()
     assert (info.files, info.directories, info.size) == (4, 3, 7 * 2001 + 4)
     assert peek_backup_info(io.BytesIO(data), "b") == info

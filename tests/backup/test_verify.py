@@ -156,7 +156,7 @@ async def test_findings_name_each_missing_corrupt_and_extra_file(whole: Path) ->
         ("extra", "backups/half"),
     }
     needed = next(one.detail for one in verify(target).findings if one.kind == "missing")
-    assert needed.startswith("required by /")
+    assert needed.startswith("required by ")
 
 
 async def test_unreferenced_objects_produce_a_note_and_no_finding(whole: Path) -> None:

@@ -105,6 +105,9 @@ def create(
             "backup_recipients.",
         ),
     ] = None,
+    full: Annotated[
+        bool, typer.Option("--full", help="Compare all paths, not only the changed ones. Stored data is still reused.")
+    ] = False,
     jobs: Jobs = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
     quiet: Quiet = False,
 ) -> None:
@@ -114,9 +117,9 @@ def create(
     are encrypted to a public key (see `raftfs backup keygen`), or left out if there is none. Exits with status 1 if
     the backup lacks old versions or snapshots because the cluster cannot read them.
 
-    Backups to a directory are incremental and deduplicated: each one downloads only the data that the directory does
-    not have yet. A .tar file holds one full backup. To resume an interrupted backup to a directory, run the command
-    again.
+    Backups to a directory are incremental and deduplicated: each one reads only the paths that have changed, and
+    downloads only the data that the directory does not have yet. A .tar file holds one full backup. To resume an
+    interrupted backup to a directory, run the command again.
     """
     from raftfs import backup
 
@@ -133,7 +136,7 @@ def create(
                 return await backup.create_tar(client, sys.stdout.buffer, **options)
             if target.endswith(TAR_SUFFIX):
                 return await backup.create_tar_file(client, Path(target), **options)
-            return await backup.create(client, Path(target), **options)
+            return await backup.create(client, Path(target), full=full, **options)
 
         with output.exit_on_broken_pipe():
             done = connection.run_with_client(work)
@@ -149,6 +152,8 @@ def _print_backup_summary(done: Created, *, to_stdout: bool) -> None:
             "warning: the store was rolled back or replaced since the last backup. The new backup is complete and "
             "starts a new history; `raftfs backup prune` keeps the earlier backups separately"
         )
+    if done.full_reason:
+        output.say(f"note: compared all files, because {done.full_reason}")
     for note in done.notes:
         output.say(f"note: {note}")
     details = dataclasses.asdict(done)

@@ -10,12 +10,14 @@ from __future__ import annotations
 import sqlite3
 from typing import Final, NamedTuple
 
+from raftfs import paths
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, Result, SetClock
 from raftfs.server.state.lifecycle.ages import rewind_lifecycle_times
 from raftfs.server.state.rejections import check_range
 from raftfs.server.state.storage.schema import StateMeta
 from raftfs.server.state.storage.settings import load_settings
+from raftfs.server.state.storage.version_changes import record_version_change
 
 _TIMESTAMP_COLUMNS: Final = {  # by table
     "version": ("created_ms", "modified_ms"),
@@ -88,6 +90,7 @@ class SetClockHandler:
             if self._meta.format >= Since.DIRECTORY_TIMES:
                 self._clamp("below", ("names_ms",), times)
             rewind_lifecycle_times(self._db, self._meta, command.time_ms)
+            record_version_change(self._db, self._meta, paths.ROOT, background=True)
             self._meta.clock_ms = command.time_ms
         return Result(Code.OK, self._meta.revision)
 

@@ -147,6 +147,17 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
         Row("/v1/export?revision=<revision>", READ_ALL),
         Row("/v1/export?path=/public", READ_ALL),
     ],
+    ("export/changes", "GET"): [Row("/v1/export/changes?since=0", READ_ALL)],
+    ("export/entries", "GET"): [
+        Row("/v1/export/entries?paths=/team//team/f&data_since=0", READ),
+        Row("/v1/export/entries?paths=/team/f//vault/zqMovedTo&data_since=0", READ_ALL),
+        Row("/v1/export/entries?paths=/public", READ_ALL),
+    ],
+    ("export/ranges", "GET"): [
+        Row("/v1/export/ranges?paths=/team/f&ranges=<revision>-0-1", READ),
+        Row("/v1/export/ranges?paths=/team/f//vault/zqMovedTo&ranges=<revision>-0-1.<revision>-0-1", READ_ALL),
+        Row("/v1/export/ranges?paths=/public/f&ranges=<revision>-0-1", READ_ALL),
+    ],
     ("export/versions", "GET"): [
         Row("/v1/export/versions?path=/team&all_files&chunks&data_since=0", READ),
         Row("/v1/export/versions?paths=/team/f//vault/zqMovedTo&all_files", READ_ALL),

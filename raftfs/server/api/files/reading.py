@@ -49,6 +49,7 @@ from raftfs.server.api.protocol.parameters import (
     enum_schema,
     int_schema,
 )
+from raftfs.server.service import Service
 from raftfs.server.service.authorization import (
     has_role,
     is_share_visitor,
@@ -230,7 +231,7 @@ class ReadRoutes(RouteGroup):
             query.get("path") or ROOT, parse_read_options(request), limit=query.get("limit"),
             cursor=query.get("cursor"), since=query.get("data_since"), placeholders=bool(query.get("skip_pruned")),
         )  # fmt: skip
-        return await self._respond_with_export(page, info)
+        return await respond_with_export(self.service, page, info)
 
     @operation(
         "GET /v1/export/written",
@@ -254,14 +255,15 @@ class ReadRoutes(RouteGroup):
             lambda reader: reader.export_changed_small_files(path, since,
                 reader.revision() if until is None else until),
         )  # fmt: skip
-        return await self._respond_with_export(page, info)
+        return await respond_with_export(self.service, page, info)
 
-    async def _respond_with_export(self, page: state.ExportPage, info: ReadInfo) -> Response:
-        authors = VisibleAuthors()
-        authors.load(self.service.reader, (one.stat.revision for one in page.entries))
-        stats = await self.service.list_thread.call(partial(with_version_ids, stats=[one.stat for one in page.entries]))
-        page = replace(page, entries=[replace(one, stat=stat) for one, stat in zip(page.entries, stats, strict=True)])
-        return await asyncio.to_thread(_export_response, page, info, authors)
+
+async def respond_with_export(service: Service, page: state.ExportPage, info: ReadInfo) -> Response:
+    authors = VisibleAuthors()
+    authors.load(service.reader, (one.stat.revision for one in page.entries))
+    stats = await service.list_thread.call(partial(with_version_ids, stats=[one.stat for one in page.entries]))
+    page = replace(page, entries=[replace(one, stat=stat) for one, stat in zip(page.entries, stats, strict=True)])
+    return await asyncio.to_thread(_export_response, page, info, authors)
 
 
 def may_exceed_frame(request: Request) -> bool:

@@ -46,7 +46,7 @@ class VersionExportRoute(RouteGroup):
         query = request.query
         selected = VersionExportRequest(
             path=normalize(query.get("path") or ROOT),
-            only=_parse_paths(query.get("paths")),
+            only=parse_paths(query.get("paths")),
             after=query.get("after"),
             all_files=bool(query.get("all_files")),
             chunks=bool(query.get("chunks")),
@@ -61,7 +61,7 @@ class VersionExportRoute(RouteGroup):
         return _page_response(page, info)
 
 
-def _parse_paths(text: str | None) -> list[str]:
+def parse_paths(text: str | None) -> list[str]:
     if text is None:
         return []
     found = text.split("//")
@@ -87,6 +87,7 @@ def _version_json(one: ExportedVersion) -> dict[str, Any]:
             "modified_ms": one.marker.removed_ms,
             "is_marker": True,
             "is_hidden": one.is_hidden,
+            "is_kept": one.is_kept,
             "version_id": one.marker.version_id or None,
         }
     assert one.file is not None
@@ -99,6 +100,7 @@ def _version_json(one: ExportedVersion) -> dict[str, Any]:
         "version_id": stat.version_id or None,
         "contents_revision": stat.contents_revision,
         "at": one.at,
+        "is_kept": one.is_kept,
         "created_ms": stat.created_ms,
         "ended_ms": one.ended_ms,
         "size": stat.size,

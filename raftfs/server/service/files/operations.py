@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, TypeVar
 
@@ -25,6 +25,7 @@ from raftfs.server.service.authorization import (
 )
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.files.batch_reads import FileRange, find_piece, read_ranges
 from raftfs.server.service.files.download_limit import ZipDownloadLimiter
 from raftfs.server.service.files.reads import DownloadMemoryLimits, OpenFile, ReadGate
 from raftfs.server.service.lru import lru_put
@@ -182,6 +183,29 @@ class Files:
 
         query = partial(self.query, path, read, get, cursor=cursor)
         page, info = await self._repair.read_with_repair(query, f"a file in {path}", lost)
+        return await self._with_all_digests(page, info), info
+
+    async def export_entries(
+        self, paths: Sequence[str], read: ReadOptions, since: int | None
+    ) -> tuple[ExportPage, ReadInfo]:
+        """Like ``export``, for ``Reader.export_entries`` and normalized paths."""
+        require_history_access()
+        for path in paths:
+            require_role("reader", path)
+        lost = set[int]()
+        query = partial(self.query, None, read, lambda reader: reader.export_entries(paths, read.revision, since, lost))
+        page, info = await self._repair.read_with_repair(query, "an exported file", lost)
+        return await self._with_all_digests(page, info), info
+
+    async def read_ranges(self, ranges: Sequence[FileRange], read: ReadOptions) -> list[bytes | None]:
+        """Return the bytes of each range, or None if it needs an ordinary read; see ``batch_reads``."""
+        require_history_access()
+        for wanted in ranges:
+            require_role("reader", wanted.path)
+        pieces, _ = await self.query(None, read, lambda reader: [find_piece(reader, wanted) for wanted in ranges])
+        return await self._workers.run(read_ranges, self._replicas.store, ranges, pieces)
+
+    async def _with_all_digests(self, page: ExportPage, info: ReadInfo) -> ExportPage:
         retryable = list[ChunkUnavailable]()
         entries = [
             await self._add_missing_digests(entry, StoreRevision(page.revision), info, retryable)
@@ -191,7 +215,7 @@ class Files:
         ]
         if retryable:
             raise retryable[0]
-        return msgspec.structs.replace(page, entries=entries), info
+        return msgspec.structs.replace(page, entries=entries)
 
     async def export_versions(
         self, request: VersionExportRequest, read: ReadOptions

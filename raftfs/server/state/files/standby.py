@@ -33,6 +33,7 @@ from raftfs.server.state.storage.copied_rows import record_copied_rows
 from raftfs.server.state.storage.directory_times import store_names_changed
 from raftfs.server.state.storage.locked_versions import has_locked_versions
 from raftfs.server.state.storage.schema import StateMeta
+from raftfs.server.state.storage.version_changes import record_version_change
 
 FORGET_ADVICE: Final = ". To delete an old version here, an administrator can use --forget with --as-replicator"
 """Appended to the rejection of ``Forget`` on a standby, whose ordinary history does not follow the source's."""
@@ -204,6 +205,7 @@ class StandbyState:
             (times.created_ms, times.modified_ms, found.inode, found.rev_from),
         )
         store_names_changed(self._db, [(found.inode, self._meta.revision, times.names_changed_ms)])
+        record_version_change(self._db, self._meta, times.path, background=True)
 
     def apply_marker_change(self, change: StandbyMarkerChange, before: int, done: Sequence[AppliedOperation]) -> None:
         """Store the new standby marker, and set the timestamps of the files written after the revision ``before``."""

@@ -52,6 +52,7 @@ from raftfs.server.state.storage.revision_spans import prune_revision_spans
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 from raftfs.server.state.storage.settings import load_settings
 from raftfs.server.state.storage.time_index import prune_minute_index
+from raftfs.server.state.storage.version_changes import record_version_change
 from raftfs.server.state.versioning.change_tracker import ChangeTracker, do_kept_versions_need_pruning
 
 # A file whose last version was forgotten does not count as removed: an older version may have replaced it.
@@ -129,7 +130,7 @@ class HistoryPruner:
         step.save_progress()
         step.prune_revision_spans()
         step.prune_forgotten_table()
-        step.release_ended_locks(self._meta.clock_ms, self._meta.steady_ms)
+        step.release_ended_locks(self._meta)
         step.prune_authorship()
         step.prune_indexes()
         return Result(Code.OK, self._meta.revision, pruned=expired + kept + step.rows_done)
@@ -173,10 +174,11 @@ class _PruneStep:
         if self._has_forgotten:
             self.rows_done += delete_obsolete_forgotten_rows(self._db, self._remaining_row_budget)
 
-    def release_ended_locks(self, now_ms: int, steady_ms: int) -> None:
+    def release_ended_locks(self, meta: StateMeta) -> None:
         if self._version >= Since.OBJECT_LOCK:
-            for row in find_ended_rows(self._db, now_ms, steady_ms, self._remaining_row_budget):
+            for row in find_ended_rows(self._db, meta.clock_ms, meta.steady_ms, self._remaining_row_budget):
                 delete_locked_row(self._db, self._contents, row)
+                record_version_change(self._db, meta, row.path, background=True)
                 self.rows_done += 1
 
     def prune_authorship(self) -> None:

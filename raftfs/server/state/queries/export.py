@@ -7,7 +7,7 @@ patched chunk has no stored digest, so the node hashes it and caches the digest 
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -109,6 +109,21 @@ class SubtreeExport(msgspec.Struct, frozen=True):
         Raises InvalidRequest if the cursor belongs to another export."""
         page = self._read_page(db, top, cursor, limit)
         return msgspec.structs.replace(page, entries=list(self._complete(db, page.entries)))
+
+    def read_entries(self, db: StateConnection, selected: Sequence[str]) -> ExportPage:
+        """Export those of the ``selected`` paths that exist, but not their descendants. If the page is full, its
+        ``next`` is the first path that it does not cover."""
+        entries = []
+        following = None
+        budget = PageBudget()
+        for path in selected:
+            if budget.is_spent:
+                following = path
+                break
+            version = namespace.find(db, path, self.at)
+            if version is not None:
+                entries.append(msgspec.structs.replace(self, path=path).read_file(db, version, 0, budget))
+        return ExportPage(list(self._complete(db, entries)), following, self.shown)
 
     def read_file(self, db: StateConnection, version: VersionRow, offset: int, budget: PageBudget) -> ExportedEntry:
         """Export a version of the file at ``path`` from byte ``offset`` on, as far as the ``budget`` allows."""

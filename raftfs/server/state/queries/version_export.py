@@ -48,7 +48,8 @@ class _Placeholder(Removal, frozen=True):
 
 class ExportedVersion(msgspec.Struct, frozen=True):
     """A ``file`` version, or a delete ``marker``. ``at``: the revision at which the version is readable. ``ended_ms``
-    is None for the current one. ``is_hidden``: the entry is no marker, and only takes up its position."""
+    is None for the current one. ``is_hidden``: the entry is no marker, and only takes up its position.
+    ``is_kept``: it has a row in ``kept_version``."""
 
     position: int
     file: ExportedEntry | None = None
@@ -57,6 +58,7 @@ class ExportedVersion(msgspec.Struct, frozen=True):
     ended_ms: int | None = None
     lock: ObjectLock | None = None
     is_hidden: bool = False
+    is_kept: bool = False
 
 
 class VersionExportPage(NamedTuple):
@@ -265,7 +267,7 @@ class VersionExport:
             self._budget.add_entry(path, 0)
             marker = with_marker_id(entry, versioning)
             is_hidden = isinstance(entry, _Placeholder) or (versioning.status is not None and not marker.version_id)
-            self._versions.append(ExportedVersion(position, marker=marker, is_hidden=is_hidden))
+            self._versions.append(ExportedVersion(position, marker=marker, is_hidden=is_hidden, is_kept=entry.is_kept))
             return None
         if self._request.chunks:
             offset = min(offset, entry.version.size)
@@ -276,5 +278,7 @@ class VersionExport:
             self._budget.add_entry(path, len(entry.version.metadata or b""))
         file = msgspec.structs.replace(file, stat=with_version_id(file.stat, versioning))
         lock = self._lock_of(path, entry)
-        self._versions.append(ExportedVersion(position, file, None, entry.at, entry.ended_ms, lock))
+        self._versions.append(
+            ExportedVersion(position, file, None, entry.at, entry.ended_ms, lock, is_kept=entry.is_kept)
+        )
         return offset + sum(chunk.length for chunk in file.chunks) if file.more else None

@@ -3,6 +3,9 @@
 Permanent deletions, locks and the tags of noncurrent versions do not advance the revision. A replicator reads this feed
 to find them without comparing all versions. A *cursor* names a row by its number and time, so that a cursor from before
 a rollback does not name a later row with the same number.
+
+*Background* changes are listed only for backups, because a standby makes them itself: versions that are kept by a job
+or that expire, locks that end, and corrected times. The root stands for all paths.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ from raftfs.server.state import commands
 from raftfs.server.state.storage.schema import StateMeta
 
 _START: Final = "0-0"
+_BACKGROUND: Final = -1  # in place of the revision, which only replicators need
 
 
 class VersionChanges(NamedTuple):
@@ -40,15 +44,17 @@ def record_changes_without_events(db: sqlite3.Connection, meta: StateMeta, comma
                 record_version_change(db, meta, path)
 
 
-def record_version_change(db: sqlite3.Connection, meta: StateMeta, path: str) -> None:
+def record_version_change(db: sqlite3.Connection, meta: StateMeta, path: str, *, background: bool = False) -> None:
     if meta.format < Since.KEPT_VERSIONS:
         return
-    row = (meta.revision, meta.clock_ms, path)
+    row = (_BACKGROUND if background else meta.revision, meta.clock_ms, path)
     number = db.execute("INSERT INTO version_change VALUES (NULL, ?, ?, ?)", row).lastrowid
     db.execute("DELETE FROM version_change WHERE number <= ? - ?", (number, meta.rules.events_max))
 
 
-def read_version_changes(db: sqlite3.Connection, after: str | None, until: int, limit: int) -> VersionChanges:
+def read_version_changes(
+    db: sqlite3.Connection, after: str | None, until: int, limit: int, *, with_background: bool = False
+) -> VersionChanges:
     """Return up to ``limit`` changes after a cursor that were made at revisions up to ``until``. Without a cursor,
     return none, and the cursor of the latest. Raises Pruned if the cursor is unknown."""
     if after is None:
@@ -63,7 +69,8 @@ def read_version_changes(db: sqlite3.Connection, after: str | None, until: int, 
             break
         if count == limit:
             return VersionChanges(list(changed), cursor, True)
-        changed[path] = None
+        if with_background or revision != _BACKGROUND:
+            changed[path] = None
         cursor = _format_cursor(number, time_ms)
     return VersionChanges(list(changed), cursor, False)
 

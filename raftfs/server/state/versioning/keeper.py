@@ -31,6 +31,7 @@ from raftfs.server.state.storage.kept_versions import (
 from raftfs.server.state.storage.locked_versions import delete_positioned_row, origin_of, rows_of_data
 from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.settings import load_settings
+from raftfs.server.state.storage.version_changes import record_version_change
 from raftfs.server.state.storage.withheld_versions import (
     delete_withheld_row,
     find_due_withheld_rows,
@@ -241,6 +242,7 @@ class VersionKeeper:
                 update_kept_row(self._db, row, due_ms=now_ms + self._meta.rules.kept_lock_recheck_ms)
             else:
                 self._expire(row)
+                record_version_change(self._db, self._meta, row.path, background=True)
         withheld = find_due_withheld_rows(self._db, now_ms, limit - len(rows))
         for one in withheld:
             delete_withheld_row(self._db, self._tree.contents, one)

@@ -14,6 +14,7 @@ from raftfs import paths
 from raftfs.server.state.queries.key_history import iter_all_keys
 from raftfs.server.state.queries.path_history import PathHistory
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
+from raftfs.server.state.storage.version_changes import record_version_change
 from raftfs.server.state.versioning.keeper import VersionKeeper
 
 
@@ -77,5 +78,7 @@ class KeepingJobs:
             path = paths.join(job.path, key)
             examined, before = self._keeper.keep_ended(history, path, job.first, budget - done + 1, before)
             done += examined
+            if examined:
+                record_version_change(self._db, self._meta, path, background=True)
         self._db.execute("UPDATE keeping_job SET after = ?, before = ? WHERE id = ?", (key, before, job.id))
         return done

@@ -1,0 +1,147 @@
+"""Adds the snapshots to a backup, each as its differences from the next later tree.
+
+The tree of a snapshot never changes. Its differences do only if it gets another successor, and then only at the paths
+in which the old and the new successor differ. A new snapshot starts with no differences from itself.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from contextlib import aclosing, closing
+from typing import NamedTuple
+
+from raftfs import limits, paths
+from raftfs.backup.base_backup import BaseBackup, SnapshotSection
+from raftfs.backup.bundle_catalog import BundledChunkCatalog
+from raftfs.backup.changed_paths import ChangedPaths, add_reported_changes
+from raftfs.backup.chunk_saver import ChunkSaver, FileData
+from raftfs.backup.cluster_export import ClusterExport
+from raftfs.backup.manifest import AbsentLine, CorruptSegment, Difference, build_entry_line, path_sort_key
+from raftfs.backup.segments import SectionWriter
+from raftfs.backup.store import BackupDirectory
+from raftfs.backup.tar import TarWriter
+from raftfs.backup.version_backup import DELETED, UNREADABLE
+from raftfs.client import AsyncClient
+from raftfs.client.export_pages import TreeEntry
+from raftfs.errors import ChunkUnavailable, CorruptData, NotFound, Pruned
+from raftfs.models.configuration import SnapshotRecord
+from raftfs.portable.omissions import Omissions
+from raftfs.revisions import StoreRevision
+
+
+class _Change(NamedTuple):
+    """The ``entry`` that a snapshot has at a path, if any."""
+
+    path: str
+    entry: TreeEntry | None
+
+
+class SnapshotBackup:
+    def __init__(
+        self,
+        client: AsyncClient,
+        target: BackupDirectory | TarWriter,
+        saver: ChunkSaver,
+        catalog: BundledChunkCatalog,
+        base: BaseBackup | None,
+    ) -> None:
+        self._client = client
+        self._target = target
+        self._saver = saver
+        self._catalog = catalog
+        self._base = base
+
+    async def add(
+        self, snapshots: Sequence[SnapshotRecord], current: StoreRevision, omissions: Omissions
+    ) -> dict[int, SnapshotSection]:
+        """Return the sections by revision, newest first. A snapshot at the ``current`` revision needs none."""
+        sections: dict[int, SnapshotSection] = {}
+        waiting = sorted({StoreRevision(one.revision) for one in snapshots} - {current})
+        while waiting:
+            revision = waiting.pop()
+            successor = StoreRevision(min(sections, default=current))
+            try:
+                sections[revision] = await self._write_section(revision, successor)
+            except CorruptSegment:
+                raise
+            except (ChunkUnavailable, CorruptData, NotFound, Pruned) as error:
+                is_deleted = isinstance(error, NotFound | Pruned)
+                if is_deleted and successor != current and not await self._exists(successor):
+                    waiting.append(revision)  # the error may be that of the successor
+                    del sections[successor]
+                    revision = successor
+                for one in snapshots:
+                    if one.revision == revision:
+                        omissions.add("snapshot", DELETED if is_deleted else UNREADABLE, one.name)
+        return sections
+
+    async def _exists(self, revision: int) -> bool:
+        return any(one.revision == revision for one in await self._client.snapshot_list())
+
+    async def _write_section(self, revision: StoreRevision, successor: StoreRevision) -> SnapshotSection:
+        old = SnapshotSection(revision)
+        if self._base is not None:
+            old = self._base.snapshots.get(revision, old)
+        if old.base == successor:
+            return old
+        with closing(ChangedPaths()) as changed:
+            await self._add_changes(changed, min(old.base, successor), max(old.base, successor))
+            if self._base is not None:
+                await asyncio.to_thread(self._catalog.add_lines, self._base.changed_lines(old.segments, changed))
+            writer = SectionWriter(self._target, "snapshot", old.segments, changed)
+            batch: list[_Change] = []
+            own = ClusterExport(self._client, revision).whole_entries(changed)
+            later = ClusterExport(self._client, successor).whole_entries(changed)
+            async with aclosing(own), aclosing(later), aclosing(_find_differences(own, later)) as differences:
+                async for difference in differences:
+                    batch.append(difference)
+                    if len(batch) >= limits.EXPORT_PAGE_ENTRIES_DEFAULT:
+                        await self._add_batch(writer, revision, batch)
+                        batch = []
+            await self._add_batch(writer, revision, batch)
+            return SnapshotSection(successor, await asyncio.to_thread(writer.finish))
+
+    async def _add_changes(self, changed: ChangedPaths, older: int, newer: int) -> None:
+        """Add the paths at which two trees may differ. The base knows them for its own trees, however old they are."""
+        base = self._base
+        while base is not None and older in base.snapshots and older < newer:
+            if newer < base.header.revision and not base.has_tree(newer):
+                break
+            segments = base.snapshots[older].segments
+            await asyncio.to_thread(changed.add_paths, base.paths(segments))
+            await asyncio.to_thread(self._catalog.add_lines, base.lines(segments))
+            older = base.snapshots[older].base
+        try:
+            if older < newer:
+                await add_reported_changes(self._client, changed, older, newer)
+        except Pruned:
+            changed.add_trees([paths.ROOT])
+
+    async def _add_batch(self, writer: SectionWriter, revision: StoreRevision, batch: list[_Change]) -> None:
+        await self._saver.save([FileData(path, revision, entry.chunks) for path, entry in batch if entry is not None])
+        await asyncio.to_thread(writer.add, ((one.path, self._build_line(one)) for one in batch))
+
+    def _build_line(self, change: _Change) -> Difference:
+        if change.entry is None:
+            return AbsentLine(change.path)
+        return build_entry_line(change.entry, self._saver.locate(change.entry.chunks))
+
+
+async def _find_differences(
+    own: AsyncIterator[TreeEntry], later: AsyncIterator[TreeEntry]
+) -> AsyncGenerator[_Change, None]:
+    other = await anext(later, None)
+    async for entry in own:
+        while other is not None and path_sort_key(other.path) < path_sort_key(entry.path):
+            yield _Change(other.path, None)
+            other = await anext(later, None)
+        if other is None or other.path != entry.path:
+            yield _Change(entry.path, entry)
+            continue
+        if entry.chunks != other.chunks or build_entry_line(entry, []) != build_entry_line(other, []):
+            yield _Change(entry.path, entry)
+        other = await anext(later, None)
+    while other is not None:
+        yield _Change(other.path, None)
+        other = await anext(later, None)
