@@ -62,4 +62,5 @@ class Since:
     PAUSED_RULES: Final = 6
     PUBLIC_VERSIONS: Final = 6
     RULE_AUTHORS: Final = 6  # a lifecycle rule's deletions have the rule's author
+    TRUNCATION_ENDS_WITH_CONTENT: Final = 6  # a deleted content loses its row in ``content_truncated``
     VERSION_IDS: Final = 6

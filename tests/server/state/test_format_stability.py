@@ -122,6 +122,7 @@ FORMAT_1 = Rules(
     lifecycle_interval_ms_max=3_600_000,
     lifecycle_pass_ms_min=10_000,
     lifecycle_clock_steps_max=1000,
+    lifecycle_dated_revisions_max=0,
     slots=256,
     copies_min=2,
     members_max=9,

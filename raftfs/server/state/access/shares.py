@@ -176,6 +176,7 @@ class ShareCommandHandler:
         if any(one.digest != share.digest for one in replaced):
             raise Rejected(Code.ALREADY_EXISTS, f"share {share.name!r} already exists: revoke it first")
         if not replaced:
+            self._db.execute("DELETE FROM share WHERE expires_at_ms <= ?", (self._meta.clock_ms,))
             self._free_capacity_or_reject(rules)
         self._db.executemany("DELETE FROM share WHERE id = ?", [(one.id,) for one in replaced])
         policy = None if share.policy is None else msgspec.msgpack.encode(share.policy)

@@ -2,7 +2,8 @@
 
 Two tables are filled, and only while rules exist. ``lifecycle_step`` has the intervals that the cluster time skipped,
 which do not count towards any age. ``lifecycle_hour`` dates a revision every hour: names have a revision but no time,
-and the events that could date them are pruned long before most rules apply.
+and the events that could date them are pruned long before most rules apply. Once that table is full, its older rows
+are thinned out.
 """
 
 from __future__ import annotations
@@ -68,6 +69,26 @@ def date_current_revision(db: sqlite3.Connection, meta: StateMeta) -> None:
     last = db.execute("SELECT time_ms FROM lifecycle_hour ORDER BY revision DESC LIMIT 1").fetchone()
     if last is None or meta.clock_ms >= last[0] + meta.rules.lifecycle_interval_ms_max:
         db.execute("INSERT OR IGNORE INTO lifecycle_hour VALUES (?, ?)", (meta.revision, meta.clock_ms))
+        if meta.rules.lifecycle_dated_revisions_max:
+            _thin_dated_revisions(db, meta)
+
+
+def _thin_dated_revisions(db: sqlite3.Connection, meta: StateMeta) -> None:
+    """Delete a row if there are too many. Its revisions then get the time of the next row, which makes their ages too
+    low. So choose the row that leaves the smallest gap in proportion to its age."""
+    rows_max = meta.rules.lifecycle_dated_revisions_max
+    if not db.execute("SELECT 1 FROM lifecycle_hour LIMIT 1 OFFSET ?", (rows_max,)).fetchone():
+        return
+    query = "SELECT revision, time_ms FROM lifecycle_hour ORDER BY revision LIMIT ?"
+    revisions, times_ms = zip(*db.execute(query, (rows_max + 1,)), strict=True)
+
+    def gap_per_age(position: int) -> float:
+        gap_ms: int = times_ms[position + 1] - times_ms[position - 1]
+        age_ms: int = meta.clock_ms - times_ms[position - 1]
+        return gap_ms / max(age_ms, 1)
+
+    least_needed = min(range(1, rows_max), key=gap_per_age)
+    db.execute("DELETE FROM lifecycle_hour WHERE revision = ?", (revisions[least_needed],))
 
 
 def record_skipped_time(db: sqlite3.Connection, meta: StateMeta, time_ms: int, step: ClockStep | None) -> None:

@@ -8,14 +8,17 @@ may delete its bytes. A patch series references its base as a version does, and 
 
 from __future__ import annotations
 
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.storage.pack_writer import PackWriter
 from raftfs.server.state.storage.packs import StateConnection
 from raftfs.server.state.storage.patches import PatchedContent, find_patched, supports_patches
+from raftfs.server.state.storage.schema import StateMeta
 
 
 class ContentRefCounts:
-    def __init__(self, db: StateConnection, packs: PackWriter) -> None:
+    def __init__(self, db: StateConnection, meta: StateMeta, packs: PackWriter) -> None:
         self._db = db
+        self._meta = meta
         self.packs = packs
 
     def add_reference(self, content: int | None) -> None:
@@ -36,6 +39,8 @@ class ContentRefCounts:
                 self._db.execute("DELETE FROM content_share WHERE content = ?", (content,))
             return
         self.drop_initial_inline_bytes(content)
+        if self._meta.format >= Since.TRUNCATION_ENDS_WITH_CONTENT:
+            self._db.execute("DELETE FROM content_truncated WHERE content = ?", (content,))
         if (patched := find_patched(self._db, content)) is not None:
             self.remove_from_patch_series(patched)
         self._db.execute(

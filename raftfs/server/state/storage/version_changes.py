@@ -6,6 +6,8 @@ a rollback does not name a later row with the same number.
 
 *Background* changes are listed only for backups, because a standby makes them itself: versions that are kept by a job
 or that expire, locks that end, and corrected times. The root stands for all paths.
+
+The feed reaches back as far as the events, because a reader that has missed events compares everything anyway.
 """
 
 from __future__ import annotations
@@ -19,6 +21,7 @@ from raftfs.server.state import commands
 from raftfs.server.state.storage.schema import StateMeta
 
 _START: Final = "0-0"
+_PRUNED_ROWS_MAX: Final = 4  # for each new row
 _BACKGROUND: Final = -1  # in place of the revision, which only replicators need
 
 
@@ -50,6 +53,17 @@ def record_version_change(db: sqlite3.Connection, meta: StateMeta, path: str, *,
     row = (_BACKGROUND if background else meta.revision, meta.clock_ms, path)
     number = db.execute("INSERT INTO version_change VALUES (NULL, ?, ?, ?)", row).lastrowid
     db.execute("DELETE FROM version_change WHERE number <= ? - ?", (number, meta.rules.events_max))
+    _prune_changes_before_events(db)
+
+
+def _prune_changes_before_events(db: sqlite3.Connection) -> None:
+    """Keep the newest of the old rows: the cursor of a replicator that is up to date may still name it."""
+    db.execute(
+        "DELETE FROM version_change WHERE number < (SELECT max(number)"
+        " FROM (SELECT number, time_ms FROM version_change ORDER BY number LIMIT ?)"
+        " WHERE time_ms < (SELECT time_ms FROM event ORDER BY revision LIMIT 1))",
+        (_PRUNED_ROWS_MAX + 1,),
+    )
 
 
 def read_version_changes(
