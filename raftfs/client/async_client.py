@@ -53,7 +53,8 @@ class AsyncClient(FileTransferMixin):
       a session, and renews that before it expires. The default comes from RAFTFS_JWT. A token takes precedence.
     - ``direct``: if False, all requests go to the endpoints. Otherwise the client discovers the cluster's nodes after
       16 requests, or when it uploads a large file. It then sends writes directly to the leader, and reads to the member
-      with the lowest latency, if those are reachable. A node that is the only endpoint serves reads itself.
+      with the lowest latency, if those are reachable. A node that is the only endpoint serves reads itself. If an
+      endpoint is a member's URL, the client also tracks the other members, and uses them while all endpoints fail.
 
     Calls may run concurrently. Up to 100 small calls, 100 large uploads and 100 large downloads run at the same time;
     further calls are queued.

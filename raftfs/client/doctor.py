@@ -41,7 +41,9 @@ class _ClientQueries:
         client = self._client
         seconds = min(limits.DOCTOR_ASK_S_MAX, client.options.deadline_s)
         token = client.options.token if client._keeper is None else client._keeper.token
-        options = replace(client.options, endpoints=(url,), token=token, deadline_s=seconds, attempt_s=seconds)
+        options = replace(
+            client.options, endpoints=(url,), token=token, deadline_s=seconds, attempt_s=seconds, direct=False
+        )
         async with type(client).from_options(options) as own:
             return await own._fetch_json(Request("GET", target), model)
 

@@ -104,6 +104,10 @@ class GatewayClient(AsyncClient):
     def _transport(self) -> MultiplexedTransport:
         return MultiplexedTransport(self.options)
 
+    def track_members(self) -> None:
+        """Start learning the cluster's members now, because the first request may come after the endpoints are gone."""
+        self._transport.get_session()
+
     async def supports_public_versions(self) -> bool:
         """Return True if the cluster's data format has public versions and the public access block."""
         if not self.has_seen_public_versions:  # the format never decreases

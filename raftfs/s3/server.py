@@ -42,6 +42,7 @@ class S3Server(GatewayServer):
     def create_app(self, stack: AsyncExitStack) -> S3Gateway:
         stack.push_async_callback(self._keys.close)
         config, store = self._config, self._keys.gateway_store
+        store.track_members()
         notifiers = [Notifier(store, name, hook, config.settings.region) for name, hook in config.receivers.items()]
         stack.push_async_callback(_cancel_tasks, [asyncio.create_task(each.run()) for each in notifiers])
         gateway = S3Gateway(

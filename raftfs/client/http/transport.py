@@ -28,6 +28,7 @@ from raftfs.client.http import responses
 from raftfs.client.http.body import BytesBody
 from raftfs.client.http.connection_limit import ConnectionLimiter, NoFreeConnection
 from raftfs.client.http.endpoints import LEADER_REQUEST, DirectRouter, check_endpoint_path, classify_endpoint_response
+from raftfs.client.http.failover import Failover
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
 from raftfs.client.http.resume import ResumableUpload
@@ -90,7 +91,7 @@ class Transport:
     def __init__(self, options: Options, keeper: SessionKeeper | None = None) -> None:
         self.options, self._keeper = options, keeper
         self._rng = random.Random()
-        self._endpoint_index = 0  # the endpoint that the next request tries first
+        self.failover = Failover(options, self._get_anonymously)
         self._sessions: dict[bool, aiohttp.ClientSession] = {}  # keyed by whether the request body is long
         self._reset_loop_state()
         # The process ID and event loop that own the sessions; None before the first request.
@@ -111,23 +112,25 @@ class Transport:
         """
         loop = asyncio.get_running_loop()
         options = self.options
+        failover = self.failover
         total_s = request.timeout_s
         if total_s is None and not request.is_transfer:
             total_s = options.deadline_s
         if request.timeout_s is not None:
             check_duration("timeout", request.timeout_s)
         deadline = CallDeadline(total_s=total_s, idle_s=options.deadline_s, now_s=loop.time())
-        retries = RetryState(mutation=request.mutation, endpoints=len(options.endpoints), rng=self._rng)
+        retries = RetryState(mutation=request.mutation, endpoints=len(failover.members.urls), rng=self._rng)
         headers = self._build_headers(request)
         attempt = self._attempt if self._keeper is None else self._attempt_in_session
         last: AttemptFailure | None = None
+        failed_urls: set[str] = set()
         if request.pending_read is not None and not request.pending_read.is_claimed:
             member_url: str | None = request.pending_read.node
         else:
-            member_url = await self._router.choose_member_url(request, options.endpoints[self._endpoint_index])
+            member_url = await self._router.choose_member_url(request, failover.url)
         while deadline.left_s(loop.time()) > 0:
-            index = self._endpoint_index
-            endpoint, sent_s = member_url or options.endpoints[index], time.monotonic()
+            failover.refresh_if_due()
+            endpoint, sent_s = member_url or failover.url, time.monotonic()
             try:
                 if member_url is None and endpoint not in self._checked_endpoints:
                     await self._require_root_endpoint(request, endpoint, deadline)
@@ -158,8 +161,7 @@ class Transport:
             repeatable = can_replay and not retries.is_exhausted and delay_s < deadline.left_s(loop.time())
             if decide_retry(last.attempt, repeatable=repeatable) is not RetryDecision.RETRY:
                 raise retries.final_error(last) from last.__cause__
-            if self._endpoint_index == index:  # unless another call has already advanced it
-                self._endpoint_index = (index + 1) % len(options.endpoints)
+            failover.record_failure(endpoint, failed_urls)
             if request.on_retry is not None:
                 request.on_retry(last.error.detail)
             await asyncio.sleep(delay_s)
@@ -245,7 +247,7 @@ class Transport:
         """Send one of the keeper's requests. It gets a transport of its own, because a subclass may hold back requests
         until another one succeeds, which in turn waits for the keeper."""
         plain = Transport(self.options)
-        plain._endpoint_index = self._endpoint_index
+        plain.failover.endpoint = self.failover.endpoint
         try:
             return await plain.send(request, read_response)
         finally:
@@ -348,7 +350,10 @@ class Transport:
 
     async def _probe_liveness(self, endpoint: str) -> NodeResponse:
         """Send a liveness probe. It bypasses the connection limit, because waiting reads may hold all permits."""
-        return await self._send_http(endpoint, "GET", URL(endpoint + PROBE_TARGET, encoded=True), {}, None)
+        return await self._get_anonymously(endpoint, PROBE_TARGET)
+
+    async def _get_anonymously(self, server: str, target: str) -> NodeResponse:
+        return await self._send_http(server, "GET", URL(server + target, encoded=True), {}, None)
 
     @staticmethod
     async def _handle_response(
@@ -437,7 +442,9 @@ class Transport:
                 raise RuntimeError("this raftfs client belongs to another event loop that is still open")
             self._orphan_connections()
             self._reset_loop_state()
-        self._owner = owner
+        if self._owner != owner:
+            self._owner = owner
+            self.failover.start()
         if long_body not in self._sessions:
             self._sessions[long_body] = self._new_session(long_body)
         return self._sessions[long_body]
@@ -467,6 +474,7 @@ class Transport:
     async def aclose(self) -> None:
         """Close the connections. Idempotent, and safe in a forked child, where the parent's connections stay open."""
         self._closed = True
+        await self.failover.close()
         if not self._owns_sessions():
             self._orphan_connections()
             return

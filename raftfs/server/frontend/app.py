@@ -145,6 +145,7 @@ class Frontend:
             stack.push_async_callback(upstream.close)
             directory = self._directory = NodeDirectory(upstream, config.nodes, secure=not config.insecure)
             stack.push_async_callback(directory.close)
+            directory.start_tracking_members()
             # Nodes on loopback may skip authentication, which must not extend to the clients of this frontend.
             forwarder = Forwarder(directory, upstream, requires_auth=config.guarded)
             hosts = None if tls is not None else _allowed_host_names(config)

@@ -1,7 +1,8 @@
 """Tracks the nodes of a cluster: their addresses, the leader and recent failures.
 
 The data comes from the configuration, ``/v1/cluster/leader`` and response hints. It may be stale, so callers report
-failures.
+failures. The configured nodes stay known. Other nodes are forgotten when the leader no longer lists them, and are not
+used while their address leads to another cluster.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from raftfs.server.frontend.upstream import Upstream
 log = logging.getLogger(__name__)
 
 _LEADER_QUERY_S_MAX: Final = 5.0  # lets a distant node respond on a new connection
-_LEADER_REFRESH_S: Final = 10.0  # between searches for the leader while reads arrive
+_LEADER_REFRESH_S: Final = 10.0  # between searches for the leader and the members
 _LATENCY_S_MAX: Final = 1.0  # a longer response time is not latency: the node was frozen
 
 
@@ -45,6 +46,8 @@ class LeaderQueryResponse(msgspec.Struct):
     term: int
     node: str
     members: list[_MemberAddress] = []
+    cluster_id: str | None = None
+    identity: str | None = None
 
 
 _decode_leader_response = msgspec.json.Decoder(LeaderQueryResponse).decode
@@ -55,9 +58,17 @@ class _NodeStats:
 
     def __init__(self) -> None:
         self.backoff = Backoff(limits.NODE_REST_S_MIN, limits.NODE_REST_S_MAX)  # starts with each failure
+        self.is_foreign = False  # its address leads to another cluster
         self.reads_in_flight = 0  # reads still waiting for response headers
         self.latency_s = 0.0  # of the last leader query
         self.late_query: asyncio.Task[LeaderQueryResponse | None] | None = None  # a query that outlived its round
+
+    def continue_query(self, query: asyncio.Task[LeaderQueryResponse | None]) -> None:
+        """Let ``query`` finish in the background, unless an earlier one is still running."""
+        if self.late_query is None or self.late_query.done():
+            self.late_query = query
+        else:
+            query.cancel()
 
 
 class NodeDirectory:
@@ -84,8 +95,11 @@ class NodeDirectory:
         # The running leader search, shared by all callers of ``find_leader``, and the earliest loop time for the next.
         self._search: asyncio.Task[str | None] | None = None
         self._next_search_s = float("-inf")
-        for url in nodes:
-            self._add_node(url)
+        self._is_closed = False
+        self._tracking_timer: asyncio.TimerHandle | None = None
+        self._configured = frozenset(map(self._add_node, nodes))
+        self._cluster_id: str | None = None  # like the identity, as a configured node has last reported it
+        self._identity: str | None = None
 
     def __repr__(self) -> str:
         return f"<NodeDirectory of {list(self._nodes)}, leader {self._leader} in term {self._leader_term}>"
@@ -97,6 +111,14 @@ class NodeDirectory:
             with suppress(ValueError):  # an invalid URL fails when it is used
                 RESOLVER.prefetch(URL(url).host or "")  # a failover must not wait for DNS
         return url
+
+    def _forget_removed_nodes(self, from_leader: LeaderQueryResponse) -> None:
+        members = {member.url.rstrip("/") for member in from_leader.members}
+        if not members:
+            return
+        for url in self._nodes.keys() - members - self._configured:
+            if (query := self._nodes.pop(url).late_query) is not None:
+                query.cancel()
 
     def is_allowed_url(self, url: str) -> bool:
         return url.startswith(("http://", "https://")) and not (self._requires_tls and in_the_clear(url))
@@ -145,7 +167,7 @@ class NodeDirectory:
             node = self._nodes.get(leader)
             if node is not None and node.reads_in_flight < limits.READS_AHEAD_MAX:
                 return leader  # regardless of the load on the other nodes
-        candidates = [url for url in self._nodes if url not in tried]
+        candidates = [url for url, node in self._nodes.items() if url not in tried and not node.is_foreign]
         if not candidates:
             return None
         self._round_robin += 1
@@ -165,7 +187,8 @@ class NodeDirectory:
             self.add_reads_in_flight(url, -1)
 
     def add_reads_in_flight(self, url: str, delta: int) -> None:
-        self._nodes[url].reads_in_flight += delta
+        if (node := self._nodes.get(url)) is not None:  # it may have been forgotten, or even added again, meanwhile
+            node.reads_in_flight = max(0, node.reads_in_flight + delta)
 
     async def find_leader(self, suspect: str | None = None) -> str | None:
         """Query all nodes once and return the leader's URL, or None. Concurrent callers share one search, and searches
@@ -182,7 +205,20 @@ class NodeDirectory:
         if now_s >= self._next_search_s + _LEADER_REFRESH_S and (self._search is None or self._search.done()):
             self._search = asyncio.create_task(self._query_all_nodes_for_leader(None))
 
+    def start_tracking_members(self) -> None:
+        """Search regularly, so that an idle frontend learns of new members before the old ones are gone."""
+        self._tracking_timer = asyncio.get_running_loop().call_later(
+            limits.CLIENT_MEMBERS_CHECK_S, self._on_tracking_timer
+        )
+
+    def _on_tracking_timer(self) -> None:
+        self.refresh_leader_in_background(asyncio.get_running_loop().time())
+        self.start_tracking_members()
+
     async def close(self) -> None:
+        self._is_closed = True
+        if self._tracking_timer is not None:
+            self._tracking_timer.cancel()
         if self._search is not None and not self._search.done():
             self._search.cancel()
             await asyncio.gather(self._search, return_exceptions=True)
@@ -200,6 +236,7 @@ class NodeDirectory:
         hearsay: dict[str, int] = {}  # URL that other nodes name as the leader → its term
         claims: dict[str, int] = {}  # URL of a node that says it leads → its term
         silent: set[str] = set()  # nodes that did not respond
+        leader_responses: dict[str, LeaderQueryResponse] = {}
         try:
             while pending:
                 done, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
@@ -213,8 +250,11 @@ class NodeDirectory:
                         url = response.leader.url.rstrip("/")
                         into = claims if response.leader.id == response.node else hearsay
                         into[url] = max(response.term, into.get(url, -1))
+                        if into is claims:
+                            leader_responses[url] = response
                 best = self._highest_term_leader(claims, without={suspect} if pending else set())
                 if best is not None and claims[best] >= self._leader_term:
+                    self._forget_removed_nodes(leader_responses[best])
                     return self._set_leader(best, claims[best])
                 if len(silent) < len(tasks) - len(pending) and {tasks[task] for task in pending} == {suspect}:
                     break  # the other nodes have responded; do not wait for the suspect
@@ -241,23 +281,25 @@ class NodeDirectory:
     async def _query_leader_with_timeout(self, url: str) -> LeaderQueryResponse | None:
         """Query one node for the leader. A slow query continues in the background: it establishes the connection to a
         distant node, and measures how long to wait for that node next time."""
-        node, query = self._nodes[url], asyncio.create_task(self._fetch_leader_response(url))
+        if (node := self._nodes.get(url)) is None:
+            return None
+        query = asyncio.create_task(self._fetch_leader_response(url, node))
         try:
             await asyncio.wait(
                 [query], timeout=self.adaptive_timeout.load_adjusted_timeout_s(limits.PROBE_S_MAX) + node.latency_s
             )
         except asyncio.CancelledError:
-            query.cancel()
+            if url in self._configured or self._is_closed or self._nodes.get(url) is not node:
+                query.cancel()
+            else:  # the response shows whether the address still belongs to this cluster
+                node.continue_query(query)
             raise
         if query.done():
             return query.result()
-        if node.late_query is None or node.late_query.done():
-            node.late_query = query
-        else:
-            query.cancel()
+        node.continue_query(query)
         return None
 
-    async def _fetch_leader_response(self, url: str) -> LeaderQueryResponse | None:
+    async def _fetch_leader_response(self, url: str, node: _NodeStats) -> LeaderQueryResponse | None:
         started_s = time.monotonic()
         try:
             response = _decode_leader_response(
@@ -266,8 +308,20 @@ class NodeDirectory:
         except (*ATTEMPT_ERRORS, Unavailable, *UNDECODABLE) as error:
             log.debug("%s did not report a leader: %s", url, error)
             return None
-        self._nodes[url].latency_s = min(time.monotonic() - started_s, _LATENCY_S_MAX)
+        if url in self._configured:
+            self._cluster_id = response.cluster_id
+            self._identity = response.identity or self._identity
+        node.is_foreign = self._is_other_cluster(response)
+        if node.is_foreign:
+            self.forget_leader(url)
+            return None
+        node.latency_s = min(time.monotonic() - started_s, _LATENCY_S_MAX)
         for member in response.members:
             if self.is_allowed_url(member.url):
                 self._add_node(member.url)
         return response
+
+    def _is_other_cluster(self, response: LeaderQueryResponse) -> bool:
+        cluster_ids = {self._cluster_id, response.cluster_id} - {None}
+        identities = {self._identity, response.identity} - {None}
+        return len(cluster_ids) > 1 or len(identities) > 1

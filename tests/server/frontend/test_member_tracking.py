@@ -1,0 +1,48 @@
+"""A frontend forgets removed members, and avoids an address that leads to another cluster."""
+
+from __future__ import annotations
+
+from raftfs.server.frontend import NodeDirectory
+from raftfs.server.frontend.upstream import Upstream
+from tests.support.scripted_server import ScriptedServer
+
+
+def readable_nodes(directory: NodeDirectory) -> set[str]:
+    found: set[str] = set()
+    while (url := directory.pick_read_node(found)) is not None:
+        found.add(url)
+    return found
+
+
+def report(server: ScriptedServer, leader: ScriptedServer, members: list[ScriptedServer], identity: str = "1") -> None:
+    server.leader_info = {
+        "cluster_id": "c",
+        "identity": identity,
+        "term": 1,
+        "node": server.url,
+        "leader": {"id": leader.url, "url": leader.url},
+        "members": [{"id": member.url, "url": member.url} for member in members],
+    }
+
+
+async def test_frontend_reads_only_from_configured_nodes_and_current_members() -> None:
+    async with ScriptedServer() as first, ScriptedServer() as second, ScriptedServer() as third:
+        upstream = Upstream()
+        directory = NodeDirectory(upstream, [first.url])
+        try:
+            for server in (first, second):
+                report(server, first, [first, second, third])
+            report(third, third, [third], identity="2")
+            while readable_nodes(directory) != {first.url, second.url}:
+                assert await directory.find_leader() == first.url
+
+            first.leader_info = None
+            report(second, second, [second])
+            assert await directory.find_leader() == second.url
+            report(first, first, [first])
+            second.leader_info = None
+            assert await directory.find_leader() == first.url
+            assert readable_nodes(directory) == {first.url}
+        finally:
+            await directory.close()
+            await upstream.close()
