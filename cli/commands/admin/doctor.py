@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from raftfs import limits
 from raftfs.errors import DeadlineExceeded, RaftfsError, Unavailable
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection
@@ -28,24 +29,44 @@ def doctor(
     problems.
 
     This host must be able to reach the client port of every member. Problems that may be transient are checked again
-    before they are reported.
+    before they are reported. On a standby cluster, it also lists what is not replicated, which counts as no problem.
     """
     local = [] if config is None else _find_node_config_problems(config)
     try:
-        found = connection.run_with_client(lambda client: _diagnose(client, local))
+        found, not_replicated = connection.run_with_client(lambda client: _diagnose(client, local))
     except (Unavailable, DeadlineExceeded):
         for line in (line for finding in local for line in _finding_lines(finding)):  # may explain the outage
             output.say(line)
         raise
-    output.result(found.as_json(), *_diagnosis_lines(found))
+    lines = [*_diagnosis_lines(found), *(f"not replicated: {line}" for line in not_replicated)]
+    output.result(found.as_json() | {"not_replicated": not_replicated}, *lines)
     if found.findings:
         raise typer.Exit(exit_codes.FAILURE)
 
 
-async def _diagnose(client: AsyncClient, local: list[HealthProblem]) -> Diagnosis:
+async def _diagnose(client: AsyncClient, local: list[HealthProblem]) -> tuple[Diagnosis, list[str]]:
     from raftfs.client.doctor import diagnose
 
-    return await diagnose(client, local)
+    found = await diagnose(client, local)
+    has_quorum = any(probe.status is not None and probe.status.quorum for probe in found.probes)
+    return found, await _list_not_replicated(client) if has_quorum else []
+
+
+async def _list_not_replicated(client: AsyncClient) -> list[str]:
+    """Describe what a standby lacks. Much of it is left out by choice, so it must not fail the diagnosis."""
+    import asyncio
+
+    from raftfs.follow import list_left_out, read_status
+
+    try:
+        async with asyncio.timeout(limits.DOCTOR_ASK_S_MAX):
+            status = await read_status(client)
+    except (RaftfsError, TimeoutError):
+        return []  # the diagnosis makes the same request, and reports its failure
+    if status.marker is None or status.marker.is_promoted:
+        return []
+    skipped = [f"{plural(one.files, 'file')} ({one.path}): {one.reason}" for one in status.failures or ()]
+    return skipped + list_left_out(status).lines()
 
 
 def _find_node_config_problems(config: Path) -> list[HealthProblem]:
