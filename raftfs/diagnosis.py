@@ -21,6 +21,7 @@ from urllib.parse import urlsplit
 
 from raftfs import limits, paths
 from raftfs.compatibility.formats import Since
+from raftfs.disk.space import FULL_DISK_ADVICE
 from raftfs.errors import Forbidden, NoSuchRoute, ProviderUnavailable, RaftfsError, UpgradeUnfinished
 from raftfs.models import CertificateReport, ClusterStatus, Member, NodeReport, WitnessReport
 from raftfs.models.buckets import Bucket, HistoryPolicyStatus
@@ -161,6 +162,18 @@ _WITNESS_UNPREPARED: Final = ProblemTemplate(
     "warning",
     "witness",
     "after an outage, wait until the data nodes have fetched their missing chunks; otherwise enlarge its disk",
+)
+_WITNESS_DISK_FULL: Final = ProblemTemplate(
+    "critical",
+    "witness",
+    "enlarge its disk, or delete small files and reduce history retention (raftfs cluster settings); until then, keep "
+    "all data nodes running",
+)
+_STORAGE_FAULT: Final = ProblemTemplate(
+    "critical",
+    "storage",
+    "check that directory: its file system must be mounted, writable and not frozen, and it must belong to the node's "
+    "user; for too many open files, raise the node's limit. The node recovers by itself when the cause is gone",
 )
 _STATE_MISMATCH: Final = ProblemTemplate(
     "critical",
@@ -521,6 +534,7 @@ def find_problems(first: ClusterStatus, probes: list[MemberProbe], goal: int | N
     best = _most_authoritative_status(first, probes)
     findings += [
         *_find_member_problems(best, probes, goal),
+        *_find_storage_faults(probes),
         *_find_cloned_members(probes),
         *_find_state_divergence(probes),
         *_find_data_format_problems(best),
@@ -697,12 +711,33 @@ def _find_witness_problems(best: ClusterStatus) -> Iterator[HealthProblem]:
         return
     what = witness.describe()
     if any(member.full for member in best.members if member.id == witness.id):
-        what += "; its disk is also running out of space for metadata and small files"
-    if witness.stands_in_for:
+        what = (
+            f"the disk of the witness {witness.id} is full, so the cluster has lost its fault tolerance: all writes "
+            "stop while a data node is down"
+        )
+        if witness.stands_in_for:
+            what += f"; {witness.describe()}"
+        yield _WITNESS_DISK_FULL.make_problem(witness.id, what)
+    elif witness.stands_in_for:
         found = _WITNESS_STANDING_IN.make_problem(witness.id, what)
         yield found if witness.free_bytes else replace(found, severity="critical")
     elif not witness.free_bytes:
+        what += "; once small files have filled the rest of its disk, an outage would stop all writes"
         yield _WITNESS_UNPREPARED.make_problem(witness.id, what)
+
+
+def _find_storage_faults(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
+    """Trust a member's own report most. The others remember the last report of one that has stopped responding."""
+    responding = {view.id for view in probes if view.status is not None}
+    faults = {
+        member.id: member.storage_fault
+        for view in probes
+        for member in (() if view.status is None else view.status.members)
+        if member.storage_fault and (member.id == view.id or member.id not in responding)
+    }
+    for name, fault in sorted(faults.items()):
+        state = "cannot store data" if name in responding else "could not store data before it stopped responding"
+        yield _STORAGE_FAULT.make_problem(name, f"{state}: {fault}")
 
 
 def _find_cloned_members(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
@@ -793,7 +828,10 @@ def _find_disk_problems(probe: MemberProbe, report: NodeReport) -> Iterator[Heal
     if witness is not None and witness.id == probe.id and witness.free_bytes is not None:
         return  # see ``_find_witness_problems``
     where = f"{report.free_bytes} of {report.total_bytes} bytes are free on the disk of {report.data_dir}"
-    if report.full:
+    if report.full and report.free_bytes > report.reserve_bytes + limits.ROOM_BYTES_MIN:  # inodes, or a quota
+        cause = next((check.text for check in report.checks if check.name == "disk"), where)
+        yield _DISK_FULL.make_problem(probe.id, cause.removesuffix(f". {FULL_DISK_ADVICE}"))
+    elif report.full:
         yield _DISK_FULL.make_problem(
             probe.id, f"{where}, of which {report.reserve_bytes} are reserved: the node accepts no new data"
         )

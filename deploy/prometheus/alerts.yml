@@ -220,6 +220,17 @@ groups:
             If no operator changed it, an admin token may have been stolen. See "Recovering from ransomware" in the
             manual.
 
+      # The other members keep reporting the fault of a node that hangs on a frozen file system.
+      - alert: RaftfsStorageFault
+        expr: max by (cluster, member, cause) (raftfs_member_storage_fault) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Member {{ $labels.member }} of cluster {{ $labels.cluster }} cannot store data: {{ $labels.cause }}"
+          description: >-
+            New large files have one replica fewer, and are rejected if too few members can store them. The member
+            recovers when the cause is gone. See "A member cannot store data" on the Troubleshooting page of the manual.
+
       - alert: RaftfsDiskFull
         expr: raftfs_disk_full == 1 unless on (cluster, instance) raftfs_is_witness == 1
         for: 1m
@@ -239,7 +250,17 @@ groups:
           summary: Node {{ $labels.instance }} has only {{ $value | humanizePercentage }} of its disk space free
           description: Delete unneeded files or enlarge the disk before it fills up.
 
-      # These three rules use the witness's own view, and replace the two above for its disk.
+      # These four rules use the witness's own view, and replace the two above for its disk.
+      - alert: RaftfsWitnessDiskFull
+        expr: raftfs_disk_full == 1 and on (cluster, instance) raftfs_is_witness == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Cluster {{ $labels.cluster }} has lost its fault tolerance, because the disk of its witness is full
+          description: >-
+            All writes stop while a data node is down. Enlarge the witness's disk, or delete small files and shorten the
+            history retention.
+
       - alert: RaftfsWitnessFillingUp
         expr: >-
           raftfs_witness_outage_seconds < 86400 and raftfs_witness_free_bytes > 0 and raftfs_witness_standing_in == 1
@@ -266,7 +287,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The witness of cluster {{ $labels.cluster }} has no space to stand in for a data node
-          description: Writes are not affected now, but would be in an outage of a data node. Enlarge the witness's disk.
+          description: >-
+            Writes are not affected now, but would be in an outage of a data node. Enlarge the witness's disk before
+            small files fill the rest of it.
 
       - alert: RaftfsFsyncSlow
         expr: histogram_quantile(0.99, sum by (cluster, instance, le) (rate(raftfs_fsync_seconds_bucket[5m]))) > 0.1

@@ -142,12 +142,13 @@ def write_all(fd: int, data: bytes | bytearray | memoryview, offset: int = 0) ->
 
 
 @contextmanager
-def guard_write(name: str | Path) -> Iterator[None]:
-    """Terminate the process if the disk fails a write in the block. Other errors, such as a full disk, propagate."""
+def guard_write(name: str | Path, *, tolerated: int | None = None) -> Iterator[None]:
+    """Terminate the process if the disk fails a write in the block. Other errors, such as a full disk, propagate,
+    and so does the error number ``tolerated``."""
     try:
         yield
     except OSError as error:
-        if error.errno in DISK_FAILED:
+        if error.errno in DISK_FAILED and error.errno != tolerated:
             exit_on_failure(name, error, "writing")
         raise
 

@@ -312,6 +312,8 @@ class Member(_Response):
     - ``cannot_connect``: the members to which this member has no outgoing connection, each with the reason.
     - ``total_bytes``, ``free_bytes``: the size of the member's disk, and the space that the member can still use.
     - ``full``: true if the member's disk is full, so that it accepts no new data.
+    - ``storage_fault``: why the member's writes of file data fail or stall, for a reason other than a full disk. For an
+      unreachable member, it is what the member reported last.
     - ``leaving``: true while the member is draining. It receives no new chunks, and can be removed once the other
       members have all of its chunks.
     - ``erased_index``: a Raft log index. The data of all versions that were permanently deleted (``raftfs forget``) up
@@ -350,6 +352,7 @@ class Member(_Response):
     erasing: str | None = None
     erasure_blocked: bool = False
     cannot_connect: dict[str, str] | None = None
+    storage_fault: str | None = None
 
 
 class MemberPlacement(_Response):
@@ -381,7 +384,8 @@ class WitnessReport(_Response):
       since the witness started; null if unknown.
     - ``outage_s``: an estimate of how much longer it can stand in: ``free_bytes`` divided by that rate. Null if the
       rate is 0 or unknown, unless the witness is full.
-    - ``stands_in_for``: the data nodes that are unreachable or full, if writes of large files now need the witness.
+    - ``stands_in_for``: the data nodes that are unreachable, full or have a storage fault, if writes of large files now
+      need the witness.
     """
 
     id: str

@@ -142,6 +142,7 @@ HEALTHY = {
     'raftfs_lifecycle_overdue_seconds{instance="1"}': "0", 'raftfs_lifecycle_overdue_seconds{instance="2"}': "900",
     'raftfs_scrub_damages_total{instance="1"}': "1",
     'raftfs_member_cloned{instance="1",member="n2"}': "0",
+    'raftfs_member_storage_fault{instance="1",member="n2"}': "0",
     'raftfs_rollback_timestamp_seconds{instance="1"}': "60",
     'raftfs_disk_full{instance="1"}': "0",
     'raftfs_is_witness{instance="1"}': "0", 'raftfs_is_witness{instance="w"}': "1",  # small, but not in use
@@ -203,7 +204,9 @@ UNHEALTHY = {
         'raftfs_witness_standing_in{instance="w"}': "1",
         'raftfs_witness_free_bytes{instance="w"}': "0",
     },
-    "RaftfsWitnessUnprepared": {'raftfs_witness_free_bytes{instance="w"}': "0", 'raftfs_disk_full{instance="w"}': "1"},
+    "RaftfsWitnessUnprepared": {'raftfs_witness_free_bytes{instance="w"}': "0"},
+    "RaftfsWitnessDiskFull": {'raftfs_witness_free_bytes{instance="w"}': "0", 'raftfs_disk_full{instance="w"}': "1"},
+    "RaftfsStorageFault": {'raftfs_member_storage_fault{instance="1",member="n2",cause="chunk writes fail"}': "1"},
     "RaftfsFsyncSlow": {'raftfs_fsync_seconds_bucket{instance="1",le="0.05"}': "0+98x150"},
     "RaftfsCertificateExpires": {
         'raftfs_certificate_expiry_timestamp_seconds{instance="1",listener="client"}': str(13 * 86400)
@@ -222,7 +225,11 @@ UNHEALTHY = {
 }
 """For each alert, the changed series that must make it fire."""
 
-ALSO_FIRING = {"RaftfsNoNodeAnswers": {"RaftfsNodeDown"}, "RaftfsDiskFull": {"RaftfsDiskNearlyFull"}}
+ALSO_FIRING = {
+    "RaftfsNoNodeAnswers": {"RaftfsNodeDown"},
+    "RaftfsDiskFull": {"RaftfsDiskNearlyFull"},
+    "RaftfsWitnessDiskFull": {"RaftfsWitnessUnprepared"},
+}
 """Additional alerts that fire for the same cause."""
 
 

@@ -404,7 +404,7 @@ def _cluster_problem_lines(found: ClusterStatus) -> list[str]:
             for m in found.members
             if m.clock_ahead_ms is not None and abs(m.clock_ahead_ms) > limits.CLOCK_WRONG_MS
         ),
-        *(f"the disk of {m.id} is full: the member cannot store new data" for m in found.members if m.full),
+        *_disk_problem_lines(found),
         *(f"{m.id} has not erased all forgotten versions: {m.erasing}" for m in found.members if m.erasing),
         *(
             [f"snapshots prevent the erasure of {plural(found.forgotten_in_snapshots, 'forgotten version')}"]
@@ -432,6 +432,18 @@ def _cluster_problem_lines(found: ClusterStatus) -> list[str]:
             else []
         ),
     ]
+
+
+def _disk_problem_lines(found: ClusterStatus) -> list[str]:
+    lines = []
+    for member in found.members:
+        if member.full and found.witness is not None and found.witness.id == member.id:
+            lines.append(f"the disk of the witness {member.id} is full: all writes stop while a data node is down")
+        elif member.full:
+            lines.append(f"the disk of {member.id} is full: the member cannot store new data")
+        if member.storage_fault:
+            lines.append(f"{member.id} cannot store data: {member.storage_fault}")
+    return lines
 
 
 def _placement_lines(found: PlacementReport) -> list[str]:

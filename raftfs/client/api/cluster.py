@@ -366,12 +366,18 @@ def reasons_not_to_stop(status: ClusterStatus, away: Collection[str] = (), log_i
     if not status.format:
         yield "the cluster is still bootstrapping"
     if status.node is not None:
-        yield from (f"{status.node.id}: {check.text}" for check in status.node.checks if not check.ok)
+        # A storage fault is reported below, and must not prevent the restart of the member that has it.
+        faults = {("disk", member.id) for member in status.members if member.storage_fault}
+        for check in status.node.checks:
+            if not check.ok and (check.name, status.node.id) not in faults:
+                yield f"{status.node.id}: {check.text}"
     for member in status.members:
         if member.id in away:
             continue
         if not member.reachable:
             yield f"{member.id} is not reachable"
+        elif member.storage_fault:
+            yield f"{member.id} cannot store data: {member.storage_fault}"
         elif outages := [text for peer, text in describe_unreachable_peers(status, member) if peer not in away]:
             yield from outages
         elif member.rejoining:

@@ -312,6 +312,9 @@ class FakeConsensus:
         self._log.set_leader(to or (others[0] if others else self._me))
         return self._log.leader != self._me
 
+    def set_storage_fault(self, has_fault: bool) -> None:
+        """Do nothing: there are no elections."""
+
     def retain_log_from(self, index: int | None) -> None:
         """Record ``index`` for tests to inspect. All entries are retained anyway: this log is never compacted."""
         self.retained_index = index

@@ -7,7 +7,7 @@ members has long held an entry that is not durable locally. If all disks are equ
 
 from __future__ import annotations
 
-from raftfs.limits import DISK_HANG_TIMEOUTS_MAX
+from raftfs.limits import DISK_HANG_TIMEOUTS_MAX, STORAGE_FAULT_CAMPAIGN_TIMEOUTS
 from raftfs.server.consensus.log.journal import Journal
 from raftfs.server.consensus.raft_state import RaftContext
 
@@ -17,6 +17,8 @@ class DiskHealth:
         self._journal, self._clock, self._context = journal, context.clock, context
         self.is_full = False
         """whether the log or the state machine ran out of space; set by the member before each tick"""
+        self.has_storage_fault = False
+        """whether the node cannot write chunks or packs, although its log may work"""
         self._durable_index = journal.durable_index  # its value at ``_last_progress_s``
         self._last_progress_s = self._clock()  # when the log was last fully durable, or the durable index advanced
         self._majority_ahead: tuple[int, float] | None = None
@@ -43,7 +45,12 @@ class DiskHealth:
 
     @property
     def may_lead(self) -> bool:
-        """Whether this node should campaign: its disk is not full, and no write has exceeded ``stall_timeout_s``."""
+        """Whether this node should campaign: its disk is not full, and no write has exceeded ``stall_timeout_s``. With
+        a storage fault, it lets the others try first, but a cluster in which all have one still elects a leader."""
+        if self.has_storage_fault:
+            leaderless_s = self._clock() - self._context.state.leader_heard_s
+            if leaderless_s < STORAGE_FAULT_CAMPAIGN_TIMEOUTS * self._context.contact_timeout_s:
+                return False
         return not self.is_full and self._clock() - self._last_progress_s <= self.stall_timeout_s
 
     @property

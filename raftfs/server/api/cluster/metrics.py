@@ -145,6 +145,11 @@ def _member_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
     for member in status.members:
         erasing.add_metric([member.id], member.erasing is not None)
     yield erasing
+    text = "1 if the member's writes of chunks or packs fail or stall; the label `cause` says how"
+    faults = GaugeMetricFamily("raftfs_member_storage_fault", text, labels=["member", "cause"])
+    for member in status.members:
+        faults.add_metric([member.id, member.storage_fault or ""], member.storage_fault is not None)
+    yield faults
     for name, text, field in (
         ("format_version_max", "Newest data format version that the member's release supports", "formats"),
         ("lag_entries", "Raft log entries by which the member is behind the commit index", "lag"),

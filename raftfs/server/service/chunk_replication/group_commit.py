@@ -14,6 +14,8 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from raftfs import limits
+from raftfs.disk.write_tracking import describe_error
+from raftfs.errors import RaftfsError, Unavailable
 from raftfs.server.chunks import ChunkStore
 from raftfs.server.chunks.store import Data, StagedChunk
 from raftfs.server.service.workers import BackgroundTasks, WorkerPool
@@ -45,7 +47,16 @@ class GroupCommit:
 
     async def store(self, chunks: Mapping[bytes, Data], *, verified: bool, grouped: bool = False) -> None:
         """Make chunks (digest → bytes) durable on this node. ``grouped``: more chunks will follow, so the fsync may
-        wait for them. A batch is split among threads so that, if possible, only one thread fsyncs each directory."""
+        wait for them. A batch is split among threads so that, if possible, only one thread fsyncs each directory.
+        Raises DigestMismatch, StorageFull, or Unavailable for any other error of the file system."""
+        try:
+            await self._store_chunks(chunks, verified=verified, grouped=grouped)
+        except RaftfsError:
+            raise
+        except OSError as error:
+            raise Unavailable(f"cannot store chunks: {describe_error(error)}", retry_after_s=1.0) from error
+
+    async def _store_chunks(self, chunks: Mapping[bytes, Data], *, verified: bool, grouped: bool) -> None:
         if len(chunks) == 1:
             ((digest, data),) = chunks.items()
             if grouped:

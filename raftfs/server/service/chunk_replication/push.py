@@ -218,6 +218,12 @@ class ChunkPusher:
             put.errors[self._me] = error.detail
             put.full.add(self._me)
             return
+        except Unavailable as error:
+            if not put.quorum.allows_substitutes:
+                detail = f"the leader {self._me} {error.detail}"
+                raise Unavailable(detail, outcome="not_applied", retry_after_s=error.retry_after_s) from error
+            put.errors[self._me] = error.detail
+            return
         put.quorum.record_stored(self._me, chunks, started)
 
     async def _put_on_peer(self, put: _PushState, peer: str, chunks: ChunksByDigest) -> None:

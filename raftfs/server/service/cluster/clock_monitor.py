@@ -67,7 +67,7 @@ class ClockMonitor:
         eligible = {
             name: peers[name].match_index or 0
             for name in sorted(correct & peers.keys())
-            if (status := statuses.get(name)) is not None and not status.full and status.rejoining is None
+            if (status := statuses.get(name)) is not None and status.can_store_data
         }
         return max(eligible, key=lambda name: eligible[name], default=None)
 

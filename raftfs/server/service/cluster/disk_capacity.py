@@ -326,6 +326,7 @@ class FullDiskPolicy:
             and status is not None
             and name not in too_full
             and status.rejoining is None
+            and status.storage_fault is None
         }
         if not eligible:
             return

@@ -206,6 +206,8 @@ class MembershipManager:
             return
         if to is not None and not self._get_member(to).voter:
             raise Conflict(f"{to} is not a voter yet, so it cannot become the leader", outcome="not_applied")
+        if to is not None and self._cluster.storage_fault is None and (fault := await self._storage_fault_of(to)):
+            raise Conflict(f"{to} cannot become the leader: {fault}", outcome="not_applied")
         if not self._consensus.configuration.voters - {self._cluster.node_id}:
             raise Conflict("cannot transfer leadership: there is no other voting member", outcome="not_applied")
         to = to or await self.preferred_successor()
@@ -213,9 +215,16 @@ class MembershipManager:
             detail = f"the leadership transfer to {to or 'another member'} timed out"
             raise Unavailable(detail, outcome="not_applied", retry_after_s=1.0)
 
+    async def _storage_fault_of(self, name: str) -> str | None:
+        if self._cluster.peer_storage_faults.get(name):
+            await self._cluster.query_peer_statuses()  # it may just have recovered
+        return self._cluster.peer_storage_faults.get(name)
+
     async def preferred_successor(self) -> str | None:
-        """Return a data node that is fit to lead if the cluster has a witness. None leaves the choice to Raft."""
-        if not (table := self._reader.placement()).witness:
+        """Return a data node that is fit to lead if the cluster has a witness, or a member with a storage fault. None
+        leaves the choice to Raft."""
+        table = self._reader.placement()
+        if not table.witness and not any(self._cluster.peer_storage_faults.values()):
             return None
         others = self._consensus.configuration.voters - {self._cluster.node_id}
         return next(iter(fit_data_nodes(table, others, await self._cluster.query_statuses())), None)

@@ -66,6 +66,11 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     reserve_bytes: int | None = None  # the configured size of its disk reserve
     write_bytes_per_s: int | None = None  # the recent rate of new chunks in the cluster; only a witness measures it
     headroom_bytes: int = 0  # the space besides the reserve that it keeps free of chunks if it is the witness
+    storage_fault: str | None = None  # why it cannot write chunks or packs; see WriteHealth
+
+    @property
+    def can_store_data(self) -> bool:
+        return not self.full and self.storage_fault is None and self.rejoining is None
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -93,6 +98,10 @@ class ClusterView:
         self.count_corrupt_contents: Callable[[], int] = lambda: 0
         self.undecided_chunks: Callable[[], tuple[bytes, ...]] = tuple
         self.write_bytes_per_s: int | None = None
+        self.storage_fault: str | None = None
+        self.has_healthy_data_node = False  # another one; known only while this node has a storage fault
+        self.peer_storage_faults: dict[str, str | None] = {}
+        """What each peer reported last. A node on a frozen file system stops responding at the next election."""
         context.transport.set_handler("status", self._on_status_request)
 
     @property
@@ -213,6 +222,7 @@ class ClusterView:
             traffic=None if traffic is None else models.TrafficReport(**msgspec.structs.asdict(traffic)),
             uuid=member.uuid or None,
             differs=None if status is None else _has_diverged(hashes, status),
+            storage_fault=self.peer_storage_faults.get(member.id) if status is None else status.storage_fault,
             leaving=member.id in self._reader.placement().draining,
             **shared,
             **self.erasure.member_status_fields(member.id, is_reachable=status is not None),
@@ -224,7 +234,7 @@ class ClusterView:
         return "leader" if member.id == self._consensus.leader_id else "follower"
 
     async def _own_status(self) -> NodeStatus:
-        if self._space.may_fill_up_soon:
+        if self._space.may_fill_up_soon and self.storage_fault is None:  # stalled writes may occupy all workers
             await self._workers.run(self._space.refresh)
         applied, missing = self._reader.applied_position(), self._backfill.missing_chunk_totals
         return NodeStatus(
@@ -243,18 +253,23 @@ class ClusterView:
             erasure=self.erasure.local_report(applied, self._reader.erasure_log_indexes()),
             reserve_low=self._space.is_reserve_low, reserve_critical=self._space.is_reserve_critical,
             reserve_bytes=self._space.reserve_bytes, write_bytes_per_s=self.write_bytes_per_s,
-            headroom_bytes=self._space.headroom_bytes,
+            headroom_bytes=self._space.headroom_bytes, storage_fault=self.storage_fault,
         )  # fmt: skip
 
     async def _on_status_request(self, peer: str, payload: memoryview) -> bytes:
+        """``payload`` is the peer's own storage fault, if it has one."""
+        self.peer_storage_faults[peer] = bytes(payload).decode(errors="replace") or None
         return _encoder.encode(await self._own_status())
 
     async def _query_status(self, peer: str) -> NodeStatus | None:
+        own_fault = (self.storage_fault or "").encode(errors="replace")
         try:
-            response = await self._transport.request(peer, "status", b"", timeout_s=limits.STATUS_S_MAX)
-            return _decoder.decode(response)
+            response = await self._transport.request(peer, "status", own_fault, timeout_s=limits.STATUS_S_MAX)
+            status = _decoder.decode(response)
         except (RaftfsError, *UNDECODABLE):
             return None
+        self.peer_storage_faults[peer] = status.storage_fault
+        return status
 
     def readiness_checks(self) -> list[tuple[str, bool, str]]:
         """Return the local checks as (name, passed, explanation). The node is ready for traffic if all of them pass."""
@@ -268,11 +283,20 @@ class ClusterView:
             ("quorum", *self._quorum_contact_readiness(status.quorum)),
             ("lag", lag <= limits.READY_LAG_ENTRIES_MAX, f"{lag} committed entries are not applied yet"),
             ("format", formed, format_text),
-            ("disk", not self._space.is_reserve_exhausted, self._space.describe()),
+            ("disk", *self._disk_readiness()),
             ("whole", rejoining is None, f"rejoining: {rejoining}" if rejoining else "no data is missing"),
             ("chunks", True, self._describe_chunks()),  # missing chunks are read from peers, so this always passes
             *([("members", False, status.outdated)] if status.outdated else []),
         ]
+
+    def _disk_readiness(self) -> tuple[bool, str]:
+        """A storage fault is part of this check, because clients know that a node which fails only it serves reads."""
+        is_ready = not self._space.is_reserve_exhausted
+        if self.storage_fault is None:
+            return is_ready, self._space.describe()
+        if self.has_healthy_data_node or not is_ready:
+            return False, self.storage_fault
+        return True, f"{self.storage_fault}; the node stays in service, because no other data node can store data"
 
     async def completeness_checks(self) -> list[tuple[str, bool, str]]:
         """Return the readiness checks, and whether this node is a voter that has all the data that was written while it

@@ -26,8 +26,7 @@ def fit_data_nodes(table: Placement, voters: frozenset[str], statuses: Mapping[s
         name: status.applied_index
         for name, status in sorted(responding.items())
         if name in voters.difference([table.witness], table.draining)
-        and not status.full
-        and status.rejoining is None
+        and status.can_store_data
         and abs(status.clock_ahead_ms or 0) <= limits.CLOCK_WRONG_MS
         and commit - status.applied_index <= limits.PROMOTION_LAG_ENTRIES_MAX
         and responding.keys().isdisjoint(status.cannot_connect or ())

@@ -19,6 +19,8 @@ class MemberDiskStatus(Protocol):
     @property
     def full(self) -> bool: ...
     @property
+    def storage_fault(self) -> str | None: ...
+    @property
     def free_bytes(self) -> int | None: ...
     @property
     def headroom_bytes(self) -> int: ...
@@ -60,7 +62,7 @@ def report_witness(
     if status is None or table.witness in table.draining:
         return models.WitnessReport(id=table.witness)
     free_bytes, rate = free_bytes_for_chunks(status), status.write_bytes_per_s
-    unavailable = {name for name, one in statuses.items() if one is None or one.full}
+    unavailable = {name for name, one in statuses.items() if one is None or one.full or one.storage_fault}
     return models.WitnessReport(
         id=table.witness, free_bytes=free_bytes, write_bytes_per_s=rate,
         outage_s=free_bytes // rate if rate else None if free_bytes else 0,

@@ -16,6 +16,7 @@ from raftfs import limits
 from raftfs.compatibility.formats import Since
 from raftfs.disk import fsync
 from raftfs.disk.space import is_out_of_space
+from raftfs.disk.write_tracking import WriteTracker, probe_directory
 from raftfs.errors import CorruptData, StorageFull
 from raftfs.server.state.storage.packs import (
     PACK_BYTES_LIMIT,
@@ -60,6 +61,7 @@ class PackWriter(PackReader):
 
     Once part of the WAL has been copied into the database, the WAL can no longer be dropped after a power failure, so
     it must not reference unsynced pack bytes. Until the WAL is emptied, new contents therefore stay in their rows.
+    So they do while the newest pack cannot be opened for writing, until ``probe`` succeeds.
     """
 
     def __init__(self, database: Path, db: sqlite3.Connection, meta: StateMeta, sizes: PackSizeLimits) -> None:
@@ -81,6 +83,8 @@ class PackWriter(PackReader):
         self._has_rewritten_tails = False
         self.corrupt_contents: dict[int, CorruptContent] = {}
         """The corruption that entries and repacking have found, by content id."""
+        self.writes = WriteTracker()
+        self._unwritable_pack: Path | None = None
         self._load_newest_pack()
 
     def _load_newest_pack(self) -> None:
@@ -98,21 +102,34 @@ class PackWriter(PackReader):
         if len(self.corrupt_contents) < limits.UNREPAIRED_CONTENTS_MAX:
             self.corrupt_contents[error.content] = error.without_traceback()
 
+    def probe(self, *, write: bool) -> None:
+        """See ``TrackedStorage``."""
+        probe_directory(self.directory if self.directory.exists() else self.directory.parent, write=write)
+        if (path := self._unwritable_pack) is not None:
+            with suppress(FileNotFoundError):
+                os.close(os.open(path, os.O_RDWR))
+            self._unwritable_pack = None
+
     # --- within an entry -----------------------------------------------------------------------------------------
 
     @property
     def can_append_to_pack(self) -> bool:
+        if self._unwritable_pack is not None:
+            return False
         return self.is_wal_droppable and self._meta.format >= Since.PACKS and self._packs[-1].number < PACK_NUMBER_LIMIT
 
     def add(self, content: int, data: bytes) -> bytes | int:
         """Append a content to the newest pack and return its location. Return ``data`` if it must stay in its row."""
         if not self.sizes.content_bytes_min <= (length := len(data)) <= PACKED_LENGTH_MAX:
             return data
-        if not self.can_append_to_pack:
+        pack, size = self._packs[-1], padded_record_size(length)
+        is_pack_full = pack.end + size > self.sizes.pack_bytes_max
+        needs_open = is_pack_full or not (pack.records or pack.number == self._output_number)
+        number = pack.number + 1 if is_pack_full else pack.number
+        if not self.can_append_to_pack or (needs_open and not self._can_open(number)):
             self.first_unpacked = content if self.first_unpacked is None else min(self.first_unpacked, content)
             return data
-        pack, size = self._packs[-1], padded_record_size(length)
-        if pack.end + size > self.sizes.pack_bytes_max:
+        if is_pack_full:
             self.start_new_pack()
             pack = self._packs[-1]
         location = encode_pack_location(pack.number, pack.end, length)
@@ -121,6 +138,19 @@ class PackWriter(PackReader):
         self._unwritten[location] = data
         self._live_deltas[pack.number] += size
         return location
+
+    def _can_open(self, number: int) -> bool:
+        """Create a pack's file ahead of ``flush``, where any error but a full disk would stop the node."""
+        try:
+            with self.writes:
+                if not self.directory.exists():
+                    fsync.make_directory(self.directory)
+                os.close(os.open(self.path(number), os.O_RDWR | os.O_CREAT, 0o600))
+        except OSError as error:
+            if not is_out_of_space(error):
+                self._unwritable_pack = self.path(number)
+                return False
+        return True
 
     @property
     def newest_pack_number(self) -> int:
@@ -185,7 +215,7 @@ class PackWriter(PackReader):
     def _write_at(self, path: Path, file: int, data: bytes, offset: int) -> None:
         self._unsynced_paths.add(path)
         try:
-            with fsync.guard_write(path):
+            with self.writes, fsync.guard_write(path):
                 fsync.write_all(file, data, offset)
         except OSError as error:
             if is_out_of_space(error):
@@ -267,7 +297,8 @@ class PackWriter(PackReader):
                 self.start_new_pack_if_incomplete()
                 continue
             try:
-                fsync.sync_data(file, path)
+                with self.writes:
+                    fsync.sync_data(file, path)
             finally:
                 os.close(file)
         if self._needs_directory_sync and self.directory.exists():

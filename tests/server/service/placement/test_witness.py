@@ -223,6 +223,8 @@ async def test_doctor_reports_the_witness_only_if_it_is_in_use_or_full(three: Fa
     set_witness_room(three, -HEADROOM_BYTES)
     assert await findings() == [("witness", "critical")]
     three.network.down.clear()
+    assert await findings() == [("witness", "critical")], "its disk is full, so no data node may fail"
+    set_witness_room(three, 0)
     assert await findings() == [("witness", "warning")]
 
 

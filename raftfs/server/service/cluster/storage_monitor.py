@@ -1,0 +1,119 @@
+"""Reports this node's storage faults (see ``write_health``), and moves the leadership away from a node that has one.
+
+A large write fails before it creates a log entry, so Raft's own check of the disk does not notice. The successor must
+first pass a probe: if all disks are equally slow or broken, an election would only add to the trouble.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+from collections.abc import Mapping
+
+from raftfs import limits
+from raftfs.disk.write_tracking import TrackedStorage
+from raftfs.errors import InvalidRequest, RaftfsError, Unavailable
+from raftfs.outgoing.node_backoff import Backoff
+from raftfs.server.service.cluster.status import ClusterView, NodeStatus
+from raftfs.server.service.cluster.write_health import WriteHealth
+from raftfs.server.service.context import ServiceContext
+
+log = logging.getLogger(__name__)
+
+
+class StorageMonitor:
+    def __init__(self, context: ServiceContext, cluster: ClusterView) -> None:
+        self._consensus = context.consensus
+        self._transport = context.transport
+        self._reader = context.reader
+        self._space = context.space
+        self._clock = context.clock
+        self._cluster = cluster
+        self.monitored: list[WriteHealth] = []
+        self._backoff = Backoff(limits.STORAGE_TRANSFER_PAUSE_S_MIN, limits.STORAGE_TRANSFER_PAUSE_S_MAX)
+        self._last_transfer_s = -math.inf
+        context.transport.set_handler("storage.probe", self._on_probe_request)
+
+    def monitor(self, kind: str, storage: TrackedStorage) -> None:
+        """Monitor the storage of one kind of file, "chunk" or "pack"."""
+        self.monitored.append(WriteHealth(kind, storage))
+
+    async def check_storage(self) -> None:
+        for health in self.monitored:
+            health.run_round(is_disk_full=self._space.full)
+        fault = "; ".join(health.fault for health in self.monitored if health.fault is not None) or None
+        if fault == self._cluster.storage_fault:
+            return
+        self._cluster.storage_fault = fault
+        self._consensus.set_storage_fault(fault is not None)
+        if fault is None:
+            self._cluster.has_healthy_data_node = False
+            log.info("this node can store data again")
+        else:
+            log.error("%s. Until that is fixed, this node leads only if no other member can", fault)
+
+    async def step_aside_if_faulty(self) -> None:
+        """With a fault, find out whether another member can take over the requests and the leadership."""
+        if self._cluster.storage_fault is None:
+            return
+        healthy = self._healthy_voters(await self._cluster.query_peer_statuses())
+        witness = self._reader.placement().witness
+        self._cluster.has_healthy_data_node = any(name != witness for name in healthy)
+        if not self._should_transfer():
+            return
+        for name in sorted(healthy, key=lambda name: name == witness):
+            if await self._passes_probe(name):
+                await self._transfer_leadership(name)
+                return
+
+    def _should_transfer(self) -> bool:
+        is_failing = any(health.is_failing for health in self.monitored)
+        return is_failing and self._consensus.is_leader and not self._backoff.is_active
+
+    def _healthy_voters(self, statuses: Mapping[str, NodeStatus | None]) -> list[str]:
+        """Return the other voters that can store data, the most up to date first."""
+        applied = {
+            name: status.applied_index
+            for name, status in sorted(statuses.items())
+            if name in self._consensus.configuration.voters and status is not None and status.can_store_data
+        }
+        return sorted(applied, key=lambda name: -applied[name])
+
+    async def _passes_probe(self, peer: str) -> bool:
+        try:
+            await self._transport.request(peer, "storage.probe", b"", timeout_s=limits.STORAGE_PROBE_S_MAX)
+        except InvalidRequest:
+            return True  # an older release cannot tell
+        except RaftfsError:
+            return False
+        return True
+
+    async def _on_probe_request(self, peer: str, payload: memoryview) -> bytes:
+        try:
+            async with asyncio.timeout(limits.STORAGE_PROBE_S_MAX):
+                for health in self.monitored:
+                    if (error := await health.start_probe(write=not self._space.full)) is not None:
+                        raise Unavailable(f"this node cannot store data: {error}")
+        except TimeoutError:
+            raise Unavailable("this node's disk is slow") from None
+        return b""
+
+    async def _transfer_leadership(self, to: str) -> None:
+        if any(health.is_stalled for health in self.monitored):
+            # If the members share a disk, it has just resumed, which the next rounds show.
+            await asyncio.sleep(limits.STORAGE_ROUND_S)
+        if not self._should_transfer():
+            return
+        # A fault that load causes, such as too many open files, follows the leadership from member to member.
+        now_s = self._clock.monotonic()
+        if now_s - self._last_transfer_s > 2 * limits.STORAGE_TRANSFER_PAUSE_S_MAX:
+            self._backoff.reset()
+        self._backoff.start()
+        self._last_transfer_s = now_s
+        log.warning("this node cannot store data: transferring the leadership to %s", to)
+        await self._consensus.transfer_leadership(timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=to)
+
+    async def close(self) -> None:
+        for health in self.monitored:
+            await health.close()
