@@ -131,3 +131,7 @@ class Throttle:
         start_s = max(self._next_free_s, now_s)
         self._next_free_s = start_s + amount / self.bytes_per_s
         await asyncio.sleep(start_s - now_s)
+
+    def refund(self, amount: int) -> None:
+        """Give back bytes that were acquired but not transferred."""
+        self._next_free_s -= amount / self.bytes_per_s

@@ -67,7 +67,8 @@ async def test_chunk_lost_on_all_members_does_not_block_backfill_completion(thre
 
 
 async def test_backfill_fetches_the_newest_chunks_first(tmp_path: Path) -> None:
-    files = [os.urandom(limits.INLINE_BYTES_MAX + 1) for _ in range(3 * limits.CHUNK_TRANSFERS_AT_ONCE_MAX)]
+    size = limits.BATCHED_CHUNK_BYTES_MAX + 1  # smaller chunks are ordered only from page to page
+    files = [os.urandom(size) for _ in range(3 * limits.CHUNK_TRANSFERS_AT_ONCE_MAX)]
     async with fake_cluster(tmp_path, store=RecordingStore) as three:
         async with three.member_down("n3"):
             for number, data in enumerate(files):
@@ -254,6 +255,8 @@ async def test_readiness_checks_fail_without_a_quorum_or_leader(three: FakeClust
         ("chunk.have", b"x"),
         ("chunk.have", bytes(32 * (limits.BACKFILL_PAGE_CHUNKS + 1))),
         ("chunk.get", b"../x"),
+        ("chunk.gets", bytes(32 * (limits.BACKFILL_BATCH_CHUNKS + 1))),
+        ("chunk.lost", b"x"),
     ],
 )
 async def test_malformed_chunk_requests_from_a_peer_are_rejected(tmp_path: Path, kind: str, payload: bytes) -> None:

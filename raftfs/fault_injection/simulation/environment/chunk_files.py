@@ -16,6 +16,7 @@ from typing import Any, Final
 from raftfs.fault_injection.simulation.environment.durable_names import SkipNamePredicate
 from raftfs.fault_injection.simulation.environment.event_loop import current_process
 from raftfs.server.chunks import ChunkStore
+from raftfs.server.chunks.directory_watch import DirectoryWatch
 from raftfs.server.chunks.store import Data, StagedChunk, chunk_path
 
 _SLOT_DIR_NAME_LENGTH = 2
@@ -132,6 +133,7 @@ class SimChunkStore(ChunkStore):
     def __init__(self, root: Path, **options: Any) -> None:
         self._open_fds: set[int] = set()
         super().__init__(root, **options)
+        self.directories = DirectoryWatch(root, ())  # real timestamps would make a seed's run irreproducible
 
     def write(self, chunks: Mapping[bytes, Data], *, verified: bool = False) -> list[StagedChunk]:
         written = super().write(chunks, verified=verified)

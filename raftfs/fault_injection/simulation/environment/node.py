@@ -36,6 +36,7 @@ from raftfs.fault_injection.simulation.environment.disk import (
 from raftfs.fault_injection.simulation.environment.event_loop import ProcessEnded, SimLoop, SimProcess, SimWorker
 from raftfs.fault_injection.simulation.environment.network import SimNetwork, SimTransport
 from raftfs.server.chunks import ChunkCorrupt, ChunkMissing, GarbageCollectionReport
+from raftfs.server.chunks.directory_watch import DirectoryWatch
 from raftfs.server.chunks.evicted import EvictedReplicas
 from raftfs.server.chunks.garbage_queue import GarbageQueue
 from raftfs.server.chunks.store import Data
@@ -69,6 +70,7 @@ class EmptyChunkStore(SimChunkStore):
         self._open_fds = set()
         self.clock = float  # unused, because there are no chunks
         self.evicted = EvictedReplicas(root, None)
+        self.directories = DirectoryWatch(root, ())
         self.garbage = GarbageQueue(self.clock, slots_to_compare=())
 
     def put(self, digest: bytes, data: Data, *, verified: bool = False) -> bool:

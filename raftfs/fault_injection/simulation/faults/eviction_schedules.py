@@ -161,7 +161,7 @@ class EvictionScenarios:
         for node in (c, d):
             _delay_chunk_puts(node)
         for node in (self._leader(), a, b):
-            _delay_requests(node, ("chunk.get",))
+            _delay_requests(node, ("chunk.get", "chunk.gets"))
         await self._write_file()
         for node in (a, b):
             await self._leader().call(partial(request_member_removal, node.name))

@@ -3,53 +3,40 @@
 from __future__ import annotations
 
 import asyncio
-import heapq
 import logging
-from collections.abc import Container, Iterable, Iterator, Sequence, Set
+from collections.abc import Iterable, Sequence, Set
 from functools import partial
 from itertools import islice
-from typing import NamedTuple, Self
 
 from raftfs import limits
 from raftfs.errors import RaftfsError
-from raftfs.server.chunks import FOLDERS, ChunkStore
+from raftfs.server.chunks import FOLDERS
+from raftfs.server.service.chunk_replication import backfill_scans
+from raftfs.server.service.chunk_replication.backfill_cursor import BackfillCursor, CursorFile
+from raftfs.server.service.chunk_replication.backfill_transfers import BackfillTransfers
+from raftfs.server.service.chunk_replication.missing_chunks import (
+    Backlog,
+    MissingChunk,
+    MissingChunks,
+    MissingChunkTotals,
+)
 from raftfs.server.service.chunk_replication.peer_requests import parse_digests
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.service.workers import Throttle
-from raftfs.server.state import ChunkUse, Reader
+from raftfs.server.state import Reader
 from raftfs.server.state.commands import ChunkRef
 from raftfs.wording import plural
 
 _log = logging.getLogger(__name__)
 
 
-class MissingChunkTotals(NamedTuple):
-    chunks: int
-    bytes: int
-
-    @classmethod
-    def from_chunks(cls, missing: Iterable[_MissingChunk]) -> Self:
-        lengths = [chunk.ref.length for chunk in missing]
-        return cls(len(lengths), sum(lengths))
-
-    def plus(self, other: tuple[int, int]) -> MissingChunkTotals:
-        return MissingChunkTotals(self.chunks + other[0], self.bytes + other[1])
-
-
-class _MissingChunk(NamedTuple):
-    """A referenced chunk that this node lacks. ``seq`` numbers the chunks in the order of their first reference."""
-
-    seq: int
-    ref: ChunkRef
-
-
 class Backfill:
-    """Finds missing chunks and fetches them, in rounds. Serves ``chunk.reclaim`` and ``chunk.search`` to peers.
+    """Finds missing chunks and fetches them, in rounds. Serves ``chunk.reclaim``, ``chunk.search`` and ``chunk.lost``.
 
-    The first round compares all chunk file names with the state. Later rounds follow the state's list of newly
-    referenced chunks, and add local replicas that were found corrupt. A chunk is fetched only if it is missing in two
-    rounds, because it may already be in flight. No progress is persisted: a restart begins with a full scan.
+    A new node compares all chunk file names with the state, once. Later rounds follow the state's list of newly
+    referenced chunks, add local replicas that were found corrupt, and compare only the directories that another program
+    has changed. A restart continues from the saved cursor. A new chunk is fetched only if it is missing in two rounds,
+    because it may already be in flight.
 
     With a placement table, only the chunks of this node's slots count. A new table restarts the scan, because it may
     assign old chunks to this node.
@@ -62,33 +49,33 @@ class Backfill:
         self._me = context.config.id
         self._replicas, self._reader, self._thread = replicas, context.reader, context.housekeeping
         self._workers, self._consensus = context.workers, context.consensus
-        self._throttle = Throttle(context.config.backfill_mb_per_s * 1e6)
         self._period_s, self._timeout_s = context.config.backfill_period_s, context.config.request_deadline_s
+        self._store = replicas.store
+        self._transfers = BackfillTransfers(context, replicas)
+        self._cursor_file = CursorFile(context.config.data_dir, replicas.store.directories)
         self._table_number = 0  # the placement table that the scan is based on
-        self._owned_slots: Container[int] = range(FOLDERS)  # this node's slots in that table
-        self._scanned_seq: int | None = None  # highest chunk number scanned; None until the first scan ends
-        # Chunks that were missing in an earlier round, and are queued for fetching.
-        self._still_missing: dict[bytes, _MissingChunk] = {}
-        self._newly_missing: dict[bytes, _MissingChunk] = {}  # first found missing in the last round
-        # Missing chunks that did not fit in the queue. They are rescanned once ``_still_missing`` is empty.
-        self._queue_overflow = MissingChunkTotals(0, 0)
+        self._owned_slots: Set[int] = frozenset(range(FOLDERS))  # this node's slots in that table
+        # Invariant: each assigned chunk up to this number is stored, in ``missing``, in ``_corrupt_digests``, or in one
+        # of ``_slots_to_compare``. None until the first round has read it from the cursor or the state.
+        self._scanned_seq: int | None = None
+        self.missing = MissingChunks()
         self._corrupt_digests: set[bytes] = set()  # local replicas found corrupt since the last round
+        self._slots_to_compare: set[int] = set()
+        self._is_counted = False  # the first comparison under this table has ended
         self._scanned_index = 0  # the chunks referenced at this log index have been scanned
         self._complete_index = 0
-        self._lost_chunks: dict[bytes, _MissingChunk] = {}
         self._queried_peers: set[tuple[str, str]] = set()  # (id, directory UUID) queried for all lost chunks
         self._disconnected_peers: set[str] = set()  # disconnected at some time since that query
         self._needs_full_scan = False  # a chunk may be missing that earlier rounds did not find
         self._logged_lost_digests: frozenset[bytes] = frozenset()
-        self.lost_files: list[ChunkUse] = []
-        """Files, versions and uploads that reference a lost chunk."""
         replicas.on_corruption = self.report_corrupt
         self._transport = context.transport
         self._transport.set_handler("chunk.reclaim", self._on_replica_restore_request)
         self._transport.set_handler("chunk.search", self._on_full_scan_request)
+        self._transport.set_handler("chunk.lost", self._on_lost_query)
 
     def __repr__(self) -> str:
-        return f"<Backfill, complete to entry {self.backfilled_index}, {len(self._still_missing)} chunks to fetch>"
+        return f"<Backfill, complete to entry {self.backfilled_index}, {len(self.missing.queued)} chunks queued>"
 
     @property
     def placement_table_number(self) -> int:
@@ -107,7 +94,7 @@ class Backfill:
 
     def _unqueried_peers(self) -> set[tuple[str, str]]:
         """Return the peers that joined or reconnected since the last query for the lost chunks."""
-        if not self._lost_chunks:
+        if not self.missing.lost:
             return set()
         returned = set(filter(self._transport.connected, self._disconnected_peers))
         return {
@@ -121,25 +108,35 @@ class Backfill:
 
     @property
     def _has_pending_work(self) -> bool:
-        return bool(
-            self._still_missing or self._queue_overflow.chunks or self._corrupt_digests or self._needs_full_scan
-        )
+        is_fetching = bool(self.missing.queued or self.missing.backlog or self._corrupt_digests)
+        return is_fetching or bool(self._slots_to_compare) or self._needs_full_scan
 
     @property
     def missing_chunk_totals(self) -> MissingChunkTotals | None:
         """The count and size of the assigned chunks that are absent or not scanned yet; zero means that all are
-        present. None until the first scan under the current placement table has ended."""
-        if self._scanned_seq is None or not self._uses_latest_table:
+        present. None while directories are being compared with the state."""
+        if self._scanned_seq is None or self._slots_to_compare or not self._uses_latest_table:
             return None
-        known = MissingChunkTotals.from_chunks(
-            [*self._still_missing.values(), *self._newly_missing.values(), *self._lost_chunks.values()]
-        )
-        new = self._reader.estimate_chunks_after_seq(self._scanned_seq, self._owned_slots)
-        return known.plus(self._queue_overflow).plus(new).plus((len(self._corrupt_digests), 0))
+        unscanned = self._reader.estimate_chunks_after_seq(self._scanned_seq, self._owned_slots)
+        return self.missing.totals.plus(unscanned).plus((len(self._corrupt_digests), 0))
 
     @property
     def lost_chunk_count(self) -> int:
-        return len(self._lost_chunks)
+        return self.missing.lost_count
+
+    async def lost_flags(self, digests: Sequence[bytes]) -> bytes:
+        """Return one byte for each of these absent chunks: 1 if all current members have reported that they lack it."""
+        unlisted = set()
+        if self.missing.lost_backlog:
+            found = await self._thread.call(lambda reader: reader.find_chunks(digests))
+            owned = [(seq, ref) for seq, ref in found if ref.digest[0] in self._owned_slots]
+            unlisted = {ref.digest for seq, ref in owned if self.missing.lost_backlog.covers(seq)}
+        if self._unqueried_peers():
+            return bytes(len(digests))
+        return bytes(digest in self.missing.lost or digest in unlisted for digest in digests)
+
+    async def _on_lost_query(self, peer: str, payload: memoryview) -> bytes:
+        return await self.lost_flags(parse_digests(payload, limits.BACKFILL_PAGE_CHUNKS))
 
     def report_corrupt(self, digest: bytes) -> None:
         """Queue a corrupt local replica for the next round, unless the chunk is not assigned to this node."""
@@ -152,25 +149,26 @@ class Backfill:
     def report_absent(self, digest: bytes, seq: int) -> None:
         """Report that the referenced chunk number ``seq`` has no file on this node. If the chunk is assigned to this
         node and not known to be missing, its file has disappeared, which counts as corruption."""
-        if digest[0] not in self._owned_slots:
+        if digest[0] not in self._owned_slots or not self._is_counted or not self._uses_latest_table:
             return
-        if (
-            self._scanned_seq is None
-            or self._queue_overflow.chunks
-            or seq > self._scanned_seq
-            or not self._uses_latest_table
-        ):
-            return  # the next scan will find it
-        if not any(
-            digest in known
-            for known in (self._still_missing, self._newly_missing, self._lost_chunks, self._corrupt_digests)
-        ):
+        if seq > (self._scanned_seq or 0) or self.missing.backlog.covers(seq):
+            return  # a scan will find it
+        if self._is_listed(digest) or self.missing.lost_backlog.covers(seq):
+            return
+        if len(self._corrupt_digests) < self.missing.room:
             _log.error("chunk %s has disappeared from the disk", digest.hex())
             self._replicas.record_corruption(digest)
+        else:  # too many to list
+            self._slots_to_compare.add(digest[0])
+            self._complete_index = 0
+
+    def _is_listed(self, digest: bytes) -> bool:
+        return self.missing.is_listed(digest) or digest in self._corrupt_digests
 
     def request_full_scan(self) -> None:
         """Make the next round compare all chunk files with the state, and query all members for the lost chunks."""
-        self._needs_full_scan, self._complete_index = True, 0
+        self._needs_full_scan = True
+        self._complete_index = 0
 
     async def _on_full_scan_request(self, peer: str, payload: memoryview) -> bytes:
         self.request_full_scan()
@@ -178,91 +176,264 @@ class Backfill:
 
     async def run_round(self) -> None:
         """Fetch the chunks that are still missing since the last round, for at most one period, then scan for more."""
+        if self._scanned_seq is None:
+            await self._try_resume_from_cursor()
         self._restart_scan_if_needed()
+        await self._note_foreign_changes()
         await self._queue_corrupt_chunks()
         await self._query_peers_for_lost_chunks()
-        self._still_missing |= self._newly_missing
-        self._newly_missing = {}
+        self.missing.enqueue_new()
         await self._fetch_missing_chunks()
         self._update_backfilled_index()
-        await self._scan_for_missing_chunks()
+        await self._compare_slots()
+        await self._scan_new_chunks()
         self._update_backfilled_index()
+        await self._save_cursor()
 
     def _update_backfilled_index(self) -> None:
-        if not (self._newly_missing or self._has_pending_work):
+        if not (self.missing.new or self._has_pending_work):
             self._complete_index = self._scanned_index
 
-    def _restart_scan_if_needed(self) -> None:
-        """Restart the scan if the placement table has changed or a full scan was requested. This must run before the
-        scan reads the applied index, so that the log contains the table at every index scanned under it."""
-        table = self._reader.placement()
-        if self._needs_full_scan:
-            self._needs_full_scan, self._queried_peers = False, set()
-        elif table.number == self._table_number:
+    # --- the cursor ----------------------------------------------------------------------------------------------
+
+    @property
+    def _directory_uuid(self) -> str:
+        record = self._consensus.configuration.get(self._me)
+        return "" if record is None else record.uuid
+
+    async def _try_resume_from_cursor(self) -> None:
+        if not self._store.directories.is_enabled:
             return
+        loaded = await self._workers.run(self._cursor_file.load)
+        if loaded is None:
+            return
+        cursor, changed_slots = loaded
+        table = self._reader.placement()
+        if (cursor.directory_uuid, cursor.table_number) != (self._directory_uuid, table.number):
+            return
+        owned_slots = {slot for slot in range(FOLDERS) if table.owns_slot(self._me, slot)}
+        # A power failure can take the state back. Chunks that it does not have yet must be scanned when they return.
+        scanned_seq = min(cursor.scanned_seq, self._reader.last_chunk_seq())
+
+        def find_missing(reader: Reader) -> list[MissingChunk]:
+            suspects = {*cursor.listed, *self._store.quarantined_digests()}
+            owned = [digest for digest in sorted(suspects) if digest[0] in owned_slots]
+            return backfill_scans.find_missing(self._store, owned, reader)
+
+        found = await self._thread.call(find_missing)
         self._table_number = table.number
-        self._owned_slots = {n for n in range(FOLDERS) if table.owns_slot(self._me, n)}
-        self._scanned_seq, self._scanned_index, self._complete_index = None, 0, 0
-        self._queue_overflow = MissingChunkTotals(0, 0)
-        for digest in {*self._still_missing, *self._newly_missing, *self._lost_chunks}:
-            if digest[0] not in self._owned_slots:
-                self._stop_tracking_missing_chunk(digest)
+        self._owned_slots = owned_slots
+        self._scanned_seq = scanned_seq
+        self.missing.backlog = Backlog(cursor.backlog)
+        self.missing.enqueue(chunk for chunk in found if chunk.seq <= scanned_seq)
+        self._slots_to_compare = changed_slots & owned_slots
+        self._is_counted = not self._slots_to_compare
+        if self._is_counted:
+            self._cursor_file.start_marking()
+
+    async def _save_cursor(self) -> None:
+        if self._scanned_seq is None or self._slots_to_compare or not self._store.directories.is_enabled:
+            return
+        backlog = Backlog(self.missing.backlog.ranges)
+        backlog.add(*self.missing.lost_backlog.ranges)  # a new process asks the members again
+        listed = sorted({*self.missing.listed_digests(), *self._corrupt_digests})
+        cursor = BackfillCursor(self._directory_uuid, self._table_number, self._scanned_seq, listed, backlog.ranges)
+        await self._workers.run(self._cursor_file.save, cursor)
 
     # --- finding missing chunks ----------------------------------------------------------------------------------
 
-    async def _scan_for_missing_chunks(self) -> None:
-        """Scan all chunks the first time and after a queue overflow, otherwise only the newly referenced ones."""
-        if self._scanned_seq is None or (self._queue_overflow.chunks and not self._still_missing):
-            found = await self._thread.call(
-                partial(_scan_all_chunks, self._replicas.store, self._lost_chunks.keys(), self._owned_slots)
-            )
-            self._scanned_index, self._scanned_seq, newest, self._queue_overflow = found
-            self._set_newly_missing_chunks(newest)
-        else:
-            index = await self._thread.call(lambda reader: reader.applied_position().index)
-            newest = []
-            while changes := await self._thread.call(partial(_read_new_chunk_references, self._scanned_seq)):
-                owned = [ref for _, ref in changes if ref.digest[0] in self._owned_slots]
-                absent = set(await self._filter_absent_chunks(owned))
-                newest, others = _select_newest_missing(
-                    [*newest, *(_MissingChunk(*change) for change in changes if change[1] in absent)]
-                )
-                self._scanned_seq, self._queue_overflow = changes[-1][0], self._queue_overflow.plus(others)
-                # No await in between: ``missing`` adds the chunks after ``_scanned_seq`` to the recorded ones.
-                self._set_newly_missing_chunks(newest)
-            self._scanned_index = index
+    def _restart_scan_if_needed(self) -> None:
+        """Start from scratch if there is no cursor, the placement table has changed, or a full scan was requested. This
+        must run before the scan reads the applied index, so that the log contains the table at every index scanned
+        under it."""
+        table = self._reader.placement()
+        if self._needs_full_scan:
+            self._needs_full_scan = False
+            self._queried_peers = set()
+        elif self._scanned_seq is not None and table.number == self._table_number:
+            return
+        self._table_number = table.number
+        self._owned_slots = {slot for slot in range(FOLDERS) if table.owns_slot(self._me, slot)}
+        self._slots_to_compare = set(self._owned_slots)
+        self._is_counted = False
+        self._scanned_seq = self._reader.last_chunk_seq()
+        self._scanned_index = self._complete_index = 0
+        self.missing.lost_backlog = Backlog()
+        self.missing.backlog = Backlog()
+        for digest in self.missing.listed_digests():
+            if digest[0] not in self._owned_slots:
+                self._stop_tracking_missing_chunk(digest)
 
-    def _set_newly_missing_chunks(self, newest: list[_MissingChunk]) -> None:
-        self._newly_missing = {one.ref.digest: one for one in newest if one.ref.digest not in self._still_missing}
+    async def _note_foreign_changes(self) -> None:
+        if self._store.directories.is_enabled:
+            changed = await self._workers.run(self._store.directories.take_foreign_changes)
+            self._slots_to_compare |= changed & self._owned_slots
+        if self._slots_to_compare:
+            self._complete_index = 0
+            await self._workers.run(self._cursor_file.delete)
+
+    async def _compare_slots(self) -> None:
+        """Compare the directories of ``_slots_to_compare`` with the state."""
+        if not self._slots_to_compare:
+            return
+        self.missing.retry_unlisted_lost()  # a vanished chunk would otherwise hide among them
+        scanned_seq = self._scanned_seq or 0
+        counted = Backlog(self.missing.backlog.ranges)
+
+        def is_wanted(digest: bytes, seq: int) -> bool:
+            return seq <= scanned_seq and not self._is_listed(digest) and not (counted and counted.covers(seq))
+
+        # Each slot once per round, even if the scrub reports it again.
+        waiting = sorted(self._slots_to_compare)
+        while waiting:
+            found = await self._thread.call(partial(backfill_scans.compare_slots, self._store, waiting, is_wanted))
+            waiting = waiting[len(found.slots) :]
+            if self._is_counted:
+                for chunk in found.newest:
+                    self.report_absent(chunk.ref.digest, chunk.seq)
+            self.missing.add_new(chunk for chunk in found.newest if chunk.ref.digest not in self._corrupt_digests)
+            if found.others is not None:
+                self.missing.backlog.add(found.others)
+            self._slots_to_compare.difference_update(found.slots)
+
+    async def _scan_new_chunks(self) -> None:
+        self._is_counted = True
+        index = await self._thread.call(lambda reader: reader.applied_position().index)
+        while True:
+            first_seq = (self._scanned_seq or 0) + 1
+            page = await self._thread.call(
+                partial(backfill_scans.scan_newer_chunks, self._store, self._owned_slots, first_seq)
+            )
+            # No await in between: ``missing_chunk_totals`` adds the chunks after ``_scanned_seq`` to the known ones.
+            self._scanned_seq = page.next_seq - 1
+            self.missing.add_new(page.missing)
+            if page.is_last:
+                break
+        self._scanned_index = index
 
     async def _queue_corrupt_chunks(self) -> None:
         if corrupt := self._corrupt_digests.copy():
-            owned = [digest for digest in corrupt if digest[0] in self._owned_slots]
-            found = await self._thread.call(lambda reader: list(map(reader.find_chunk, owned)))
-            needed = {chunk[1].digest: _MissingChunk(*chunk) for chunk in found if chunk is not None}
-            self._still_missing |= needed
+            owned = [digest for digest in sorted(corrupt) if digest[0] in self._owned_slots]
+            found = await self._thread.call(lambda reader: reader.find_chunks(owned))
+            self.missing.enqueue(MissingChunk(seq, ref) for seq, ref in found)
             self._corrupt_digests -= corrupt
-            for digest in corrupt - needed.keys():
+            for digest in corrupt - {ref.digest for _, ref in found}:
                 self._replicas.resolve_corruption(digest, None)
 
-    async def _filter_absent_chunks(self, refs: list[ChunkRef]) -> list[ChunkRef]:
-        present = await self._workers.run(self._replicas.local_presence_flags, [ref.digest for ref in refs])
-        return [ref for ref, have in zip(refs, present, strict=True) if not have]
+    async def _queue_page_of_backlog(self) -> list[ChunkRef]:
+        """Queue the missing chunks among the newest of the backlog, and return them."""
+        count = min(limits.BACKFILL_PAGE_CHUNKS, self.missing.room)
+        newest = self.missing.backlog.ranges[-1]
+        page = await self._thread.call(
+            partial(backfill_scans.scan_range_downwards, self._store, self._owned_slots, newest, count)
+        )
+        found = [chunk for chunk in page.missing if not self._is_listed(chunk.ref.digest)]
+        self.missing.backlog.shorten_newest_range(page.next_seq, MissingChunkTotals.from_chunks(found))
+        self.missing.enqueue(found)
+        return [chunk.ref for chunk in found]
+
+    # --- fetching missing chunks ---------------------------------------------------------------------------------
+
+    async def _fetch_missing_chunks(self) -> None:
+        """Fetch missing chunks for at most one period, and determine which chunks no member has."""
+        loop = asyncio.get_running_loop()
+        deadline_s = loop.time() + self._period_s
+        fetched_before = self._replicas.counters.fetched
+        waiting = sorted(self.missing.queued.values(), key=lambda chunk: chunk.seq, reverse=True)
+        nowhere = set[bytes]()
+        while waiting or (self.missing.backlog and self.missing.room):
+            if waiting:
+                page = await self._replicas.fetcher.filter_not_in_flight(
+                    [chunk.ref for chunk in waiting[: limits.BACKFILL_PAGE_CHUNKS]]
+                )
+                del waiting[: limits.BACKFILL_PAGE_CHUNKS]
+                page = await self._untrack_unneeded_chunks(page)
+            else:
+                page = await self._queue_page_of_backlog()
+            if not await self._fetch_page(page, nowhere) or loop.time() >= deadline_s:
+                break
+        else:
+            await self._retry_lost_chunks()
+        if fetched := self._replicas.counters.fetched - fetched_before:
+            left = self.missing.totals.chunks
+            _log.info("backfill: fetched %d chunks, %d are still missing on this node", fetched, left)
+        await self._confirm_lost_chunks(nowhere)
+        await self._log_newly_lost_chunks()
+
+    async def _fetch_page(self, refs: list[ChunkRef], nowhere: set[bytes]) -> bool:
+        """Fetch these queued chunks, and add those that no member has to ``nowhere``. Return False if the disk takes no
+        more chunks, which ends the round."""
+        if not refs:
+            return True
+        sources, all_responded = await self._replicas.locate_replicas([ref.digest for ref in refs])
+        if unavailable := [digest for digest, peers in sources.items() if not peers]:
+            restored = await self._replicas.restore_local_replicas(unavailable)
+            for digest in restored:
+                self._stop_tracking_missing_chunk(digest)
+            if all_responded:
+                nowhere |= set(unavailable) - restored
+        outcome = await self._transfers.fetch([ref for ref in refs if sources[ref.digest]], sources)
+        for digest in outcome.stored:
+            self._stop_tracking_missing_chunk(digest)
+        return outcome.can_store
+
+    async def _untrack_unneeded_chunks(self, page: list[ChunkRef]) -> list[ChunkRef]:
+        """Return the chunks that are still absent and referenced, and stop tracking the others."""
+
+        def check(reader: Reader) -> tuple[set[bytes], set[bytes]]:
+            absent = [ref.digest for ref in page if not self._store.has(ref.digest)]
+            return set(absent), {ref.digest for _, ref in reader.find_chunks(absent)}
+
+        absent, needed = await self._thread.call(check)
+        for ref in page:
+            if ref.digest not in needed:
+                self._stop_tracking_missing_chunk(ref.digest, None if ref.digest in absent else "an upload")
+        return [ref for ref in page if ref.digest in needed]
+
+    def _stop_tracking_missing_chunk(self, digest: bytes, source: str | None = None) -> None:
+        """Stop tracking a missing chunk, because it arrived from ``source`` or is no longer needed on this node."""
+        self.missing.discard(digest)
+        self._replicas.resolve_corruption(digest, source)
+
+    # --- lost chunks ---------------------------------------------------------------------------------------------
+
+    async def _retry_lost_chunks(self) -> None:
+        """Look for one page of the lost chunks again."""
+        lost = self.missing.lost
+        page = [chunk.ref for chunk in islice(lost.values(), limits.BACKFILL_PAGE_CHUNKS)]
+        if not page:
+            return
+        for ref in page:  # move them to the end, so that the next round retries others
+            lost[ref.digest] = lost.pop(ref.digest)
+        lost[page[0].digest] = lost.pop(page[0].digest)  # and starts with another one
+        page = await self._untrack_unneeded_chunks(page)
+        # Try to restore only one per round: a failing disk is slow to report an error.
+        if page and await self._replicas.restore_local_replica(page[0].digest):
+            self._stop_tracking_missing_chunk(page.pop(0).digest)
+        sources, _ = await self._replicas.locate_replicas([ref.digest for ref in page])
+        if found := [ref for ref in page if sources[ref.digest]]:
+            self._requeue_lost_chunks(ref.digest for ref in found)
+            self.missing.retry_unlisted_lost()
+            self._queried_peers.clear()  # the same peers may have more lost chunks
+            await self._fetch_page(found, set())
 
     async def _query_peers_for_lost_chunks(self) -> None:
         directories = self._replicas.peer_data_dir_uuids()
-        if not self._lost_chunks:
+        if not self.missing.lost:
             self._queried_peers, self._disconnected_peers = directories, set()
             return
         self._disconnected_peers |= {name for name, _ in directories if not self._transport.connected(name)}
         for name, uuid in sorted(self._unqueried_peers()):
             if await self._try_query_peer_for_lost_chunks(name):
+                if self.missing.lost_backlog:
+                    self.missing.retry_unlisted_lost()
+                    self._complete_index = 0
                 self._queried_peers.add((name, uuid))
                 self._disconnected_peers.discard(name)
 
     async def _try_query_peer_for_lost_chunks(self, peer: str) -> bool:
         """Queue the lost chunks that a peer has or can restore. Return False if the peer does not respond."""
-        lost = list(self._lost_chunks)
+        lost = list(self.missing.lost)
         for start in range(0, len(lost), limits.BACKFILL_FETCH_CHUNKS):
             page = lost[start : start + limits.BACKFILL_FETCH_CHUNKS]
             await self._request_replica_restore(peer, b"".join(page))
@@ -273,89 +444,9 @@ class Backfill:
         return True
 
     def _requeue_lost_chunks(self, digests: Iterable[bytes]) -> None:
-        for digest in digests:
-            self._still_missing[digest] = self._lost_chunks.pop(digest)
+        if chunks := [self.missing.lost[digest] for digest in digests]:
+            self.missing.enqueue(chunks)
             self._complete_index = 0
-
-    # --- fetching missing chunks ---------------------------------------------------------------------------------
-
-    async def _fetch_missing_chunks(self) -> None:
-        """Fetch missing chunks for at most one period, and determine which chunks no member has."""
-        loop = asyncio.get_running_loop()
-        deadline_s, before = loop.time() + self._period_s, len(self._still_missing)
-        # The list is popped from its end: newest chunk first, and one page of lost chunks last.
-        retried = dict(islice(self._lost_chunks.items(), limits.BACKFILL_PAGE_CHUNKS))
-        waiting = [*retried.values(), *sorted(self._still_missing.values())]
-        nowhere, oldest = set[bytes](), next(iter(retried), None)
-        while waiting:
-            page = [waiting.pop().ref for _ in range(min(len(waiting), limits.BACKFILL_FETCH_CHUNKS))]
-            needed = await self._untrack_unneeded_chunks(await self._replicas.fetcher.filter_not_in_flight(page))
-            sources, all_responded = await self._replicas.locate_replicas([ref.digest for ref in needed])
-            if found := [digest for digest, peers in sources.items() if peers and digest in self._lost_chunks]:
-                self._requeue_lost_chunks(found)
-                self._queried_peers.clear()  # the same peers may have more lost chunks
-            for digest in [digest for digest, peers in sources.items() if not peers]:
-                # Try to restore only one lost chunk per round: a failing disk is slow to report an error.
-                if (digest not in retried or digest == oldest) and await self._replicas.restore_local_replica(digest):
-                    self._stop_tracking_missing_chunk(digest)
-                elif all_responded and digest not in retried:
-                    nowhere.add(digest)
-            has_space = await self._try_fetch_chunks([ref for ref in needed if sources[ref.digest]], sources)
-            if not has_space or loop.time() >= deadline_s:
-                break
-        if (missing := len(self._still_missing)) < before:
-            _log.info("backfill: fetched %d chunks, %d are still missing on this node", before - missing, missing)
-        await self._confirm_and_record_lost_chunks(nowhere)
-        for digest in retried.keys() & self._lost_chunks.keys():
-            self._lost_chunks[digest] = self._lost_chunks.pop(
-                digest
-            )  # move to the end, so the next round retries others
-
-    async def _untrack_unneeded_chunks(self, page: list[ChunkRef]) -> list[ChunkRef]:
-        """Return the chunks that are still absent and referenced, and stop tracking the others."""
-        absent = await self._filter_absent_chunks(page)
-        needed = await self._thread.call(
-            lambda reader: [ref for ref in absent if reader.is_chunk_referenced(ref.digest)]
-        )
-        for ref in page:
-            if ref not in needed:
-                self._stop_tracking_missing_chunk(ref.digest, None if ref in absent else "an upload")
-        return needed
-
-    async def _try_fetch_chunks(self, refs: list[ChunkRef], sources: dict[bytes, list[str]]) -> bool:
-        """Fetch chunks from the peers that have them. Return False if the disk is full, which ends the round."""
-        if self._replicas.store.full:
-            return False
-        loop = asyncio.get_running_loop()
-        has_space, deadline_s = True, loop.time() + self._period_s
-        semaphore = asyncio.Semaphore(self._replicas.fetcher.max_concurrent_fetches())
-
-        async def fetch(ref: ChunkRef) -> None:
-            nonlocal has_space
-            async with semaphore:
-                if not has_space or loop.time() >= deadline_s:
-                    return
-                await self._throttle.acquire(ref.length)
-                try:
-                    await self._replicas.fetch(ref, sources[ref.digest])
-                except RaftfsError as error:
-                    _log.debug("cannot backfill yet: %s", error.detail)
-                    return
-                if await self._filter_absent_chunks([ref]):
-                    has_space = False  # fetched, but it could not be stored
-                else:
-                    self._stop_tracking_missing_chunk(ref.digest)
-
-        async with asyncio.TaskGroup() as group:
-            for ref in refs:
-                group.create_task(fetch(ref))
-        return has_space
-
-    def _stop_tracking_missing_chunk(self, digest: bytes, source: str | None = None) -> None:
-        """Stop tracking a missing chunk, because it arrived from ``source`` or is no longer needed on this node."""
-        for known in (self._still_missing, self._newly_missing, self._lost_chunks):
-            known.pop(digest, None)
-        self._replicas.resolve_corruption(digest, source)
 
     async def _restore_replicas_on_all_peers(self, digests: Sequence[bytes]) -> set[bytes]:
         """Make every peer restore its evicted or quarantined replicas of these chunks, and return the restored digests.
@@ -379,59 +470,31 @@ class Backfill:
     async def _on_replica_restore_request(self, peer: str, payload: memoryview) -> bytes:
         """Restore the intact evicted or quarantined replicas of these chunks. Respond with 1 or 0 for each digest."""
         digests = parse_digests(payload, limits.BACKFILL_FETCH_CHUNKS)
-        return bytes([await self._replicas.restore_local_replica(digest) for digest in digests])
+        restored = await self._replicas.restore_local_replicas(digests)
+        return bytes(digest in restored for digest in digests)
 
-    async def _confirm_and_record_lost_chunks(self, nowhere: Set[bytes]) -> None:
-        """Mark the chunks that no member has as lost, and log the affected files once."""
-        if nowhere:
-            # The local state may lag and still reference chunks that the other members have correctly deleted.
-            await self._consensus.barrier(timeout_s=self._timeout_s)
-            restored = await self._restore_replicas_on_all_peers(sorted(nowhere)) if self._table_number else set()
-            refs = [self._still_missing[digest].ref for digest in nowhere - restored if digest in self._still_missing]
-            lost = [ref.digest for ref in await self._untrack_unneeded_chunks(refs)]
-            self._lost_chunks |= {digest: self._still_missing.pop(digest) for digest in lost}
-        if self._lost_chunks.keys() == self._logged_lost_digests:
+    async def _confirm_lost_chunks(self, nowhere: Set[bytes]) -> None:
+        """Mark the chunks that no member has as lost."""
+        if not nowhere:
             return
-        digests, more = frozenset(self._lost_chunks), self._lost_chunks.keys() - self._logged_lost_digests
-        self.lost_files = await self._thread.call(lambda reader: reader.find_chunk_uses(digests)) if digests else []
-        self._logged_lost_digests = digests
-        if more:
-            files = [f"{each.path} ({each.kind} of revision {each.revision})" for each in self.lost_files]
-            shown = "; ".join(files[: limits.LOST_FILES_LOGGED_MAX])
-            chunks, affected = plural(len(digests), "chunk"), plural(len(files), "file")
+        # The local state may lag and still reference chunks that the other members have correctly deleted.
+        await self._consensus.barrier(timeout_s=self._timeout_s)
+        restored = await self._restore_replicas_on_all_peers(sorted(nowhere)) if self._table_number else set()
+        queued = self.missing.queued
+        refs = [queued[digest].ref for digest in sorted(nowhere - restored) if digest in queued]
+        self.missing.mark_lost(ref.digest for ref in await self._untrack_unneeded_chunks(refs))
+
+    async def _log_newly_lost_chunks(self) -> None:
+        """Name the affected files if there are more lost chunks than before. That takes a scan of the database."""
+        digests = frozenset(self.missing.lost)
+        if digests - self._logged_lost_digests:
+            uses = await self._thread.call(lambda reader: reader.find_chunk_uses(digests))
+            shown = "; ".join(
+                f"{use.path} ({use.kind} of revision {use.revision})" for use in uses[: limits.LOST_FILES_LOGGED_MAX]
+            )
+            affected = plural(len(uses), "file")
+            if self.missing.lost_backlog or self.missing.backlog:
+                affected = f"at least {affected}"
+            chunks = plural(self.missing.lost_count, "chunk")
             _log.error("no member has an intact replica of %s. This affects %s: %s", chunks, affected, shown)
-
-
-def _scan_all_chunks(
-    store: ChunkStore, lost: Set[bytes], slots: Container[int], reader: Reader
-) -> tuple[int, int, list[_MissingChunk], MissingChunkTotals]:
-    """Compare the chunk files of these slots with the state. Return the applied index, the newest chunk's number, the
-    newest missing chunks, and the totals of the other missing chunks."""
-    index, seq = reader.applied_position().index, reader.last_chunk_seq()
-
-    def missing() -> Iterator[_MissingChunk]:
-        for slot in filter(slots.__contains__, range(FOLDERS)):
-            referenced = reader.chunks_in_slot(slot)
-            for digest in referenced.keys() - store.digests_in_slot(slot) - lost:
-                number, length = referenced[digest]
-                yield _MissingChunk(number, ChunkRef(digest, length))
-
-    return index, seq, *_select_newest_missing(missing())
-
-
-def _select_newest_missing(missing: Iterable[_MissingChunk]) -> tuple[list[_MissingChunk], MissingChunkTotals]:
-    """Return the newest missing chunks that fit in the queue, and the totals of the others."""
-    count = size = 0
-
-    def counted() -> Iterator[_MissingChunk]:
-        nonlocal count, size
-        for chunk in missing:
-            count, size = count + 1, size + chunk.ref.length
-            yield chunk
-
-    newest = heapq.nlargest(limits.BACKFILL_QUEUE_CHUNKS_MAX, counted())
-    return newest, MissingChunkTotals(count - len(newest), size - MissingChunkTotals.from_chunks(newest).bytes)
-
-
-def _read_new_chunk_references(after: int, reader: Reader) -> list[tuple[int, ChunkRef]]:
-    return reader.chunks_in_sequence_order(after, limits.BACKFILL_PAGE_CHUNKS)
+        self._logged_lost_digests = digests

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import struct
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from typing import Final
+
+import msgspec
 
 from raftfs import limits
 from raftfs.errors import ChunkUnavailable, RaftfsError
+from raftfs.net.decoding import UNDECODABLE
 from raftfs.server.chunks import DIGEST_BYTES, hash_chunk
 from raftfs.server.service.chunk_replication.peer_health import PeerHealth
 from raftfs.server.service.context import ServiceContext
@@ -16,6 +19,8 @@ from raftfs.server.state.commands import ChunkRef
 
 PART_RANGE: Final = struct.Struct(">II")
 """The start and stop offsets that follow the digest in a ``chunk.part`` request."""
+
+_batch_decoder: Final = msgspec.msgpack.Decoder(list[bytes])
 
 
 class ChunkFetcher:
@@ -33,6 +38,16 @@ class ChunkFetcher:
         return await self._request_with_failover(
             digest, "chunk.get", digest, lambda data: hash_chunk(data) == digest, sources
         )
+
+    async def fetch_batch(self, peer: str, digests: Sequence[bytes]) -> dict[bytes, bytes]:
+        """Return those of these small chunks that the peer sends, **unverified**. Raises the errors of the request;
+        InvalidRequest if the peer runs a release without batches."""
+        response = await self._request_from_peer(peer, "chunk.gets", b"".join(digests))
+        try:
+            chunks = _batch_decoder.decode(response)
+        except UNDECODABLE as error:
+            raise ChunkUnavailable(f"{peer} sent an invalid list of chunks: {error}") from None
+        return {digest: data for digest, data in zip(digests, chunks, strict=False) if data}
 
     async def fetch_range(self, digest: bytes, start: int, stop: int) -> bytes:
         """Return bytes [start, stop) of a chunk that a peer has verified, or raise ChunkUnavailable."""
@@ -66,11 +81,15 @@ class ChunkFetcher:
         leader = self._consensus.leader_id
         if leader is None or not self._health.links.is_link_active(leader):
             return refs
-        digests = b"".join(ref.digest for ref in refs)
-        try:
-            flags = await self._transport.request(leader, "chunk.coming", digests, timeout_s=limits.CHUNK_GET_S_MAX)
-        except RaftfsError:  # older releases do not support this request
-            return refs
+        flags = b""
+        for start in range(0, len(refs), limits.BACKFILL_FETCH_CHUNKS):
+            digests = b"".join(ref.digest for ref in refs[start : start + limits.BACKFILL_FETCH_CHUNKS])
+            try:
+                flags += await self._transport.request(
+                    leader, "chunk.coming", digests, timeout_s=limits.CHUNK_GET_S_MAX
+                )
+            except RaftfsError:  # older releases do not support this request
+                return refs
         return [ref for ref, is_in_flight in zip(refs, flags, strict=False) if not is_in_flight]
 
     async def _request_with_failover(

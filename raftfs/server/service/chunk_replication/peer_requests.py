@@ -29,6 +29,7 @@ class ChunkRequestHandlers:
         self._workers, self._store, self._groups = context.workers, store, groups
         handle = context.transport.set_handler
         handle("chunk.get", self._on_get_chunk)
+        handle("chunk.gets", self._on_get_chunk_batch)
         handle("chunk.part", self._on_get_chunk_range)
         handle("chunk.have", self._on_presence_query)
         handle("chunk.put", self._on_put_chunk)
@@ -44,6 +45,13 @@ class ChunkRequestHandlers:
             return await self._workers.run(self._store.get, bytes(payload))
         except (ChunkMissing, ChunkCorrupt):
             return b""
+
+    async def _on_get_chunk_batch(self, peer: str, payload: memoryview) -> bytes:
+        """Respond with a list of the first chunks that fit in a batch. An unavailable chunk is empty."""
+        digests = parse_digests(payload, limits.BACKFILL_BATCH_CHUNKS)
+        return await self._workers.run(
+            lambda: msgspec.msgpack.encode(self._store.get_many(digests, limits.BACKFILL_BATCH_BYTES))
+        )
 
     async def _on_get_chunk_range(self, peer: str, payload: memoryview) -> bytes:
         """Respond with the digest and the bytes of a range of a verified chunk; empty if it is unavailable."""

@@ -149,6 +149,11 @@ class Replicas(CorruptChunkTracker):
         self.resolve_corruption(digest, self._me)
         return True
 
+    async def restore_local_replicas(self, digests: Sequence[bytes]) -> set[bytes]:
+        """Like ``restore_local_replica``, but cheap for chunks without such a replica. Return the restored digests."""
+        candidates = await self._workers.run(lambda: list(filter(self.store.has_replica_set_aside, digests)))
+        return {digest for digest in candidates if await self.restore_local_replica(digest)}
+
     def _try_store_locally(self, ref: ChunkRef, data: bytes) -> bool:
         try:
             self.store.put(ref.digest, data, verified=True)

@@ -1,14 +1,15 @@
 """Finds the files, old versions and uploads that use given chunks or contents, to show an operator what a loss affects.
 
-No index leads from chunks to paths, so this scans whole tables, once per directory level. Meant for a stopped node.
+No index leads from chunks to paths, because it would slow down every write. So this scans whole tables, once per
+directory level. SQLite filters the rows, which is fast and releases the GIL. Never call it on the event loop.
 """
 
 from __future__ import annotations
 
 import json
 import sqlite3
-from collections.abc import Iterable, Set
-from typing import Literal, NamedTuple
+from collections.abc import Collection, Iterable, Set
+from typing import Any, Literal, NamedTuple
 
 from raftfs.server.state.storage.patches import supports_patches
 from raftfs.server.state.storage.retained_versions import retaining_tables
@@ -51,7 +52,8 @@ class _Dirent(NamedTuple):
 def find_chunk_uses(db: sqlite3.Connection, digests: Set[bytes]) -> list[ChunkUse]:
     """Return all uses of these chunks, sorted by kind and path. Metadata-only versions are listed separately."""
     ranges: dict[int, list[tuple[int, int]]] = {}
-    for content, offset, digest, length in db.execute("SELECT content, offset, digest, length FROM content_chunk"):
+    rows = _scan(db, "SELECT content, offset, digest, length FROM content_chunk", "digest", digests)
+    for content, offset, digest, length in rows:
         if digest in digests:
             ranges.setdefault(content, []).append((offset, length))
     return sorted(use for _, use in _find_uses_of_ranges(db, ranges))
@@ -87,7 +89,7 @@ def _find_uses_of_ranges(
                 shown = [(offset, length) for offset, length in ranges[base] if offset < size]
                 ranges[content] = shown + ranges.get(content, [])
     found = []
-    for inode, revision, size, content, live in db.execute(_VERSIONS_SQL):
+    for inode, revision, size, content, live in _scan(db, _VERSIONS_SQL, "content", ranges):
         if lengths := _used_lengths(ranges.get(content, ()), size):
             found.append((inode, content, revision, size, live, lengths))
     names = _load_dirents(db, {row[0] for row in found})
@@ -101,7 +103,8 @@ def _find_uses_of_ranges(
         uses.append((content, ChunkUse(kind, path, size, revision, len(lengths), sum(lengths))))
     listed = {(use.path, use.revision) for _, use in uses}
     for table in retaining_tables(db):
-        for path, revision, size, content in db.execute(f"SELECT path, rev_from, size, content FROM {table}"):
+        retained = _scan(db, f"SELECT path, rev_from, size, content FROM {table}", "content", ranges)
+        for path, revision, size, content in retained:
             if (lengths := _used_lengths(ranges.get(content, ()), size)) and (path, revision) not in listed:
                 listed.add((path, revision))
                 uses.append((content, ChunkUse("version", path, size, revision, len(lengths), sum(lengths))))
@@ -110,6 +113,15 @@ def _find_uses_of_ranges(
             lengths = [length for _, length in ranges[upload]]
             uses.append((upload, ChunkUse("upload", path, offset, 0, len(lengths), sum(lengths))))
     return uses
+
+
+def _scan(db: sqlite3.Connection, query: str, column: str, wanted: Collection[object]) -> Iterable[Any]:
+    """Return the rows of ``query`` whose ``column`` has a wanted value; all rows if there are too many values."""
+    if not wanted:
+        return ()
+    if len(wanted) > db.getlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER):
+        return db.execute(query)
+    return db.execute(f"SELECT * FROM ({query}) WHERE {column} IN ({','.join('?' * len(wanted))})", [*wanted])
 
 
 def _used_lengths(ranges: Iterable[tuple[int, int]], size: int) -> list[int]:
@@ -122,7 +134,7 @@ def _load_dirents(db: sqlite3.Connection, inodes: Iterable[int]) -> dict[int, li
     names: dict[int, list[_Dirent]] = {}
     pending = set(inodes)
     while pending:
-        for inode, *name in db.execute(_NAMES_SQL):
+        for inode, *name in _scan(db, _NAMES_SQL, "inode", pending):
             if inode in pending:
                 names.setdefault(inode, []).append(_Dirent(*name))
         above = {name.parent for inode in pending for name in names.get(inode, ())}

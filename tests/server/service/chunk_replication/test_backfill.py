@@ -1,0 +1,243 @@
+"""The cost of backfill: batches, bounded memory, and the cursor that spares a restart the comparison of all files."""
+
+from __future__ import annotations
+
+import os
+import random
+import shutil
+from collections.abc import AsyncIterator, Callable
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from raftfs import limits
+from raftfs.server.chunks import FOLDERS, ChunkCorrupt, ChunkStore, hash_chunk
+from raftfs.server.service.chunk_replication.backfill_cursor import CURSOR_FILE
+from raftfs.server.service.chunk_replication.missing_chunks import Backlog, SeqRange
+from raftfs.server.state import ChunkRef, CommitFile, UploadBegin, UploadChunk
+from tests.server.service.placed_chunks import set_placement
+from tests.support.three_services import FakeCluster, fake_cluster
+
+CHUNK_LENGTH = 16
+
+
+class CountingStore(ChunkStore):
+    """Counts the directories that are listed, and the files that are looked for."""
+
+    listings = 0
+    lookups = 0
+
+    def digests_in_slot(self, slot: int) -> set[bytes]:
+        self.listings += 1
+        return super().digests_in_slot(slot)
+
+    def has(self, digest: bytes) -> bool:
+        self.lookups += 1
+        return super().has(digest)
+
+
+@pytest.fixture
+async def cluster(tmp_path: Path) -> AsyncIterator[FakeCluster]:
+    async with fake_cluster(tmp_path, backfill_period_s=600.0, verify_reads=False) as three:
+        yield three
+
+
+async def add_chunks(cluster: FakeCluster, members: str, count: int, path: str = "/f") -> list[bytes]:
+    """Write a file of ``count`` tiny chunks that only these members store. Return the digests, oldest first."""
+    contents = [f"{path}{number}".encode().ljust(CHUNK_LENGTH) for number in range(count)]
+    digests = [hash_chunk(data) for data in contents]
+    for name in members.split():
+        for digest, data in zip(digests, contents, strict=True):
+            cluster.stores[name].put(digest, data)
+    propose = cluster.leader.proposer.propose
+    upload = (await propose(UploadBegin(path, 60_000))).upload
+    assert upload is not None
+    for number, digest in enumerate(digests):
+        await propose(UploadChunk(upload.id, number * CHUNK_LENGTH, ChunkRef(digest, CHUNK_LENGTH), cluster.names))
+    await propose(CommitFile(path, count * CHUNK_LENGTH, upload=upload.id))
+    return digests
+
+
+async def restart(cluster: FakeCluster, name: str) -> CountingStore:
+    """Restart a member with a new chunk store. Backfill saves nothing when it stops, so this equals a kill."""
+    store = cluster.stores[name] = CountingStore(cluster.folder / name / "chunks", space=cluster.spaces[name])
+    await cluster.restart(name)
+    return store
+
+
+def requests(cluster: FakeCluster, kind: str) -> int:
+    return sum(cluster.network.requests[name, kind] for name in cluster.names)
+
+
+async def test_small_chunks_are_fetched_in_batches(cluster: FakeCluster) -> None:
+    digests = await add_chunks(cluster, "n1", limits.BACKFILL_BATCH_CHUNKS + 1)
+    await cluster.backfill("n3")
+    assert cluster.digests("n3") == set(digests)
+    assert [requests(cluster, kind) for kind in ("chunk.gets", "chunk.get")] == [2, 0]
+    assert cluster.services["n3"].replicas.counters.fetched_bytes == len(digests) * CHUNK_LENGTH
+
+
+@pytest.mark.parametrize("fault", ["older release", "corrupt replica", "wrong bytes"])
+async def test_chunks_are_fetched_singly_if_a_batch_fails(cluster: FakeCluster, fault: str) -> None:
+    async def send_wrong_bytes(peer: str, payload: memoryview) -> bytes:
+        return msgspec.msgpack.encode([bytes(CHUNK_LENGTH)] * 3)
+
+    digests = sorted(await add_chunks(cluster, "n1 n2", 3))
+    source = cluster.services["n3"].replicas.fetcher.peers_by_ascending_preference(digests[0])[-1]
+    if fault == "older release":
+        del cluster.network.handlers[source, "chunk.gets"]
+    elif fault == "corrupt replica":
+        cluster.chunk_file(source, digests[1]).write_bytes(b"??")
+    else:
+        cluster.network.handlers[source, "chunk.gets"] = send_wrong_bytes
+    await cluster.backfill("n3")
+    assert [hash_chunk(cluster.chunk_file("n3", digest).read_bytes()) for digest in digests] == digests
+    assert requests(cluster, "chunk.get") > 0
+
+
+@pytest.mark.parametrize("is_new", [True, False])
+async def test_more_chunks_than_the_queue_holds_are_counted_and_fetched_in_one_pass(
+    cluster: FakeCluster, is_new: bool
+) -> None:
+    store = await restart(cluster, "n3")
+    backfill = cluster.services["n3"].backfill
+    backfill.missing.capacity = 10
+    if not is_new:
+        await backfill.run_round()
+    digests = await add_chunks(cluster, "n1", 100)
+    await backfill.run_round()
+    assert backfill.missing_chunk_totals == (100, 100 * CHUNK_LENGTH)
+    assert backfill.missing.listed_digests()
+    assert set(backfill.missing.listed_digests()) <= set(digests[-10:]), "the newest come first"
+    listings = store.listings
+    store.lookups = 0
+    await backfill.run_round()
+    assert (backfill.is_complete, cluster.missing_chunks("n3")) == (True, 0)
+    assert store.listings == listings
+    assert store.lookups <= len(digests)
+    assert cluster.digests("n3") == set(digests)
+
+
+async def test_more_lost_chunks_than_can_be_listed_are_counted_and_found_again(cluster: FakeCluster) -> None:
+    digests = await add_chunks(cluster, "n2", 35)
+    with_n2 = cluster.log.configuration
+    cluster.log.configuration = with_n2.without_member("n2")
+    backfill = cluster.services["n3"].backfill
+    backfill.missing.capacity = 10
+    for _ in range(5):
+        await backfill.run_round()
+    assert (backfill.is_complete, backfill.lost_chunk_count, len(backfill.missing.lost)) == (True, 35, 10)
+    assert await backfill.lost_flags(digests) == b"\1" * 35
+    cluster.log.configuration = with_n2
+    assert (backfill.is_complete, await backfill.lost_flags(digests)) == (False, bytes(35))
+    await backfill.run_round()
+    assert (backfill.is_complete, backfill.lost_chunk_count) == (True, 0)
+    assert cluster.digests("n3") == set(digests)
+
+
+def test_backlog_stays_bounded_and_forgets_nothing() -> None:
+    numbers = random.Random(1).sample(range(100_000), 500)
+    backlog = Backlog()
+    for seq in numbers:
+        backlog.add(SeqRange(seq, seq, 1, 7))
+    assert (len(backlog.ranges), backlog.totals) == (limits.BACKFILL_RANGES_MAX, (500, 3500))
+    assert all(map(backlog.covers, numbers))
+
+
+async def test_restart_examines_only_the_chunks_since_the_last_round(cluster: FakeCluster) -> None:
+    await add_chunks(cluster, "n3", 30, "/old")
+    await cluster.backfill("n3")
+    await add_chunks(cluster, "n3", 4, "/new")
+    store = await restart(cluster, "n3")
+    backfill = cluster.services["n3"].backfill
+    await backfill.run_round()
+    assert backfill.backfilled_index == cluster.machines["n3"].applied_index
+    assert (store.listings, store.lookups) == (0, 4)
+
+
+async def test_restart_remembers_the_missing_chunks(cluster: FakeCluster) -> None:
+    digests = await add_chunks(cluster, "n1", 30)
+    cluster.services["n3"].backfill.missing.capacity = 10
+    await cluster.services["n3"].backfill.run_round()
+    store = await restart(cluster, "n3")
+    await cluster.services["n3"].backfill.run_round()
+    assert (store.listings, cluster.digests("n3")) == (0, set(digests))
+
+
+def delete_file(cluster: FakeCluster, digest: bytes) -> None:
+    cluster.chunk_file("n3", digest).unlink()
+
+
+def delete_file_and_keep_times(cluster: FakeCluster, digest: bytes) -> None:
+    directory = cluster.chunk_file("n3", digest).parent
+    before = directory.stat()
+    delete_file(cluster, digest)
+    os.utime(directory, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
+def delete_all_chunks(cluster: FakeCluster, digest: bytes) -> None:
+    shutil.rmtree(cluster.folder / "n3" / "chunks")
+
+
+def restore_older_copy(cluster: FakeCluster, digest: bytes) -> None:
+    delete_all_chunks(cluster, digest)
+    (cluster.folder / "copy").rename(cluster.folder / "n3" / "chunks")
+
+
+def quarantine_file(cluster: FakeCluster, digest: bytes) -> None:
+    cluster.stores["n3"].on_corruption = lambda digest: None  # the process dies before it learns of it
+    cluster.chunk_file("n3", digest).write_bytes(b"??")
+    with pytest.raises(ChunkCorrupt):
+        cluster.stores["n3"].get(digest)
+
+
+def corrupt_cursor(cluster: FakeCluster, digest: bytes) -> None:
+    delete_file(cluster, digest)
+    path = cluster.folder / "n3" / CURSOR_FILE
+    path.write_bytes(path.read_bytes()[:-1] + b"?")
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [delete_file, delete_file_and_keep_times, delete_all_chunks, restore_older_copy, quarantine_file, corrupt_cursor],
+)
+async def test_cursor_does_not_outlive_the_files(
+    cluster: FakeCluster, damage: Callable[[FakeCluster, bytes], None]
+) -> None:
+    shutil.copytree(cluster.folder / "n3" / "chunks", cluster.folder / "copy")
+    digests = await add_chunks(cluster, "n1 n3", 3)
+    await cluster.backfill("n3")
+    damage(cluster, digests[0])
+    await restart(cluster, "n3")
+    await cluster.backfill("n3")
+    assert cluster.digests("n3") == set(digests)
+
+
+@pytest.mark.parametrize("change", ["placement", "recovery"])
+async def test_cursor_is_tied_to_the_placement_and_the_data_directory(cluster: FakeCluster, change: str) -> None:
+    await add_chunks(cluster, "n3", 1)
+    await cluster.backfill("n3")
+    if change == "placement":
+        await set_placement(cluster, "n1 n2 n3", "n1 n2 n3")
+    else:
+        record = cluster.log.configuration.get("n3")
+        assert record is not None
+        cluster.log.configuration = cluster.log.configuration.with_member(msgspec.structs.replace(record, uuid="new"))
+    store = await restart(cluster, "n3")
+    await cluster.backfill("n3")
+    assert store.listings == 1
+
+
+async def test_running_node_compares_only_the_directory_that_another_program_changed(cluster: FakeCluster) -> None:
+    store = await restart(cluster, "n3")
+    digests = await add_chunks(cluster, "n1 n3", 20)
+    await cluster.backfill("n3")
+    store.listings = 0
+    delete_file(cluster, digests[0])
+    contents = (b"%d" % number for number in range(100 * FOLDERS))
+    neighbor = next(data for data in contents if hash_chunk(data)[0] == digests[0][0])
+    store.put(hash_chunk(neighbor), neighbor)  # does not hide the deletion
+    await cluster.backfill("n3")
+    assert (store.listings, store.has(digests[0])) == (1, True)
+    assert cluster.services["n3"].replicas.counters.repaired == 1
