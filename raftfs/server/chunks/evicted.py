@@ -6,14 +6,22 @@ age is taken from the files' mtime, so it keeps growing while the node is down.
 
 from __future__ import annotations
 
+import heapq
 import os
 import time
-from contextlib import suppress
+from collections.abc import Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 from raftfs import limits
 from raftfs.disk import fsync
 from raftfs.disk.space import Space, is_out_of_space
+
+
+class _EvictedFile(NamedTuple):
+    modified_s: float
+    path: str
+    size: int
 
 
 def move_file_into_directory(path: Path, directory: Path) -> None:
@@ -71,18 +79,33 @@ class EvictedReplicas:
 
     def delete_expired_or_excess(self) -> int:
         """Delete replicas older than a day and, while disk space is low, the oldest others. Return the count."""
-        now_s, deleted = time.time(), 0
         shortfall_bytes = self._free_space_shortfall_bytes(limits.TRIMMED_FREED_PERCENTS) if self.is_low_on_space else 0
-        files = []
-        for file in self.directory.iterdir():
-            with suppress(FileNotFoundError):  # another thread has deleted or restored it
-                files.append((file, file.stat()))
-        for file, found in sorted(files, key=lambda one: one[1].st_mtime):
-            if found.st_mtime > now_s:
-                os.utime(file)  # the clock was wrong at the time of the eviction
-            if now_s - found.st_mtime >= limits.TRIMMED_S or shortfall_bytes > 0 or self._is_on_witness:
-                file.unlink(missing_ok=True)
-                deleted, shortfall_bytes = deleted + 1, shortfall_bytes - found.st_size
+        now_s = time.time()
+        deleted = 0
+        for file in self._list_files():
+            if file.modified_s > now_s:
+                os.utime(file.path)  # the clock was wrong at the time of the eviction
+            if now_s - file.modified_s >= limits.TRIMMED_S or self._is_on_witness:
+                Path(file.path).unlink(missing_ok=True)
+                deleted += 1
+                shortfall_bytes -= file.size
+        while shortfall_bytes > 0 and (oldest := heapq.nsmallest(limits.TRIMMED_SORTED_MAX, self._list_files())):
+            for file in oldest:
+                if shortfall_bytes <= 0:
+                    break
+                Path(file.path).unlink(missing_ok=True)
+                deleted += 1
+                shortfall_bytes -= file.size
         if deleted and self._space is not None:
             self._space.note_space_freed()
         return deleted
+
+    def _list_files(self) -> Iterator[_EvictedFile]:
+        """Yield the files one by one, because a rebalancing can evict millions."""
+        with os.scandir(self.directory) as entries:
+            for entry in entries:
+                try:
+                    found = entry.stat()
+                except FileNotFoundError:  # another thread has deleted or restored it
+                    continue
+                yield _EvictedFile(found.st_mtime, entry.path, found.st_size)

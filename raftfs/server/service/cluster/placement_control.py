@@ -20,6 +20,7 @@ from raftfs.server.service.proposals import Proposer
 from raftfs.server.state import Placement, SetPlacement
 
 _USED_BYTES_CACHE_S: Final = 60.0
+_CACHE_TIMES_SCAN: Final = 500  # so the scans take at most 0.2 % of a core
 
 
 class PlacementChange(msgspec.Struct, frozen=True):
@@ -40,6 +41,7 @@ class PlacementController:
         self._backfill_bytes_per_s = context.config.backfill_mb_per_s * 1e6
         self._cluster, self._proposer = cluster, proposer
         self._cached_used_bytes, self._cache_expiry_s = 0, 0.0
+        self._cached_index: int | None = None
 
     async def report(self, request: PlacementChange | None = None) -> models.PlacementReport:
         """Return the cluster's usage and capacity, and the effect of ``request``. Raises the errors of ``plan``."""
@@ -127,10 +129,15 @@ class PlacementController:
         return Placement(table.number + 1, copies, slots, draining_ids, witness)
 
     async def _used_bytes(self) -> int:
-        """Return the total size of all distinct chunks. The result is cached, because it takes a full scan."""
-        if self._clock.monotonic() >= self._cache_expiry_s:
+        """Return the total size of all distinct chunks. That takes a full scan, so the result is cached while the state
+        is unchanged, and for long enough that a dashboard which polls it costs little at any size."""
+        index = self._consensus.applied_index
+        if index != self._cached_index and self._clock.monotonic() >= self._cache_expiry_s:
+            started_s = self._clock.monotonic()
             self._cached_used_bytes = await self._thread.call(lambda reader: reader.total_chunk_bytes())
-            self._cache_expiry_s = self._clock.monotonic() + _USED_BYTES_CACHE_S
+            now_s = self._clock.monotonic()
+            self._cache_expiry_s = now_s + max(_USED_BYTES_CACHE_S, _CACHE_TIMES_SCAN * (now_s - started_s))
+            self._cached_index = index
         return self._cached_used_bytes
 
 

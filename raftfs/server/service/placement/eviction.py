@@ -6,6 +6,7 @@ import asyncio
 import logging
 from collections.abc import Iterator, Sequence
 from functools import partial
+from typing import NamedTuple
 
 from raftfs import limits
 from raftfs.errors import RaftfsError
@@ -21,6 +22,14 @@ from raftfs.server.state import Placement, Reader
 _log = logging.getLogger(__name__)
 
 
+class _StalledSlot(NamedTuple):
+    """A slot with many surplus replicas that must stay until its owners have fetched the chunks."""
+
+    table_number: int
+    sample: list[bytes]  # some of those chunks
+    rounds_left: int  # until the next pass, whatever the sample shows
+
+
 class ReplicaEvictor:
     """Evicts surplus replicas, and handles the peer request ``chunk.confirm``. Runs at the scrub rate, because each
     replica owner reads its own replica before it confirms."""
@@ -34,6 +43,7 @@ class ReplicaEvictor:
         # A second concurrent round would reset the store's record of the chunks that were put since the first began.
         self._round_lock = asyncio.Lock()
         self._urgent_period_s, self._next_urgent_round_s = context.config.backfill_period_s, 0.0
+        self._stalled_slots: dict[int, _StalledSlot] = {}
         self.conditions = CONDITIONS
         self.may_confirm = may_confirm_replicas
         self._transport.set_handler("chunk.confirm", self._on_confirm_replicas_request)
@@ -55,22 +65,45 @@ class ReplicaEvictor:
                     return
                 table = self._reader.placement()
                 if not table.owns_slot(self._me, slot):
-                    await self._evict_replicas_in_slot(table, slot)
+                    await self._evict_replicas_in_slot(table, slot, is_urgent=is_urgent)
 
-    async def _evict_replicas_in_slot(self, table: Placement, slot: int) -> None:
+    async def _evict_replicas_in_slot(self, table: Placement, slot: int, *, is_urgent: bool) -> None:
         if not all(map(self._transport.connected, table.slots[slot])):
             return
-        names = await self._workers.run(self._store.digests_in_slot, slot)
-        referenced = await self._thread.call(lambda reader: reader.chunks_in_slot(slot))
-        lengths = {digest: referenced[digest][1] for digest in sorted(names & referenced.keys())}
-        for digests in _split_into_pages(lengths):
-            await self._throttle.acquire(limits.TRIM_LOOK_BYTES * len(digests))
-            peers, _ = await self._replicas.locate_replicas(digests)
-            replicated = [digest for digest in digests if set(table.slots[slot]) <= set(peers[digest])]
-            if replicated:
-                await self._throttle.acquire(sum(lengths[digest] for digest in replicated))
-                await self._confirm_and_evict(table, slot, replicated)
-                await self._purge_evicted_if_space_low()
+        if await self._is_still_stalled(table, slot, is_urgent=is_urgent):
+            return
+        names = sorted(await self._workers.run(self._store.digests_in_slot, slot))
+        awaited: list[bytes] = []  # chunks that an owner lacks
+        for start in range(0, len(names), limits.TRIM_PAGE_CHUNKS):
+            lengths = await self._thread.call(partial(_read_lengths, names[start : start + limits.TRIM_PAGE_CHUNKS]))
+            for digests in _split_into_pages(lengths):
+                replicated = await self._select_on_all_owners(table, slot, digests)
+                awaited += sorted(set(digests).difference(replicated))
+                if replicated:
+                    await self._throttle.acquire(sum(lengths[digest] for digest in replicated))
+                    await self._confirm_and_evict(table, slot, replicated)
+                    await self._purge_evicted_if_space_low()
+        if len(awaited) > limits.TRIM_SAMPLE_CHUNKS:
+            rounds = len(awaited) // limits.TRIM_SAMPLE_CHUNKS
+            self._stalled_slots[slot] = _StalledSlot(table.number, awaited[: limits.TRIM_SAMPLE_CHUNKS], rounds)
+
+    async def _select_on_all_owners(self, table: Placement, slot: int, digests: Sequence[bytes]) -> list[bytes]:
+        await self._throttle.acquire(limits.TRIM_LOOK_BYTES * len(digests))
+        peers, _ = await self._replicas.locate_replicas(digests)
+        return [digest for digest in digests if set(table.slots[slot]) <= set(peers[digest])]
+
+    async def _is_still_stalled(self, table: Placement, slot: int, *, is_urgent: bool) -> bool:
+        """Return True if another pass over a slot is not worthwhile yet, judging by a sample of the chunks that its
+        owners lacked. A full or slow owner would otherwise cause a pass over all surplus replicas in every round."""
+        stalled = self._stalled_slots.pop(slot, None)
+        if stalled is None or stalled.table_number != table.number or not stalled.rounds_left:
+            return False
+        sample = list(await self._thread.call(partial(_read_lengths, stalled.sample)))
+        arrived = await self._select_on_all_owners(table, slot, sample)
+        if len(arrived) == len(sample) or (is_urgent and arrived):
+            return False
+        self._stalled_slots[slot] = stalled._replace(rounds_left=stalled.rounds_left - 1)
+        return True
 
     async def _confirm_and_evict(self, table: Placement, slot: int, digests: Sequence[bytes]) -> None:
         """Request confirmations from the replica owners, and evict the chunks that all of them confirm."""
@@ -135,6 +168,11 @@ class ReplicaEvictor:
         except (OSError, MemoryError) as error:
             _log.warning("cannot verify a chunk at the moment: %s", error)
             return False
+
+
+def _read_lengths(digests: Sequence[bytes], reader: Reader) -> dict[bytes, int]:
+    """Return the lengths of those of these chunks that are referenced. The others are left to garbage collection."""
+    return {ref.digest: ref.length for _, ref in reader.find_chunks(digests)}
 
 
 def _split_into_pages(lengths: dict[bytes, int]) -> Iterator[list[bytes]]:

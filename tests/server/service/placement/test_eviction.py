@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from itertools import count, islice
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,8 @@ from raftfs import limits
 from raftfs.errors import DigestMismatch
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.state import SetPlacement
+from tests.server.service.chunk_replication.test_backfill import CountingStore
+from tests.server.service.placed_chunks import store_on
 from tests.support.three_services import FakeCluster, fake_cluster, pieces, until
 
 DATA = os.urandom(limits.INLINE_BYTES_MAX + 1)
@@ -135,3 +138,22 @@ async def test_unreferenced_chunks_are_left_to_garbage_collection(tmp_path: Path
         for name in five.names:
             await five.backfill(name)
         assert await run_eviction(five) == set(five.names)
+
+
+async def test_slot_whose_owner_lacks_many_chunks_is_only_sampled_until_they_arrive(tmp_path: Path) -> None:
+    contents = (b"%d" % number for number in count())
+    surplus = list(islice((data for data in contents if hash_chunk(data)[0] == DIGEST[0]), 40))
+    async with fake_cluster(tmp_path, 5, store=CountingStore) as five:
+        for number, data in enumerate(surplus):
+            await store_on(five, ["n1", "n2", "n3"], f"/{number}", data)
+        await five.leader.proposer.propose(SetPlacement(0, 3, [OWNERS] * 256))
+        await five.backfill("n1")
+        evicting, lacking = five.stores["n1"], five.stores["n4"]
+        assert isinstance(evicting, CountingStore)
+        assert isinstance(lacking, CountingStore)
+        for _ in range(2):
+            await five.leader.evictor.run_round()
+        assert (evicting.listings, lacking.lookups) == (1, len(surplus) + limits.TRIM_SAMPLE_CHUNKS)
+        await five.backfill("n4")
+        await five.leader.evictor.run_round()
+        assert not five.digests("n1")
