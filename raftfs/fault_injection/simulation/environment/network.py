@@ -422,6 +422,9 @@ class SimTransport:
     def rejection_reason(self, peer: str) -> str | None:
         return self.rejections.get(peer)
 
+    def has_lost_data_directory(self, peer: str) -> bool:
+        return False
+
     def clone_host(self, peer: str) -> str | None:
         return None
 

@@ -117,6 +117,8 @@ class _Peer(msgspec.Struct):
     outage: OutageTracker = msgspec.field(default_factory=OutageTracker)
     rejection: str | None = None
     """why either side rejected the last connection attempt; None if it was not rejected"""
+    empty_directory_uuid: str = ""
+    """UUID of the data directory that the last connection attempt found at its address, if that had no data"""
     incoming: dict[Channel, PacedConnection] = msgspec.field(default_factory=dict)
     """the newest incoming connection of each channel"""
     dialed_in: asyncio.Event = msgspec.field(default_factory=asyncio.Event)
@@ -258,6 +260,11 @@ class PeerTransport:
     def rejection_reason(self, peer: str) -> str | None:
         found = self._peers.get(peer)
         return None if found is None else found.rejection
+
+    def has_lost_data_directory(self, peer: str) -> bool:
+        """Return True if a node with a new, empty data directory now runs under the member's name and address."""
+        found = self._peers.get(peer)
+        return found is not None and bool(found.uuid) and found.empty_directory_uuid not in ("", found.uuid)
 
     def clone_host(self, peer: str) -> str | None:
         found = self._peers.get(peer)
@@ -529,10 +536,13 @@ class PeerTransport:
             if not isinstance(error, (OSError, ValueError, *UNDECODABLE)):  # ValueError: an id that TLS cannot name
                 raise
             if address == peer.address:
+                peer.empty_directory_uuid = ""
                 self._record_connect_failure(
                     peer, (None if connection is None else connection.error) or error, started_s
                 )
             return None
+        if address == peer.address:
+            peer.empty_directory_uuid = welcome.uuid if welcome.fresh and welcome.refused is None else ""
         if reason is not None and address != peer.address:  # another member may have taken over an old address
             connection.abort()
             return None
