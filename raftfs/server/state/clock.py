@@ -3,6 +3,7 @@
 The state's time is the latest timestamp of any command, so nothing else can decrease it. Later timestamps of deleted
 files, old versions, stored results and events are clamped to the new time, which restarts their retention period.
 Snapshots, tokens, shares and uploads likewise get their full lifetime from now on; leases keep their remaining time.
+The tables whose size has no limit are corrected in steps; see ``storage.clock_rewinds``.
 """
 
 from __future__ import annotations
@@ -10,24 +11,14 @@ from __future__ import annotations
 import sqlite3
 from typing import Final, NamedTuple
 
-from raftfs import paths
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, Result, SetClock
 from raftfs.server.state.lifecycle.ages import rewind_lifecycle_times
 from raftfs.server.state.rejections import check_range
+from raftfs.server.state.storage.clock_rewinds import start_clock_rewind
 from raftfs.server.state.storage.schema import StateMeta
 from raftfs.server.state.storage.settings import load_settings
-from raftfs.server.state.storage.version_changes import record_version_change
 
-_TIMESTAMP_COLUMNS: Final = {  # by table
-    "version": ("created_ms", "modified_ms"),
-    "version_past": ("created_ms", "modified_ms", "ended_ms"),
-    "dirent_past": ("ended_ms",),
-    "directory_gone": ("ended_ms",),
-    "outcome": ("time_ms",),
-    "event": ("time_ms",),
-    "lag": ("time_ms",),
-}
 _EXPIRING_TABLES: Final = ("snapshot", "token", "share")  # their rows expire a fixed time after their creation
 
 
@@ -58,8 +49,7 @@ class SetClockHandler:
         check_range("time_ms", command.time_ms, 0, self._meta.rules.clock_ms_max)
         times = {"now": command.time_ms, "was": self._meta.clock_ms}
         if times["now"] < times["was"]:
-            for table, columns in _TIMESTAMP_COLUMNS.items():
-                self._clamp(table, columns, times)
+            self._clamp("lag", "time_ms", times)
             for table in _EXPIRING_TABLES:
                 self._db.execute(
                     f"UPDATE {table} SET expires_at_ms = expires_at_ms - created_ms + :now, created_ms = :now"
@@ -77,47 +67,18 @@ class SetClockHandler:
                     (command.time_ms + load_settings(self._db, self._meta.rules)["personal_key_s"] * 1000,),
                 )
             self._db.execute("DELETE FROM minute WHERE start_ms > :now", times)
-            self._db.execute("UPDATE upload SET expires_at_ms = min(expires_at_ms, :now + expires_ms)", times)
             self._adjust_leases_for_rewind(times)
-            if self._meta.format >= Since.OBJECT_LOCK:
-                self._adjust_locked_versions_for_rewind(times)
             if self._meta.format >= Since.BACKUP_REPORTS:
-                self._clamp("backup", ("started_ms",), times)
+                self._clamp("backup", "started_ms", times)
             if self._meta.format >= Since.TOKEN_USE:
-                self._clamp("token", ("used_ms",), times)
-            if self._meta.format >= Since.KEPT_VERSIONS:
-                self._adjust_kept_versions_for_rewind(times)
-            if self._meta.format >= Since.DIRECTORY_TIMES:
-                self._clamp("below", ("names_ms",), times)
+                self._clamp("token", "used_ms", times)
             rewind_lifecycle_times(self._db, self._meta, command.time_ms)
-            record_version_change(self._db, self._meta, paths.ROOT, background=True)
             self._meta.clock_ms = command.time_ms
+            start_clock_rewind(self._db, self._meta)
         return Result(Code.OK, self._meta.revision)
 
-    def _adjust_locked_versions_for_rewind(self, times: dict[str, int]) -> None:
-        """Clamp the timestamps of locked versions like those of the history. A default retention that was computed from
-        the wrong time gets the date at which it ends by steady time, so it still lasts its whole period."""
-        self._clamp("locked_version", ("created_ms", "modified_ms", "ended_ms", "removed_ms"), times)
-        self._db.execute(
-            "UPDATE locked_version SET retain_until_ms = min(retain_until_ms, :now + max(0, steady_end_ms - :steady)),"
-            " default_from_ms = :now WHERE default_from_ms > :now",
-            {**times, "steady": self._meta.steady_ms},
-        )
-
-    def _adjust_kept_versions_for_rewind(self, times: dict[str, int]) -> None:
-        self._db.execute("UPDATE kept_version SET due_ms = due_ms - ended_ms + :now WHERE ended_ms > :now", times)
-        self._clamp("kept_version", ("created_ms", "modified_ms", "ended_ms"), times)
-        self._db.execute(
-            "UPDATE withheld_version SET due_ms = due_ms - withheld_ms + :now, withheld_ms = :now"
-            " WHERE withheld_ms > :now",
-            times,
-        )
-        self._clamp("history_policy", ("ended_ms",), times)
-
-    def _clamp(self, table: str, columns: tuple[str, ...], times: dict[str, int]) -> None:
-        dates = ", ".join(f"{column} = min({column}, :now)" for column in columns)
-        later = " OR ".join(f"{column} > :now" for column in columns)
-        self._db.execute(f"UPDATE {table} SET {dates} WHERE {later}", times)
+    def _clamp(self, table: str, column: str, times: dict[str, int]) -> None:
+        self._db.execute(f"UPDATE {table} SET {column} = :now WHERE {column} > :now", times)
 
     def _adjust_leases_for_rewind(self, times: dict[str, int]) -> None:
         """Before the clock is rewound, delete expired leases and shift the others so that they keep their remaining

@@ -12,8 +12,10 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from raftfs import paths
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.storage.schema import StateMeta
+from raftfs.server.state.storage.version_changes import record_version_change
 
 _Key = tuple[int | str, ...]
 
@@ -117,6 +119,7 @@ def continue_clock_rewind(db: sqlite3.Connection, meta: StateMeta, rewind: Clock
             db.execute("REPLACE INTO clock_rewind VALUES (1, ?, ?, ?, ?)", row)
             return
     db.execute("DELETE FROM clock_rewind")
+    record_version_change(db, meta, paths.ROOT, background=True)
 
 
 def _correct_rows(db: sqlite3.Connection, meta: StateMeta, rewind: ClockRewind, last: _Key) -> None:
