@@ -19,6 +19,7 @@ from raftfs.server.state.queries.export import ExportedEntry, PageBudget, Subtre
 from raftfs.server.state.queries.key_history import walk_historical_keys
 from raftfs.server.state.queries.listing import KeyWalk, TreeView, parse_cursor, serialize_cursor
 from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan, history_position
+from raftfs.server.state.queries.pending_keeping import PendingEntries, has_jobs_around
 from raftfs.server.state.queries.version_lookup import with_marker_id, with_version_id
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.authorship import load_authors
@@ -154,8 +155,9 @@ class VersionExport:
 
     def _iter_walked_paths(self, after: str) -> Iterator[tuple[str, bool]]:
         """Yield the paths that are not necessarily retained. Most directories need no walk."""
-        if self._request.all_files or self._top != paths.ROOT:
-            if self._request.all_files or self._has_unkept_versions(self._top):
+        needs_all = self._request.all_files or has_jobs_around(self._db, self._top)
+        if needs_all or self._top != paths.ROOT:
+            if needs_all or self._has_unkept_versions(self._top):
                 yield from self._walk(self._top, after)
             return
         name, slash, _ = after.removeprefix("/").partition("/")
@@ -177,9 +179,7 @@ class VersionExport:
         if self._versioning_of(f"{directory}/").status is None:
             return False
         policies = [find_history_policy(self._db, directory), *list_policies_in(self._db, directory)]
-        if any(one is None or one.policy != HistoryPolicy() for one in policies):
-            return True
-        return self._db.execute("SELECT 1 FROM keeping_job LIMIT 1").fetchone() is not None
+        return any(one is None or one.policy != HistoryPolicy() for one in policies)
 
     def _versioning_of(self, path: str) -> Versioning:
         bucket = bucket_of(path)
@@ -223,6 +223,7 @@ class VersionExport:
             current = None
         is_current_due = current is not None and before is None
         is_versioned = self._versioning_of(path).status is not None
+        pending = PendingEntries(self._db, path)
         for entry in self._history.iter_versions_and_deletions(path, before or self._shown + 1):
             if isinstance(entry, int):
                 yield 0 if is_current_due else entry
@@ -237,7 +238,7 @@ class VersionExport:
                 yield VersionSpan(current, position, None, None, False, self._shown)
                 if is_same:
                     continue
-            if is_versioned or entry.is_kept or self._lock_of(path, entry) is not None:
+            if is_versioned or entry.is_kept or entry in pending or self._lock_of(path, entry) is not None:
                 yield self._as_ended(entry)
             elif self._request.positions:
                 yield _Placeholder(path, entry.revision, 0, position=history_position(entry))
