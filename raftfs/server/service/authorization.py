@@ -208,6 +208,25 @@ def visible_snapshots(reader: Reader) -> list[Snapshot]:
     ]
 
 
+def visible_leases(now_ms: int, reader: Reader) -> list[Lease]:
+    return [one for one in reader.leases(now_ms) if has_role("reader", one.name)]
+
+
+def revocable_shares(token: str | None, now_ms: int, reader: Reader) -> list[Share]:
+    """Return the shares that the current caller may revoke; with ``token``, only that token's shares."""
+    with reader.transaction():
+        found = reader.shares(now_ms)
+        if token is not None:
+            created = {share.id for share in reader.shares_created_by_token(token)}
+            found = [share for share in found if share.id in created]
+    found.sort(key=lambda share: (share.path, share.created_ms))  # the ids of imported shares are in no order
+    return [share for share in found if has_role("writer", share.path)]
+
+
+def revocable_tokens(reader: Reader) -> list[Token]:
+    return [one for one in reader.tokens() if all(has_role(*needed) for needed in _permissions_to_grant(one.grants))]
+
+
 def _path_may_have_existed(reader: Reader, path: str, revision: StoreRevision) -> bool:
     try:
         return reader.stat(path, revision) is not None
@@ -552,22 +571,9 @@ class AccessControl:
         if (stored := self._reader.standby_marker()) and (reason := read_only_reason(stored.marker, path)):
             raise Forbidden(reason + advice, outcome="not_applied")
 
-    def visible_leases(self) -> list[Lease]:
-        return [one for one in self._reader.leases(self.lease_time_ms()) if has_role("reader", one.name)]
-
     def lease_time_ms(self) -> int:
         """Return the time for lease expiry: the later of the time in the replicated state and the cluster time."""
         return max(self._reader.clock_ms(), self._consensus.clocks.time_ms())
-
-    def revocable_shares(self, token: str | None = None) -> list[Share]:
-        """Return the shares that the current caller may revoke; with ``token``, only that token's shares."""
-        with self._reader.transaction():
-            found = self._reader.shares(self._consensus.clocks.time_ms())
-            if token is not None:
-                created = {share.id for share in self._reader.shares_created_by_token(token)}
-                found = [share for share in found if share.id in created]
-        found.sort(key=lambda share: (share.path, share.created_ms))  # the ids of imported shares are in no order
-        return [share for share in found if has_role("writer", share.path)]
 
     def s3_secret(self, name: str) -> str | None:
         """Return the secret of the named S3 key; None if the key does not exist or has expired."""
@@ -575,13 +581,6 @@ class AccessControl:
             token = self._reader.token(name=name)
             is_valid = token is not None and self._reader.is_token_valid(token.id, self._consensus.clocks.time_ms())
             return self._reader.s3_secret(name) if is_valid else None
-
-    def revocable_tokens(self) -> list[Token]:
-        return [
-            one
-            for one in self._reader.tokens()
-            if all(has_role(*needed) for needed in _permissions_to_grant(one.grants))
-        ]
 
 
 def _caller_from_token(token: Token) -> Caller:

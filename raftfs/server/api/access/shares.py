@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import Any
 
 from raftfs import limits
@@ -15,7 +16,7 @@ from raftfs.server.api.access.passwords import hash_password
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.authorization import current_caller, require_role
+from raftfs.server.service.authorization import current_caller, require_role, revocable_shares
 from raftfs.server.state import Code, Share, ShareCreate, ShareRevoke
 
 
@@ -36,9 +37,9 @@ class ShareRoutes(RouteGroup):
     )
     async def list(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
-        return json_response(
-            {"shares": list(map(_share_json, self.service.access.revocable_shares(request.query.get("token"))))}
-        )
+        now_ms = self.service.context.consensus.clocks.time_ms()
+        shares = await self.service.list_thread.call(partial(revocable_shares, request.query.get("token"), now_ms))
+        return json_response({"shares": [_share_json(share) for share in shares]})
 
     @json_write_endpoint(
         "POST /v1/shares",

@@ -15,7 +15,13 @@ from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.parameters import FLAG_SCHEMA
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.authorization import ALL_PERMISSIONS, current_caller, person_id, require_role
+from raftfs.server.service.authorization import (
+    ALL_PERMISSIONS,
+    current_caller,
+    person_id,
+    require_role,
+    revocable_tokens,
+)
 from raftfs.server.service.service import Service
 from raftfs.server.service.token_use import last_use_ms
 from raftfs.server.state import Code, Grant, Reader, Token, TokenCreate, TokenRevoke
@@ -45,14 +51,22 @@ class TokenRoutes(RouteGroup):
     )
     async def list(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
-        tokens, reader = self.service.access.revocable_tokens(), self.service.reader
-        if not request.query.get("hashes"):
-            uses = await self.service.token_use.unrecorded_uses()
-            return json_response({"tokens": [token_json(reader, token, uses) for token in tokens]})
-        require_role("admin", ROOT)
-        return json_response(
-            {"tokens": [token_json(reader, t) | {"sha256": t.digest and t.digest.hex()} for t in tokens]}
-        )
+        with_hashes = request.query.get("hashes")
+        if with_hashes:
+            require_role("admin", ROOT)
+        uses = {} if with_hashes else await self.service.token_use.unrecorded_uses()
+
+        def respond(reader: Reader) -> Response:
+            entries = []
+            with reader.transaction():
+                for token in revocable_tokens(reader):
+                    entry = token_json(reader, token, uses)
+                    if with_hashes:
+                        entry["sha256"] = token.digest and token.digest.hex()
+                    entries.append(entry)
+            return json_response({"tokens": entries})
+
+        return await self.service.list_thread.call(respond)
 
     @operation(
         "GET /v1/whoami",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from raftfs.errors import LeaseHeld, LeaseLost, NotFound
@@ -12,6 +13,7 @@ from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.parameters import int_schema
 from raftfs.server.service import WriteOptions
+from raftfs.server.service.authorization import visible_leases
 from raftfs.server.state import Lease, LeaseAcquire, LeaseRelease, LeaseRenew
 
 
@@ -25,7 +27,8 @@ class LeaseRoutes(RouteGroup):
     )
     async def list(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
-        return json_response({"leases": [_lease_json(one) for one in self.service.access.visible_leases()]})
+        leases = await self.service.list_thread.call(partial(visible_leases, self.service.access.lease_time_ms()))
+        return json_response({"leases": [_lease_json(one) for one in leases]})
 
     @json_write_endpoint(
         "POST /v1/leases", "Acquire a lease, if no one else holds it.",

@@ -7,7 +7,7 @@ offline (a copy, a composed file, upload parts sent without ``ack="all"``). Back
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator, Sequence
 from itertools import islice
 from typing import Final
 
@@ -15,7 +15,7 @@ from raftfs import errors, limits
 from raftfs.revisions import StoreRevision
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.state import Reader, Result
+from raftfs.server.state import Change, Reader, Result
 
 _FILE_CREATING_KINDS: Final = frozenset({"created", "modified", "copied", "restored"})  # change kinds that create files
 
@@ -24,6 +24,7 @@ class AckAllWaiter:
     def __init__(self, context: ServiceContext, replicas: Replicas) -> None:
         self._consensus, self._reader, self._replicas = context.consensus, context.reader, replicas
         self._me, self._workers = context.config.id, context.workers
+        self._thread = context.housekeeping
 
     def require_voters_reachable(self) -> None:
         """Raise Unavailable, with the outcome "not_applied", if a voter is unreachable."""
@@ -39,11 +40,8 @@ class AckAllWaiter:
         index = self._consensus.commit_index
         while lagging := self._voters_missing_entries(index):
             await self._sleep_or_time_out(lagging, deadline_s, limits.EVERYWHERE_POLL_S)
-        written = _written_chunk_digests(self._reader, result)
         try:
-            while step := list(islice(written, limits.BACKFILL_PAGE_CHUNKS)):
-                if len(step) == limits.BACKFILL_PAGE_CHUNKS:
-                    await asyncio.sleep(0)  # a copied tree may hold many small files, which involve no other await
+            async for step in self._read_written_digests(result):
                 digests = [digest for digest in step if digest is not None]
                 while digests and (lagging := await self._voters_missing_chunks(digests)):
                     await self._sleep_or_time_out(lagging, deadline_s, limits.MEMBERS_POLL_S)
@@ -53,6 +51,24 @@ class AckAllWaiter:
                 "the write was applied, but too long ago to check that every member has its chunks",
                 outcome="applied",
             ) from None
+
+    async def _read_written_digests(self, result: Result) -> AsyncIterator[list[bytes | None]]:
+        """Yield the items of ``_written_chunk_digests`` in bounded steps."""
+        if not result.revision or (result.stat is None and not result.operations):
+            return
+        revision = StoreRevision(result.revision)
+        changes = [one for one in self._reader.events(revision - 1)[0].changes if one.kind in _FILE_CREATING_KINDS]
+        if not any(one.is_directory and one.kind != "created" for one in changes):
+            written = _written_chunk_digests(self._reader, changes, revision)
+            while step := list(islice(written, limits.BACKFILL_PAGE_CHUNKS)):
+                yield step
+                if len(step) == limits.BACKFILL_PAGE_CHUNKS:
+                    await asyncio.sleep(0)
+            return
+        # A page of a copied or restored tree can skip any number of deleted names.
+        written = await self._thread.call(lambda reader: _written_chunk_digests(reader, changes, revision))
+        while step := await self._thread.call(lambda _: list(islice(written, limits.BACKFILL_PAGE_CHUNKS))):
+            yield step
 
     def _voters_missing_entries(self, index: int) -> list[str]:
         voters = self._consensus.configuration.voters
@@ -82,15 +98,12 @@ class AckAllWaiter:
             await asyncio.sleep(poll_s)
 
 
-def _written_chunk_digests(reader: Reader, result: Result) -> Iterator[bytes | None]:
+def _written_chunk_digests(
+    reader: Reader, changes: Sequence[Change], revision: StoreRevision
+) -> Iterator[bytes | None]:
     """Yield the digests of all chunks in the files that a command created. Also yield None for each directory entry, so
     that the caller can work in bounded steps."""
-    if not result.revision or (result.stat is None and not result.operations):
-        return
-    revision = StoreRevision(result.revision)
-    for change in reader.events(revision - 1)[0].changes:
-        if change.kind not in _FILE_CREATING_KINDS:
-            continue
+    for change in changes:
         if not change.is_directory:
             yield from _file_chunk_digests(reader, change.path, revision)
             continue

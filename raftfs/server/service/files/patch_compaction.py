@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import sys
+from functools import partial
 
 from raftfs import limits, paths
 from raftfs.errors import Conflict, DeadlineExceeded, NotFound, Pruned, RaftfsError, Unavailable, UnknownOutcome
@@ -16,7 +17,7 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.copy_ranges import RangeCopier, SourceRange
 from raftfs.server.service.files.uploads import UploadService
 from raftfs.server.service.options import WriteOptions
-from raftfs.server.state import CompactPatches
+from raftfs.server.state import CompactPatches, Reader
 from raftfs.server.state.storage.patches import PatchedContent
 
 _log = logging.getLogger(__name__)
@@ -45,6 +46,7 @@ class PatchCompactor:
         self._copier, self._proposer, self._sender, self._uploads = copier, copier.proposer, copier.sender, uploads
         self._compactions: dict[int, asyncio.Task[None]] = {}  # by patch series
         self._semaphore = asyncio.Semaphore(limits.FOLDS_AT_ONCE_MAX)
+        self._housekeeping = context.housekeeping
         self._clock, self._failed_s = context.clock, float("-inf")
         self._last_seen_series = 0  # the newest series that the previous round saw
 
@@ -61,9 +63,11 @@ class PatchCompactor:
     async def run_round(self) -> None:
         """Compact the files whose patches already existed in the previous round."""
         due, after = self._last_seen_series, 0
-        while self._consensus.is_leader and (
-            page := self._reader.uncompacted_patch_series(after, limits.PAGE_ENTRIES_MAX)
-        ):
+        while self._consensus.is_leader:
+            # The query skips any number of series that only old versions still use.
+            read = partial(Reader.uncompacted_patch_series, after=after, limit=limits.PAGE_ENTRIES_MAX)
+            if not (page := await self._housekeeping.call(read)):
+                return
             after = self._last_seen_series = page[-1][0]
             for series, newest in page:
                 if series <= due and self._consensus.is_leader and (patched := self._reader.patched_content(newest)):

@@ -135,7 +135,7 @@ async def test_lease_survives_a_forward_clock_step(alone: FakeCluster) -> None:
     alone.clock.step_wall_clock(60 * DAY_MS)
     await alone.put("/f", b"")
     await alone.put("/g", b"")
-    (lease,) = alone.leader.access.visible_leases()
+    (lease,) = alone.leader.reader.leases(alone.leader.access.lease_time_ms())
     assert taken is not None
     assert lease.expires_at_ms == taken.expires_at_ms + 60 * DAY_MS
 
