@@ -199,7 +199,7 @@ class VersionForgetter:
         rows = self._db.execute(
             f"SELECT {VERSION_COLUMNS}, :never FROM version WHERE {_IS_REQUESTED} AND rev_from < :until UNION ALL"
             f" SELECT {VERSION_COLUMNS}, rev_to FROM version_past"
-            f" WHERE {_IS_REQUESTED} AND rev_from < :until AND rev_to > :since",
+            f" WHERE {_IS_REQUESTED} AND +rev_from < :until AND rev_to > :since",
             {"inode": binding.inode, "since": binding.since, "until": binding.until, "never": INTEGER_MAX,
              "wanted": msgspec.json.encode(wanted).decode()},
         )  # fmt: skip

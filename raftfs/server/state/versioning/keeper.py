@@ -147,7 +147,9 @@ class VersionKeeper:
     def _is_newest_null(self, row: KeptRow) -> bool:
         rows_max = self._meta.rules.undelete_rows_max
         try:
-            found = find_versions(self._db, self._meta.revision, row.path, [NULL_ID], rows_max)
+            found = find_versions(
+                self._db, self._meta.revision, row.path, [NULL_ID], rows_max, self._tree.count_searched_rows
+            )
         except (HistoryTooLong, MalformedSetting):
             return False
         return NULL_ID in found and _origin(found[NULL_ID].entry) == row.origin

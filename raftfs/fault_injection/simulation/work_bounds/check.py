@@ -1,0 +1,67 @@
+"""Measures all probes on a state of a given size, and compares the costs at two sizes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import closing
+from pathlib import Path
+from typing import Final, get_args
+
+from raftfs.fault_injection.checkers.invariants import Violation
+from raftfs.fault_injection.simulation.work_bounds.command_probes import probe_commands
+from raftfs.fault_injection.simulation.work_bounds.large_state import build_large_state
+from raftfs.fault_injection.simulation.work_bounds.metered_store import Cost, MeteredStore
+from raftfs.fault_injection.simulation.work_bounds.query_probes import probe_queries
+from raftfs.server.state import Command, StateMachine
+
+SMALL_SIZE: Final = 70
+"""The smallest state in which every probe reaches its limits, and fills its buffers for reading ahead."""
+
+KNOWN_UNBOUNDED: Final = frozenset(
+    {
+        "Forget behind forgotten files",
+        "Undelete a directory with many deleted names",
+        "SetHistoryPolicy over a name that was reused",
+        "Prune behind a name that was reused",
+        "ImportShare of the root that was suspended",
+        "is_share_suspended for the root",
+    }
+)
+"""The probes that skip rows in proportion to one name or directory; see docs/design/state.md. They change no more rows
+in a larger state."""
+
+_INSTRUCTIONS_MAX: Final = 20_000
+_INSTRUCTIONS_PER_ENTRY_BYTE: Final = 10
+_CHANGED_ROWS_MAX: Final = 500
+_GROWTH_MAX: Final = 1.2  # the steps of background work consist of other rows at each size
+_GROWTH_SLACK: Final = Cost(instructions=100, changed_rows=10)
+
+
+def measure_costs(path: Path, size: int, plant: Callable[[StateMachine], None] = lambda _machine: None) -> dict[str, Cost]:
+    """Return the cost of each probe, on a new database at ``path``. Raises Violation if a command has no probe."""
+    with closing(MeteredStore(path, size)) as store:
+        plant(store.machine)
+        build_large_state(store)
+        probe_queries(store)
+        probe_commands(store)
+    if missing := sorted(kind.__name__ for kind in {*get_args(Command)} - store.probed_commands):
+        raise Violation("bounded work", f"add probes for these commands: {', '.join(missing)}")
+    return store.costs
+
+
+def find_unbounded(small: Mapping[str, Cost], large: Mapping[str, Cost]) -> dict[str, tuple[Cost, Cost]]:
+    """Return the probes that exceed the fixed bound or that cost more in the larger state, with both costs."""
+    return {
+        name: (small[name], cost) for name, cost in large.items() if _exceeds_bound(cost) or _grows(small[name], cost)
+    }
+
+
+def _exceeds_bound(cost: Cost) -> bool:
+    instructions_max = _INSTRUCTIONS_MAX + _INSTRUCTIONS_PER_ENTRY_BYTE * cost.entry_bytes
+    return cost.instructions > instructions_max or cost.changed_rows > _CHANGED_ROWS_MAX + cost.entry_bytes
+
+
+def _grows(small: Cost, large: Cost) -> bool:
+    if large.instructions > _GROWTH_MAX * small.instructions + _GROWTH_SLACK.instructions:
+        return True
+    return large.changed_rows > _GROWTH_MAX * small.changed_rows + _GROWTH_SLACK.changed_rows

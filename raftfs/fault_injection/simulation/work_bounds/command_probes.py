@@ -1,0 +1,263 @@
+"""Applies every command where ``large_state`` makes it most expensive, and then prunes the whole state."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.fault_injection.simulation.work_bounds.large_state import (
+    ADMIN,
+    CHUNK_BYTES,
+    DAY_MS,
+    RULE,
+    STANDBY,
+    chunk,
+    enable_versioning,
+    lease,
+    put,
+    upload,
+)
+from raftfs.fault_injection.simulation.work_bounds.metered_store import MeteredStore
+from raftfs.server.chunks import hash_chunk
+from raftfs.server.state import commands as c
+from raftfs.server.state.lifecycle.table import lifecycle_version
+from raftfs.server.state.lifecycle_records import PassTotals
+from raftfs.server.state.lock_records import Retention
+from raftfs.server.state.standby_markers import Lag, StandbyMarkerChange
+
+
+def probe_commands(store: MeteredStore) -> None:
+    _probe_access(store)
+    _probe_locks(store)
+    _probe_configuration(store)
+    _probe_writes(store)
+    _probe_uploads(store)
+    _probe_erasure(store)
+    _probe_histories(store)
+    _probe_versions(store)
+    _probe_transactions(store)
+    _probe_standby(store)
+    _probe_lifecycle(store)
+    _probe_skipped_rows(store)
+    _probe_directories(store)
+    _probe_background_work(store)
+
+
+def _content(store: MeteredStore, path: str) -> int:
+    found = store.reader.open(path)
+    assert found is not None, path
+    return found.content
+
+
+def _versions(store: MeteredStore, path: str) -> list[c.Stat]:
+    """Return the versions of a path, newest first."""
+    return [one.stat for one in store.reader.history(path, limit=2 * store.size).entries]
+
+
+def _probe_access(store: MeteredStore) -> None:
+    person = c.Person("sso", "person")
+    secret = hash_chunk(b"session")
+    store.probe(c.TokenCreate("token", ADMIN, hash_chunk(b"token")))
+    store.probe(c.RecordTokenUse([(1, store.now_ms)]))
+    store.probe(c.ImportToken(c.TokenCreate("imported", ADMIN), 1, None, 0, None, None, None, None))
+    store.probe(c.SignIn(person, [1], secret))
+    session = store.reader.token(digest=secret)
+    assert session is not None
+    store.probe(c.CreatePersonalKey("key", [], hash_chunk(b"key")), token=session.id)
+    store.probe(c.ShareCreate("share", "/wide"), token=session.id)
+    store.probe(c.ImportShare("imported", "/tree", None, None, "", 1, None, None, True, None, False, None))
+    store.probe(c.SetPolicy("policy", "/bucket", c.Policy("{}", ["*"], [])))
+    store.probe(c.ShareRevoke("imported"))
+    store.probe(c.RevokePerson(person.provider, person.subject, shares=True, created_tokens=True))
+    store.probe(c.TokenRevoke("token", shares=True))
+    binding = c.SetBinding("binding", "sso", "groups", "value", ADMIN)
+    store.probe(binding)
+    store.probe(c.ImportBinding(replace(binding, name="imported"), 1))
+    store.probe(c.DeleteBinding("000000"))
+    store.probe(c.SetCorsOrigins(["https://example.org"]))
+
+
+def _probe_locks(store: MeteredStore) -> None:
+    claim = lease(store)
+    store.probe(c.LeaseAcquire("/new", "holder", DAY_MS))
+    store.probe(c.LeaseRenew(claim.name, claim.token, DAY_MS))
+    store.probe(c.LockSet("/hot", claim, 0, "write", 1, 2))
+    store.probe(c.Delegate("/hot", claim, 1))
+    store.probe(c.ReturnDelegation("/hot", claim, 1, []))
+    store.probe(c.LeaseRelease(claim.name))
+
+
+def _probe_configuration(store: MeteredStore) -> None:
+    store.probe(c.SetQuota("/wide", files=10**9))
+    store.probe(c.ImportQuota(c.SetQuota("/bucket", files=10**9), True, None))
+    store.probe(c.SnapshotCreate("snapshot"))
+    store.probe(c.ImportSnapshot(c.Snapshot("imported", store.reader.revision(), 1, None), None))
+    store.probe(c.SnapshotDelete("imported"))
+    store.probe(c.SetSettings({"snapshot_every_s": 86_400}))
+    store.probe(c.CreateScheduledSnapshot())
+    store.probe(c.SetSettings({"snapshot_every_s": 0}))
+    store.probe(c.SetPlacement(0))
+    store.probe(c.ReportBackup("destination", 1, 1, 1, 1))
+    store.probe(c.ReportReplicationLag("source", "target", Lag(1, 1, 1)))
+    store.probe(c.SwitchFormat(FORMAT_VERSION, FORMAT_VERSION), fails=True)
+    store.probe(c.SetLockConfiguration("/tree"))
+
+
+def _probe_writes(store: MeteredStore) -> None:
+    for path in ("/wide/new", "/hot", "/again", "/bucket/hot", "/bucket/marked", "/locked/hot"):
+        store.probe(put(path), path)
+        store.probe(c.SetMetadata(path, {"mtime": "1"}), path)
+        store.probe(c.Append(path, 1, b"y"), path)
+        store.probe(c.Copy("/chunks", path, replace=True), path)
+        store.probe(c.Rename("/wide/000000", path, replace=True), path)
+        store.probe(c.Remove(path), path)
+        store.probe(c.Undelete(path), path)
+        store.add([put("/wide/000000")])
+    store.probe(c.CommitChunk(c.CommitFile("/wide/single", CHUNK_BYTES), chunk(0)))
+    store.probe(c.MakeDirectory("/emptied/new"))
+    store.probe(c.ImportDirectory("/emptied", 1, 1))
+    store.probe(c.ImportRemoval("/wide/single"))
+    store.probe(c.Append("/log", 1, b"y"), "/log")
+    store.probe(c.CompactAppends(_content(store, "/log"), 0, c.ChunkRef(hash_chunk(bytes(1000)), 1000)))
+
+
+def _probe_uploads(store: MeteredStore) -> None:
+    size = store.size * CHUNK_BYTES
+    large = upload(store, store.size)
+    store.probe(c.UploadBegin("/upload", DAY_MS, "new"))
+    store.probe(c.UploadChunk(large, size, chunk(0)))
+    store.probe(c.UploadCopy(large, size + CHUNK_BYTES, [c.ContentRange(large, 0, CHUNK_BYTES)]))
+    store.probe(c.UploadCopy(large, size + 2 * CHUNK_BYTES, [c.ContentRange(large, 0, size)]), "all", fails=True)
+    store.probe(c.UploadAbort(large))
+    store.probe(c.CommitFile("/uploaded", size, upload=upload(store, store.size)), "from an upload")
+    store.probe(c.Append("/uploaded", CHUNK_BYTES, upload=upload(store, 1)), "from an upload")
+    store.add([c.Copy("/uploaded", "/fork"), c.Append("/uploaded", 1, b"y")])
+    store.probe(c.Append("/fork", 1, b"z"), "to a shorter copy", fails=True)
+    store.probe(c.ReplaceChunk(_content(store, "/chunks"), 0, upload(store, 1)))
+    for path in ("/chunks", "/wide/000001"):
+        stat = store.stat(path)
+        file = c.CommitFile(path, stat.size, sources=[c.SourceFile(path, stat.revision)])
+        store.probe(c.PatchFile(file, [c.Patch(0, b"y")]), path)
+    store.probe(c.CompactPatches(_content(store, "/wide/000001"), upload(store, 1)))
+
+
+def _probe_erasure(store: MeteredStore) -> None:
+    store.add([put("/erased"), c.Append("/erased", store.size * CHUNK_BYTES, upload=upload(store, store.size))])
+    store.probe(c.Forget("/erased", [store.stat("/erased").revision]), "a large file")
+    ((queued, content),) = store.rows("SELECT id, content FROM erasure_queue ORDER BY id DESC LIMIT 1")
+    store.probe(c.TruncateContent(content, 1, queued))
+    store.probe(c.Erase([1], [queued], seal=True))
+
+
+def _probe_histories(store: MeteredStore) -> None:
+    for path in ("/moved", "/expiring/hot", "/again"):
+        versions = _versions(store, path)
+        store.probe(c.Forget(path, [versions[0].revision]), f"the current {path}")
+    versions = _versions(store, "/expiring/hot")
+    for name, version in (("old", versions[-1]), ("recent", versions[1])):
+        store.probe(c.Undelete("/expiring/hot", version.revision, f"/{name}"), f"a version that is {name}")
+        store.probe(c.Forget("/expiring/hot", [version.revision]), f"a version that is {name}")
+    versions = _versions(store, "/again")
+    store.probe(c.Undelete("/again", versions[8].revision, "/restored"), "a recent name")
+    store.probe(c.Forget("/again", [versions[8].revision]), "a recent name")
+    store.probe(c.Forget("/again", [versions[-1].revision]), "an old name", fails=True)
+
+
+def _probe_versions(store: MeteredStore) -> None:
+    for path in ("/bucket/hot", "/bucket/marked", "/locked/hot"):
+        oldest = _versions(store, path)[-1]
+        store.probe(c.TagVersion(path, oldest.version_id, "tags"), path)
+        store.probe(c.SetPublic(path, False, version_id=oldest.version_id), path)
+        store.probe(c.AmendVersion(path, oldest.revision, ended_ms=store.now_ms), path)
+        store.probe(c.ImportMarker(path, 1, 1), path)
+        store.probe(replace(put(path), imported=c.Imported(1, 1, 2, store.now_ms)), f"beneath {path}")
+        store.probe(c.Forget(path, [], bypass_governance=True, version_ids=[oldest.version_id]), path)
+    revision = _versions(store, "/locked/hot")[-2].revision
+    store.probe(c.SetRetention("/locked/hot", revision, Retention("governance", store.now_ms + 21 * DAY_MS)))
+    store.probe(c.SetLegalHold("/locked/hot", revision, legal_hold=False))
+
+
+def _probe_transactions(store: MeteredStore) -> None:
+    """Each operation alone is within its limit. The number of operations grows with the state, and must not count."""
+    oldest = _versions(store, "/bucket/hot")[-2]
+    count = min(store.size, 1000)
+    search = c.SetPublic("/bucket/hot", False, version_id=oldest.version_id)
+    store.probe(c.Transaction([], [search] * count), "of searches", fails=True)
+    amendment = c.AmendVersion("/hot", _versions(store, "/hot")[10].revision)
+    store.probe(c.Transaction([], [amendment] * count), "of amendments", fails=True)
+    copies: list[c.Operation] = [c.Copy("/small", f"/copy{number}") for number in range(count)]
+    store.probe(c.Transaction([], copies), "of copies", fails=True)
+    store.probe(c.Transaction([], [put("/locked/hot")], version_ids=["id"]), "with an ID", fails=True)
+
+
+def _probe_standby(store: MeteredStore) -> None:
+    store.probe(c.Transaction([], [put("/standby/hot")], StandbyMarkerChange(1, STANDBY)), "of a replicator")
+    store.probe(c.WithholdVersions(2, {"/standby/hot": [_versions(store, "/standby/hot")[-1].revision]}))
+    store.probe(c.ReleaseWithheld("/standby", restore=True), "to restore")
+    store.probe(c.ReleaseWithheld("/standby", restore=False), "to erase")
+    store.probe(c.Transaction([], [], StandbyMarkerChange(2, replace(STANDBY, is_promoted=True))), "that promotes")
+
+
+def _probe_lifecycle(store: MeteredStore) -> None:
+    store.probe(c.SetLifecycle("/bucket", [RULE]))
+    store.probe(c.ImportLifecycle("/expiring", [RULE], {}, is_paused=True))
+    store.probe(c.PauseLifecycle("/expiring", is_paused=False))
+    store.now_ms += 10_000
+    for directory in ("/bucket", "/expiring"):
+        path = f"{directory}/hot"
+        version = store.reader.run_query(lifecycle_version, directory)
+        files = [c.SourceFile(path, store.stat(path).revision)]
+        store.probe(c.Expire(directory, version, files, [path], PassTotals()), directory)
+
+
+def _probe_skipped_rows(store: MeteredStore) -> None:
+    """See ``check.KNOWN_UNBOUNDED``."""
+    for _ in range(store.size):
+        (written,) = store.add([put("/bucket/purged")])
+        store.add([c.Forget("/bucket/purged", [written.revision])])
+    (written,) = store.add([put("/bucket/purged")])
+    store.probe(c.Forget("/bucket/purged", [written.revision]), "behind forgotten files")
+    undelete = c.Undelete("/emptied", store.reader.revision(), "/emptied-2")
+    store.probe(undelete, "a directory with many deleted names")
+    store.add(one for _ in range(store.size) for one in (put("/reused/f"), c.Remove("/reused/f")))
+    store.probe(c.SetHistoryPolicy("/reused", c.HistoryPolicy()), "over a name that was reused")
+    share = c.ImportShare("root", "/", None, None, "", 1, None, None, True, None, True, None)
+    store.probe(share, "of the root that was suspended", fails=True)
+    store.add([c.SetHistoryPolicy("/reused", None), c.Remove("/reused")])
+    while store.rows("SELECT 1 FROM keeping_job WHERE path = '/reused'"):
+        store.probe(c.Prune(), "behind a name that was reused")
+
+
+def _probe_directories(store: MeteredStore) -> None:
+    store.probe(c.Copy("/wide", "/copy"), "a directory", fails=True)
+    store.probe(c.Remove("/locked/wide", recursive=True), "locked files", fails=True)
+    store.probe(c.Remove("/locked", recursive=True), "a locked bucket", fails=True)
+    store.probe(c.Remove("/emptied/new"), "an empty directory")
+    store.probe(c.Remove("/emptied"), "an emptied directory")
+    for path in ("/wide", "/deep", "/bucket/wide"):
+        store.probe(c.Rename(path, f"{path}-2"), path)
+        store.probe(c.Remove(f"{path}-2", recursive=True), path)
+        store.probe(c.Undelete(f"{path}-2", target=path), path)
+        store.add([c.Remove(path, recursive=True)])
+    store.probe(c.SetHistoryPolicy("/forgotten", c.HistoryPolicy(versions=1)))
+    store.probe(c.ImportHistoryPolicy("/tree", c.HistoryPolicy(age_s=1), None))
+    store.probe(enable_versioning("/expiring"))
+
+
+def _probe_background_work(store: MeteredStore) -> None:
+    store.probe(c.SkipCounters(0))
+    floor = store.reader.revision() + 10**7
+    store.probe(c.Transaction([], [], revision_floor=floor), "that outdates all events")
+    store.now_ms -= 1000
+    store.probe(c.SetClock(store.now_ms))
+    store.prune("with keeping jobs")
+    store.prune("by count", after_ms=600_000)
+    store.now_ms += 40 * DAY_MS
+    while store.query("has_expired_uploads", lambda reader: reader.has_expired_uploads(store.now_ms)):
+        store.probe(c.UploadExpire())
+    store.prune("by age")
+    store.add(c.SnapshotDelete(one.name) for one in store.reader.snapshots())
+    store.prune("after deleting the snapshots")
+    store.add([c.SetSettings({"history_age_s": 0}), c.Remove("/bucket", recursive=True)])
+    store.prune("after deleting a bucket")
+    assert store.reader.kept_usage("/bucket") == (0, 0)

@@ -1,0 +1,107 @@
+"""The queries that a node may run on its event loop, each with arguments that ``large_state`` makes expensive. All
+other queries belong in a reader thread."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from raftfs.fault_injection.simulation.work_bounds.large_state import CHUNK_BYTES, digest, lease
+from raftfs.fault_injection.simulation.work_bounds.metered_store import MeteredStore
+from raftfs.revisions import StoreRevision
+from raftfs.server.state import Person, Reader
+from raftfs.server.state.access.token_use import load_token_uses
+from raftfs.server.state.files.backup_reports import load_backup_reports
+from raftfs.server.state.lifecycle.table import list_due_passes, load_lifecycle, longest_overdue_ms
+from raftfs.server.state.public_access import are_public_versions_suspended, is_share_suspended
+from raftfs.server.state.storage.authorship import load_authors
+
+Query = Callable[..., object]
+"""A method of ``Reader``, or a function for ``Reader.run_query``."""
+
+
+def probe_queries(store: MeteredStore) -> None:
+    for query, *arguments in _file_queries(store) + _other_queries(store):
+        name = query.__name__
+        if getattr(Reader, name, None) is query:
+            store.query(name, lambda reader: query(reader, *arguments))  # noqa: B023 - it is called at once
+        else:
+            store.query(name, lambda reader: reader.run_query(query, *arguments))  # noqa: B023
+    store.query("token", lambda reader: reader.token(digest=digest(1)))
+    store.query("share", lambda reader: reader.share(name="000001"))
+    share = store.reader.share(name="000001")
+    store.query("is_share_suspended", lambda reader: reader.run_query(is_share_suspended, share, "/wide", True))
+    store.query(
+        "is_share_suspended for the root", lambda reader: reader.run_query(is_share_suspended, share, "/", True)
+    )
+    person = Person("sso", "000001")
+    store.query("personal_tokens", lambda reader: reader.personal_tokens(person, store.now_ms, is_session=True))
+
+
+def _file_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
+    revision = store.reader.revision()
+    version = store.reader.open("/chunks")
+    upload = store.reader.find_upload("large")
+    assert version is not None
+    assert upload is not None
+    middle = store.size // 2 * CHUNK_BYTES
+    old_versions = [
+        (query, path, StoreRevision(store.reader.history(path, limit=2).entries[1].at))
+        for query in (Reader.stat, Reader.open)
+        for path in ("/hot", "/again", "/bucket/hot", "/bucket/marked", "/locked/hot")
+    ]
+    return [
+        *old_versions,
+        (Reader.object_lock, store.stat("/locked/hot")),
+        (Reader.is_empty_since, "/emptied", revision),
+        (Reader.read_pieces, version.content, middle, middle + 1),
+        (Reader.chunk_digests, version.content, middle, middle + 1),
+        (Reader.find_reusable_chunks, version.content, 0, version.stat.size, 10),
+        (Reader.patched_content, version.content),
+        (Reader.upload, upload.id),
+        (Reader.find_upload, "large"),
+        (Reader.upload_chunks, upload.id, middle, middle + 1),
+        (Reader.events, revision - 1),
+        (Reader.timeline_id_at, revision),
+        (Reader.require_revision_on_timeline, revision, None),
+        (Reader.find_idempotent_result, "00000001"),
+        (Reader.quota, "/wide"),
+        (Reader.kept_usage, "/bucket"),
+        (Reader.history_policy, "/bucket/hot"),
+        (Reader.history_policies, "/bucket"),
+        (Reader.lock_configuration, "/locked/hot"),
+        (Reader.is_chunk_referenced, digest(1)),
+        (are_public_versions_suspended, "/bucket/hot"),
+        (load_authors, [revision]),
+        (load_lifecycle, "/b000000"),
+    ]
+
+
+def _other_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
+    now_ms = store.now_ms
+    without_arguments = (
+        Reader.applied_position, Reader.are_standby_paths_read_only, Reader.bindings, Reader.clock_ms,
+        Reader.cluster_identity, Reader.cors_origins, Reader.erasure_log_indexes, Reader.failed_replication_paths,
+        Reader.has_quotas, Reader.is_anything_locked, Reader.is_visible_revision_pinned, Reader.lag_reports,
+        Reader.last_chunk_seq, Reader.newest_revision, Reader.placement, Reader.read_hold_snapshot_names,
+        Reader.replicated_objects, Reader.revision, Reader.settings, Reader.snapshots, Reader.standby_marker,
+        load_backup_reports,
+    )  # fmt: skip
+    return [
+        *((query,) for query in without_arguments),
+        (Reader.is_prune_due, now_ms),
+        (Reader.has_expired_uploads, now_ms),
+        (Reader.snapshot_overdue_ms, now_ms),
+        (Reader.is_token_valid, 1, now_ms),
+        (Reader.s3_secret, "000001"),
+        (Reader.is_share_valid, store.reader.share(name="000001"), now_ms),
+        (Reader.public_shares, "/wide/000001", now_ms),
+        (Reader.policy_shares, "/wide", now_ms),
+        (Reader.shares_created_by_token, "000001"),
+        (Reader.locks, "/hot", now_ms),
+        (Reader.delegation, "/hot", now_ms),
+        (Reader.delegations, lease(store), now_ms),
+        (load_token_uses, [1]),
+        (list_due_passes, now_ms + 10**6, 10),
+        (longest_overdue_ms, now_ms + 10**6),
+    ]
