@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import fcntl
+import logging
 import os
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -13,12 +15,15 @@ import google_crc32c
 import msgspec
 
 from raftfs.disk import fsync
+from raftfs.disk.permissions import describe_permission_error, describe_user
 from raftfs.errors import ConfigError, CorruptData
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.server.consensus import TermFile
 
 if TYPE_CHECKING:
     from raftfs.config import NodeConfig
+
+_log = logging.getLogger(__name__)
 
 _IDENTITY_FILE: Final = "node.json"
 
@@ -51,11 +56,14 @@ class _StoredIdentity(Identity, frozen=True):
 
 
 def lock(data_dir: Path) -> int:
-    """Lock a data directory until the returned descriptor is closed. Raises ConfigError if it is in use."""
+    """Lock a data directory until the returned descriptor is closed. Raises ConfigError if it is in use, or if this
+    user lacks permissions for it."""
     try:
         if not (data_dir / _IDENTITY_FILE).exists():
             fsync.make_directory(data_dir)  # its contents are durable only if its own entry is
         fd = os.open(data_dir / "lock", os.O_RDWR | os.O_CREAT, 0o600)
+    except PermissionError as error:
+        raise explain_permission_error(error, data_dir) from error
     except OSError as error:
         raise ConfigError(f"cannot use data_dir {data_dir}: {error.strerror}") from error
     try:
@@ -63,7 +71,72 @@ def lock(data_dir: Path) -> int:
     except OSError:
         os.close(fd)
         raise ConfigError(f"data_dir {data_dir} is in use by another process; stop that node first") from None
+    try:
+        with explaining_permission_errors(data_dir):
+            _require_access(data_dir)
+    except BaseException:
+        os.close(fd)
+        raise
+    _warn_if_root_uses_data_of_another_user(data_dir)
     return fd
+
+
+def explain_permission_error(error: PermissionError, data_dir: Path) -> ConfigError:
+    if not os.path.exists(data_dir):
+        user = describe_user(os.geteuid())
+        return ConfigError(
+            f"cannot use data_dir {data_dir}: {error.strerror}. Create it for user {user}, and let that user access "
+            "its parent directories"
+        )
+    return ConfigError(f"cannot use data_dir {data_dir}: {describe_permission_error(error, data_dir)}")
+
+
+@contextmanager
+def explaining_permission_errors(data_dir: Path) -> Iterator[None]:
+    """Turn a PermissionError in a block that uses only files in ``data_dir`` into a ConfigError with the remedy."""
+    try:
+        yield
+    except PermissionError as error:
+        raise explain_permission_error(error, data_dir) from error
+
+
+def _require_access(data_dir: Path) -> None:
+    """Raise PermissionError unless this process can write the log, the database and the packs, and list the chunk
+    directories. Owners do not matter: a container may have access through a group or a capability."""
+    for directory in (data_dir / "journal", data_dir / "state.db-packs"):
+        with suppress(FileNotFoundError, NotADirectoryError):
+            for path in directory.iterdir():
+                _require_writable(path)
+    for suffix in ("", "-wal", "-shm", "-sums"):
+        _require_writable(data_dir / f"state.db{suffix}")
+    with suppress(FileNotFoundError, NotADirectoryError), os.scandir(data_dir / "chunks") as entries:
+        for entry in entries:
+            if len(entry.name) == len("ff"):  # not, for example, the lost+found of a separate file system
+                os.scandir(entry.path).close()
+
+
+def _require_writable(path: Path) -> None:
+    if not os.access(path, os.R_OK | os.W_OK):  # which ignores capabilities, and does not give the reason
+        with suppress(FileNotFoundError, IsADirectoryError):
+            os.close(os.open(path, os.O_RDWR))
+
+
+def _warn_if_root_uses_data_of_another_user(data_dir: Path) -> None:
+    """This is no error, because a container may always run as root on a volume that another user has filled."""
+    if os.geteuid() != 0:
+        return
+    identity = data_dir / _IDENTITY_FILE
+    owner_uid = (identity if identity.exists() else data_dir).stat().st_uid
+    if owner_uid != 0:
+        owner = describe_user(owner_uid)
+        _log.warning(
+            "running as root, but %s belongs to user %s, who cannot read the files that root creates. Run raftfs as "
+            "that user, or run this before the node next starts as that user: chown -R %s %s",
+            data_dir,
+            owner,
+            owner,
+            data_dir,
+        )
 
 
 def made_ms(data_dir: Path) -> int:

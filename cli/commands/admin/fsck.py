@@ -46,7 +46,7 @@ def fsck(
 
     Exits with code 9 if corruption remains, and with code 5 if a member is unreachable.
     """
-    from raftfs.server.data_directory import lock
+    from raftfs.server.data_directory import explaining_permission_errors, lock
     from raftfs.server.offline.fsck import as_json, examine
     from raftfs.server.offline.fsck import repair as repair_all
     from raftfs_cli.commands.admin.recover import resolve_data_dir
@@ -62,8 +62,9 @@ def fsck(
         raise FileNotFoundError(f"the data directory {directory} does not exist")
     lock_fd = lock(directory)
     try:
-        report = examine(directory, chunks=chunks)
-        done = repair_all(report, values) if repair and report.findings else []
+        with explaining_permission_errors(directory):
+            report = examine(directory, chunks=chunks)
+            done = repair_all(report, values) if repair and report.findings else []
     finally:
         os.close(lock_fd)
     output.result(as_json(report, done), *_offline_check_report_lines(report, done))

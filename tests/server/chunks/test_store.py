@@ -428,7 +428,7 @@ def test_chunk_without_read_permission_is_not_called_corrupt(tmp_path: Path) -> 
     script = f"""
 import os
 from pathlib import Path
-from raftfs.server.chunks import ChunkCorrupt, ChunkStore, hash_chunk, is_whole
+from raftfs.server.chunks import ChunkStore, ChunkUnreadable, hash_chunk, is_whole
 os.chdir({str(tmp_path)!r})
 if os.geteuid() == 0:
     os.chown(".", 65534, 65534)
@@ -437,15 +437,38 @@ root, digest = Path("chunks"), hash_chunk(b"data")
 store = ChunkStore(root)
 store.put(digest, b"data")
 next(root.glob("*/" + digest.hex())).chmod(0)
-for check in (lambda: is_whole(root, digest, 4, read=True), lambda: store.get(digest)):
+store.on_corruption = lambda digest: print("corrupt")
+for check in (lambda: is_whole(root, digest, 4, read=True), lambda: store.get(digest), lambda: store.verify(digest)):
     try:
         check()
-    except (PermissionError, ChunkCorrupt) as error:
+    except (PermissionError, ChunkUnreadable) as error:
         print(type(error).__name__)
-next(root.glob("*/" + digest.hex())).chmod(0o600)
-print(store.try_restore_replica(digest), store.get(digest))
+print(store.confirm(digest), store.has(digest), "chown" in store.permission_problem)
+print(store.put(digest, b"data"), store.get(digest), store.permission_problem)
 """
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, timeout=120)
-    assert done.stdout.split() == ["PermissionError", "ChunkCorrupt", "True", "b'data'"], done.stderr
-    assert "cannot be read (Permission denied)" in done.stderr
-    assert "is corrupt" not in done.stderr
+    assert done.stdout.splitlines() == [
+        "PermissionError",
+        "ChunkUnreadable",
+        "ChunkUnreadable",
+        "False True True",
+        "True b'data' None",
+    ], done.stderr
+    assert done.stderr.count("(Permission denied). This is not corruption") == 1
+    assert count_quarantined(tmp_path) == 0
+
+
+def test_deleted_work_directories_are_recreated(store: ChunkStore, tmp_path: Path) -> None:
+    directories = [tmp_path / "chunks" / name for name in ("tmp", "quarantine", "trimmed")]
+
+    def read_corrupt_chunk() -> None:
+        chunk_file(tmp_path, DIGEST).write_bytes(b"corrupt")
+        with pytest.raises(ChunkCorrupt):
+            store.get(DIGEST)
+
+    for use in (lambda: collect(store), lambda: store.put(DIGEST, DATA), read_corrupt_chunk):
+        for directory in directories:
+            directory.rmdir()
+        use()
+        assert all(directory.is_dir() for directory in directories)
+    assert count_quarantined(tmp_path) == 1
