@@ -677,7 +677,8 @@ def _find_member_problems(best: ClusterStatus, probes: list[MemberProbe], goal: 
                 f"{member.rejoining}",
             )
         elif member.lag is not None and member.lag > limits.DOCTOR_LAG_ENTRIES_MAX:
-            yield _LAGGING.make_problem(member.id, f"is {member.lag} log entries behind")
+            transfer = f", and is fetching a state snapshot: {member.state_transfer}" if member.state_transfer else ""
+            yield _LAGGING.make_problem(member.id, f"is {member.lag} log entries behind{transfer}")
         if member.erasure_blocked:
             yield _ERASURE_BLOCKED.make_problem(
                 member.id, f"cannot erase permanently deleted versions: {member.erasing}"

@@ -306,6 +306,7 @@ class Member(_Response):
     - ``refused``: the reason why the member rejects connections from the responding node.
     - ``rejoining``: the progress of a member that is recovering from data corruption. It does not vote until it has
       recovered.
+    - ``state_transfer``: the progress of a member that is fetching a state snapshot (a copy of the state database).
     - ``differs``: true if the member's state has diverged from that of the responding node.
     - ``clone_host``: the host of a second process that runs on a copy of the member's data directory. The responding
       node rejects its connections.
@@ -352,6 +353,7 @@ class Member(_Response):
     erasing: str | None = None
     erasure_blocked: bool = False
     cannot_connect: dict[str, str] | None = None
+    state_transfer: str | None = None
     storage_fault: str | None = None
 
 
@@ -924,6 +926,7 @@ class ScrubReport(_Response):
 
     - ``part``, ``bytes``: what the latest pass is reading, and how much it has read.
     - ``finished_ms``: when the last complete pass finished.
+    - ``behind_schedule``: true if the latest pass takes longer than ``scrub_period_days``.
     - ``damages``: the most recent instances of corruption found since the node started.
     - ``lost_chunks``, ``lost_contents``: the chunks, and the small files and patches, for which no member has an intact
       replica.
@@ -939,6 +942,7 @@ class ScrubReport(_Response):
     damages: list[Damage] = Field(default_factory=list)
     lost_chunks: int = 0
     lost_contents: int = 0
+    behind_schedule: bool = False
 
 
 class ScrubReports(_Response):

@@ -347,6 +347,8 @@ def _catch_up_progress_text(member: Member) -> str:
     if not member.reachable:
         reason = f" ({member.refused})" if member.refused else ""
         return f"{member.id}: waiting for its node at {member.peer}{reason}"
+    if member.state_transfer:
+        return f"{member.id}: fetching a state snapshot: {member.state_transfer}"
     behind = plural(member.lag or 0, "log entry", "log entries")
     if member.missing_chunks is None:
         return f"{member.id}: {behind} behind, missing chunks not counted yet"
@@ -390,6 +392,7 @@ def _cluster_problem_lines(found: ClusterStatus) -> list[str]:
             if peer in reachable or (found.node is not None and found.node.id == m.id and peer not in rejecting)
         ),
         *(f"{m.id} is rejoining: {m.rejoining}" for m in found.members if m.rejoining),
+        *(f"{m.id} is fetching a state snapshot: {m.state_transfer}" for m in found.members if m.state_transfer),
         *(f"{m.id} has a running clone on {m.clone_host}: stop it" for m in found.members if m.clone_host),
         *(one.text for one in (found.node.checks if found.node else ()) if one.name == "members" and not one.ok),
         *(

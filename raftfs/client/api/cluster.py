@@ -380,6 +380,8 @@ def reasons_not_to_stop(status: ClusterStatus, away: Collection[str] = (), log_i
             yield f"{member.id} cannot store data: {member.storage_fault}"
         elif outages := [text for peer, text in describe_unreachable_peers(status, member) if peer not in away]:
             yield from outages
+        elif member.state_transfer:
+            yield f"{member.id} is fetching a state snapshot: {member.state_transfer}"
         elif member.rejoining:
             yield f"{member.id} is rejoining: {member.rejoining}"
         elif member.role == "learner":

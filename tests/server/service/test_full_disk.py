@@ -19,6 +19,7 @@ from raftfs.disk.space import Space
 from raftfs.fault_injection.in_memory.fakes import FakeTransport
 from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.cluster.disk_capacity import ALLOWED_WHEN_FULL, needs_free_space
+from raftfs.server.service.repair.log_retention import LogRetention
 from raftfs.server.service.repair.state_transfer import StateSnapshotFetcher
 from raftfs.server.service.workers import BackgroundTasks
 from raftfs.server.state import TagVersion, verify_database_copy
@@ -334,13 +335,15 @@ async def test_lagging_member_uses_its_reserve_for_a_state_snapshot(
             fill_disk(disk)
             background, context = BackgroundTasks(), three.services["n2"].context
             config = context.config.model_copy(update={"data_dir": disk})
-            fetcher = StateSnapshotFetcher(replace(context, config=config, space=space, background=background))
+            context = replace(context, config=config, space=space, background=background)
+            retention = LogRetention(context, three.services["n2"].cluster)
+            fetcher = StateSnapshotFetcher(context, retention)
             fetcher.start_catch_up("n1")
             await asyncio.wait_for(fetcher.restart_needed.wait(), 60)
             assert verify_database_copy(disk / "snapshot" / "incoming.db").index == len(three.log.entries)
             shutil.rmtree(disk / "snapshot")
 
-            fetcher.restart_needed.clear()
+            fetcher = StateSnapshotFetcher(context, retention)
             fill_disk(disk)
             while space.try_release_reserve_piece():
                 fill_disk(disk)
@@ -354,7 +357,7 @@ async def test_lagging_member_uses_its_reserve_for_a_state_snapshot(
             with pytest.raises(errors.StorageFull):
                 await FakeTransport(three.network, "n2").request("n1", "snapshot.open", b"", timeout_s=60)
             assert not (tmp_path / "n1" / "snapshot-out").exists()
-            assert three.leader._snapshot_source._consensus.retained_index is None, "or its log would grow for nobody"
+            assert three.leader.context.consensus.retained_index is None, "or its log would grow for nobody"
 
 
 async def test_fully_received_upload_is_committed_on_a_full_cluster(tmp_path: Path) -> None:

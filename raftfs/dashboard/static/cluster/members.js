@@ -13,6 +13,7 @@ function memberHealth(member, witness) {
   if (!member.reachable) return ["bad", "unreachable"];
   if (member.refused) return ["bad", `rejected: ${member.refused}`];
   if (member.rejoining) return ["warn", `rejoining: ${member.rejoining}`];
+  if (member.state_transfer) return ["warn", `fetching a state snapshot: ${member.state_transfer}`];
   if (member.differs) return ["bad", "state differs from this node's"];
   if (member.lost_chunks) return ["bad", `${formatCount(member.lost_chunks)} ${member.lost_chunks === 1 ? "chunk" : "chunks"} with no intact replica`];
   if (member.damaged_contents) return ["bad", `${formatCount(member.damaged_contents)} corrupt small ${member.damaged_contents === 1 ? "file" : "files"}`];

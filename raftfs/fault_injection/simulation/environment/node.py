@@ -47,7 +47,7 @@ from raftfs.server.consensus.recovery.positions import KnownLogPositions
 from raftfs.server.data_directory import check_identity
 from raftfs.server.node import StateApplier
 from raftfs.server.service.cluster.membership import initial_configuration
-from raftfs.server.service.repair.state_transfer import install_state_snapshot
+from raftfs.server.service.repair.snapshot_installation import install_state_snapshot
 from raftfs.server.service.service import Service
 from raftfs.server.state import AppliedLogPosition, Reader, ReclaimProgress, Result, StateMachine
 from raftfs.server.state.machine import LogEntry
@@ -58,7 +58,7 @@ EPOCH_MS: Final = 1_700_000_000_000
 """The true time at loop time 0, in milliseconds since the Unix epoch."""
 
 _INSTALL_CRASH_PROBABILITY = 0.5
-_SYNCS_PER_INSTALL = 8
+_SYNCS_PER_INSTALL = 11
 _PACK_SIZES = PackSizeLimits(content_bytes_min=1, pack_bytes_max=4096)  # the clients' files are only a few bytes long
 
 

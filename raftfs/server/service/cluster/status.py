@@ -67,6 +67,7 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     write_bytes_per_s: int | None = None  # the recent rate of new chunks in the cluster; only a witness measures it
     headroom_bytes: int = 0  # the space besides the reserve that it keeps free of chunks if it is the witness
     storage_fault: str | None = None  # why it cannot write chunks or packs; see WriteHealth
+    state_transfer: str | None = None  # its progress in fetching a state snapshot
 
     @property
     def can_store_data(self) -> bool:
@@ -77,7 +78,7 @@ _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(NodeStatus)
 _MEMBER_MODEL_FIELDS: Final = (
     "applied_index", "missing_chunks", "missing_bytes", "lost_chunks", "complete_index", "rejoining", "free_bytes",
-    "total_bytes", "full", "term", "clock_ahead_ms", "damaged_contents", "cannot_connect",
+    "total_bytes", "full", "term", "clock_ahead_ms", "damaged_contents", "cannot_connect", "state_transfer",
 )  # fmt: skip
 """The fields of ``NodeStatus`` that are copied to ``models.Member`` under the same names."""
 
@@ -97,6 +98,7 @@ class ClusterView:
         self.traffic, self._revision_holds, self.erasure = TrafficCounters(), context.holds, ErasureStatus()
         self.count_corrupt_contents: Callable[[], int] = lambda: 0
         self.undecided_chunks: Callable[[], tuple[bytes, ...]] = tuple
+        self.describe_state_transfer: Callable[[], str | None] = lambda: None
         self.write_bytes_per_s: int | None = None
         self.storage_fault: str | None = None
         self.has_healthy_data_node = False  # another one; known only while this node has a storage fault
@@ -248,7 +250,7 @@ class ClusterView:
             clock_ahead_ms=self._consensus.clocks.local_clock_ahead_ms(), chunk_grace_s=self._config.chunk_grace_s,
             table_number=self._backfill.placement_table_number, has_all_chunks=self._backfill.is_complete,
             cannot_connect={name: peer.outage for name, peer in self._consensus.status().peers.items() if peer.outage},
-            damaged_contents=self.count_corrupt_contents(),
+            damaged_contents=self.count_corrupt_contents(), state_transfer=self.describe_state_transfer(),
             held_revisions=self._revision_holds.revisions(), undecided_chunks=self.undecided_chunks(),
             erasure=self.erasure.local_report(applied, self._reader.erasure_log_indexes()),
             reserve_low=self._space.is_reserve_low, reserve_critical=self._space.is_reserve_critical,

@@ -16,7 +16,7 @@ from raftfs.disk import fsync
 from raftfs.errors import CorruptData
 from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.consensus import NO_OP, Journal
-from raftfs.server.service.repair.state_transfer import install_state_snapshot
+from raftfs.server.service.repair.snapshot_installation import install_state_snapshot
 from raftfs.server.state import (
     Envelope,
     MakeDirectory,
