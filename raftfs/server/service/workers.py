@@ -125,7 +125,7 @@ class Throttle:
         self.bytes_per_s = bytes_per_s
         self._next_free_s = 0.0
 
-    async def acquire(self, amount: int) -> None:
+    async def acquire(self, amount: float) -> None:
         """Wait until ``amount`` bytes may be transferred."""
         now_s = asyncio.get_running_loop().time()
         start_s = max(self._next_free_s, now_s)

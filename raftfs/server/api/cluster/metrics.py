@@ -54,6 +54,8 @@ class NodeMetrics(Collector):
         text = "Time at which the last full scrub finished (or the first one started), in seconds since the Unix epoch"
         read_ms = report.finished_ms or report.began_ms or 0
         yield GaugeMetricFamily("raftfs_scrub_finished_seconds", text, value=read_ms / 1000)
+        text = "1 if the latest scrub takes longer than scrub_period_days"
+        yield GaugeMetricFamily("raftfs_scrub_behind_schedule", text, value=report.behind_schedule)
         yield _fsync_latency_histogram()
 
 

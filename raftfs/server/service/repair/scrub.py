@@ -1,10 +1,10 @@
 """Scrubbing: a node periodically reads its log, database and chunks, to find corruption while intact replicas exist.
 
-Every byte is read from the disk itself and verified against its checksum, at a bounded rate. A corrupt chunk is
-quarantined, and backfill replaces it. A corrupt small content is fetched immediately. A corrupt log segment is deleted
-once its entries are durable in the database. A corrupt database is replaced by a state snapshot from the leader, and
-the node serves no reads until then. If no member can provide one, single flipped bits are corrected. The same
-repair starts as soon as a query meets a corrupt page.
+Every byte is read from the disk itself and verified against its checksum, at the pace of ``scrub_pace``. A corrupt
+chunk is quarantined, and backfill replaces it. A corrupt small content is fetched immediately. A corrupt log segment is
+deleted once its entries are durable in the database. A corrupt database is replaced by a state snapshot from the
+leader, and the node serves no reads until then. If no member can provide one, single flipped bits are corrected. The
+same repair starts as soon as a query meets a corrupt page.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Final, Literal
+from typing import Final, Literal, TypeVar
 
 import msgspec
 from pydantic import ValidationError
@@ -26,23 +26,29 @@ from raftfs.disk import fsync
 from raftfs.errors import CorruptData, RaftfsError
 from raftfs.models import Damage, ScrubReport
 from raftfs.net.decoding import UNDECODABLE
-from raftfs.server.chunks import FOLDERS, ChunkCorrupt, ChunkMissing
+from raftfs.server.chunks import FOLDERS
 from raftfs.server.consensus import verify_segment
 from raftfs.server.service.chunk_replication.backfill import Backfill
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.cluster.status import ClusterView
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.proposals import Proposer
+from raftfs.server.service.repair.chunk_scrub import ChunkScrubber
 from raftfs.server.service.repair.content_repair import ContentRepair
+from raftfs.server.service.repair.scrub_pace import ScrubPace, ScrubStep
 from raftfs.server.service.repair.state_transfer import StateSnapshotFetcher
 from raftfs.server.service.workers import Throttle
-from raftfs.server.state import PAGE_BYTES, StateMachine, UploadAbort
+from raftfs.server.state import PAGE_BYTES, StateMachine, UploadAbort, copy_size_upper_bound
 
 _log = logging.getLogger(__name__)
+T = TypeVar("T")
 
 _START_PASS_REQUEST: Final = b"start"
 _APPEND_ENTRY_REQUEST: Final = b"entry"
 _PROGRESS_FILE: Final = "scrub.json"
+_STATE_TIME_FRACTION: Final = 0.25  # of the time for a pass that the database and the packs may take at most
+_LOG_SEGMENT_TIME_FRACTION: Final = 0.01  # likewise, for each segment of the log
+_FILES_PER_CONTENT_BATCH: Final = 100  # chunk files that cost about as much CPU time as a full batch of small contents
 
 
 class _ScrubPass(msgspec.Struct):
@@ -58,9 +64,19 @@ class _ScrubPass(msgspec.Struct):
     found: int = 0  # corruptions of the log, database and packs, over all passes
     hurried: bool = False  # unthrottled, because a client is waiting or other corruption was found
     differed_ms: int | None = None  # when the local state was last replaced because it had diverged
+    chunk_bytes: int = 0  # the part of ``bytes`` that was read from chunks
+    is_behind: bool = False  # this pass cannot finish within the period, or did not
 
     def next_pass(self, now_ms: int, *, hurried: bool) -> _ScrubPass:
         return _ScrubPass(now_ms, last_ms=self.last_ms, found=self.found, hurried=hurried, differed_ms=self.differed_ms)
+
+
+def _last_digest(progress: _ScrubPass) -> bytes:
+    """Return the last chunk that was read, or the first byte of its slot."""
+    try:
+        return bytes.fromhex(progress.place or "00")
+    except ValueError:  # the file is corrupt
+        return b"\0"
 
 
 def _load_pass(path: Path, now_ms: int) -> _ScrubPass:
@@ -85,12 +101,16 @@ class Scrub:
         config = context.config
         self._me, self._path = config.id, config.data_dir / _PROGRESS_FILE
         self._replicas, self._backfill, self._snapshot_fetcher = replicas, backfill, snapshots
-        self._thread, self._workers, self._background = context.housekeeping, context.workers, context.background
+        self._workers, self._background = context.workers, context.background
         self._consensus, self._transport, self._clock = context.consensus, context.transport, context.clock
         self._verify_pages, self._cluster, self._proposer = context.verify_pages, cluster, proposer
-        self._throttle, self._pass_interval_s = Throttle(config.scrub_mb_per_s * 1e6), config.scrub_period_days * 86400
+        self._database_path = config.data_dir / "state.db"
+        self._chunks = ChunkScrubber(context, replicas.store, backfill)
+        self._pace = ScrubPace(config.scrub_period_days * 86400, config.scrub_mb_per_s * 1e6)
+        self._throttle = Throttle(1.0)  # in seconds per second
         self._pass = _load_pass(self._path, self._clock.wall_ms())
         self._last_saved_s = 0.0  # monotonic time at which the progress was last persisted
+        self._warned_pass: _ScrubPass | None = None  # the last pass that was logged as behind schedule
         self._pass_task: asyncio.Task[None] | None = None
         self._state_repair: asyncio.Task[None] | None = None  # once started, it ends with a restart of the node
         self._repair, repair.on_corruption = repair, self._increment_corruption_count
@@ -130,23 +150,38 @@ class Scrub:
     def _is_running(self) -> bool:
         return self._pass_task is not None and not self._pass_task.done()
 
+    @property
+    def _elapsed_s(self) -> float:
+        return (self._clock.wall_ms() - self._pass.began_ms) / 1000
+
     def _try_prepare_due_pass(self) -> bool:
         if self._pass.part != "done":
             return True
         # A start time in the future came from a wrong clock, so a new pass is due.
-        if 0 <= self._clock.wall_ms() - self._pass.began_ms < self._pass_interval_s * 1000:
+        if 0 <= self._elapsed_s < self._pace.period_s:
             return False
         self._pass = self._pass.next_pass(self._clock.wall_ms(), hurried=False)
         return True
 
     def _start_pass_task(self) -> None:
-        self._pass_task = self._background.spawn(self._run_pass(), "scrub")
+        self._pass_task = self._background.spawn(self._run_pass_or_log(), "scrub")
 
     async def _save_progress(self) -> None:
         self._last_saved_s = self._clock.monotonic()
-        await self._workers.run(fsync.write_durably, self._path, msgspec.json.encode(self._pass))
+        try:
+            await self._workers.run(fsync.write_durably, self._path, msgspec.json.encode(self._pass))
+        except OSError as error:  # a full disk must prevent neither the scrub nor a repair
+            _log.warning("cannot record the progress of the scrub in %s: %s", self._path, error)
 
     # --- reading -------------------------------------------------------------------------------------------------
+
+    async def _run_pass_or_log(self) -> None:
+        try:
+            await self._run_pass()
+        except RaftfsError as error:
+            _log.warning("the scrub was interrupted and will resume: %s", error.detail)
+        except Exception:
+            _log.exception("the scrub failed and will resume")
 
     async def _run_pass(self) -> None:
         progress = self._pass
@@ -159,8 +194,8 @@ class Scrub:
             except CorruptData as error:
                 return self._start_state_repair(error)
             progress.part, progress.place = "chunks", ""
-        for slot in range(int(progress.place[:2] or "0", 16), FOLDERS):
-            await self._scrub_chunk_directory(slot)
+        for slot in range(_last_digest(progress)[0], FOLDERS):
+            await self._scrub_slot(slot)
         progress.part, progress.last_ms, progress.hurried = "done", self._clock.wall_ms(), False
         await self._save_progress()
         _log.info("scrub: verified %d bytes of the Raft log, the state database and chunks", progress.bytes)
@@ -169,7 +204,9 @@ class Scrub:
     async def _scrub_log(self) -> None:
         for path, last in self._consensus.durable_log_segments:
             try:
-                await self._run_verification_step(partial(self._workers.run, verify_segment, path, last))
+                with suppress(FileNotFoundError):  # the log was compacted in the meantime
+                    size = await self._read(partial(self._workers.run, verify_segment, path, last))
+                    await self._count_and_wait(ScrubStep(size, end=_LOG_SEGMENT_TIME_FRACTION))
             except CorruptData as error:
                 _log.error(
                     "%s: the segment will be deleted once the state database contains all of its entries", error.detail
@@ -196,22 +233,37 @@ class Scrub:
     async def _scrub_state(self) -> None:
         """Verify the database, then the packs. Progress is saved as a page number, or ``+`` and a content id."""
         page, _, content = self._pass.place.partition("+")
+        total_bytes = await self._measure_state()
+
+        async def count_and_wait(size: int, files: int = 0) -> None:
+            share = max(size, files * PAGE_BYTES) / total_bytes  # contents that are in their rows add no bytes
+            await self._count_and_wait(ScrubStep(size, files, end=_STATE_TIME_FRACTION * min(share, 1.0)))
+
         if not content:
             first = int(page or "1")
-            while await self._run_verification_step(partial(self._workers.run, self._verify_database_pages, first)):
+            while pages := await self._read(partial(self._workers.run, self._verify_database_pages, first)):
+                await count_and_wait(pages * PAGE_BYTES)
                 first += limits.SCRUB_PAGES
                 self._pass.place = str(first)
         last: int | None = int(content or "0")
-
-        async def verify_next_batch() -> int:
-            nonlocal last
-            last, size = await self._repair.verify_and_repair_batch(last or 0)
-            return size
-
         while last is not None:
             self._pass.place = f"+{last}"
-            await self._run_verification_step(verify_next_batch)
+            last, size = await self._read(partial(self._repair.verify_and_repair_batch, last))
+            await count_and_wait(size, 0 if last is None else _FILES_PER_CONTENT_BATCH)
         await self._repair.recheck_unrepaired()
+
+    def _verify_database_pages(self, first: int) -> int:
+        try:
+            return self._verify_pages(first, limits.SCRUB_PAGES)
+        except FileNotFoundError as error:  # the next start recreates the checksum file
+            _log.warning("scrub: cannot verify the state database: %s", error)
+            return 0
+
+    async def _measure_state(self) -> int:
+        while True:
+            with suppress(FileNotFoundError):  # a pack was deleted in the meantime
+                return max(await self._read(partial(self._workers.run, copy_size_upper_bound, self._database_path)), 1)
+            await asyncio.sleep(self.retry_s)
 
     def _increment_corruption_count(self) -> None:
         self._pass.found += 1
@@ -269,10 +321,7 @@ class Scrub:
         source = self._me if self._is_only_voter else await self._fetch_or_correct_state(error)
         _log.warning("%s: repaired from %s", error.detail, "its checksum" if source == self._me else source)
         corruptions[-1], self._pass.place = (error.detail, source), ""
-        try:
-            await self._save_progress()
-        except OSError as failure:  # a full disk must not prevent the repair
-            _log.warning("cannot record the repair in %s: %s", self._path, failure)
+        await self._save_progress()
         self._snapshot_fetcher.restart_needed.set()
         return None
 
@@ -306,41 +355,56 @@ class Scrub:
             _log.error("cannot correct the state database: %s", failure)
             return False
 
-    def _verify_database_pages(self, first: int) -> int:
-        return PAGE_BYTES * self._verify_pages(first, limits.SCRUB_PAGES)
+    async def _scrub_slot(self, slot: int) -> None:
+        progress = self._pass
+        after: bytes | None = max(_last_digest(progress), bytes([slot]))
+        while after is not None:
+            progress.place = after.hex()
+            after, step = await self._read(partial(self._chunks.verify_next_batch, after))
+            await self._count_and_wait(step)
+            progress.chunk_bytes += step.size
+            self._check_schedule(step.end)
+        await self._read(partial(self._chunks.report_unreferenced_files, slot))
 
-    async def _scrub_chunk_directory(self, slot: int) -> None:
-        store, progress = self._replicas.store, self._pass
-        names = await self._workers.run(store.digests_in_slot, slot)
-        for digest in sorted(names):
-            if digest.hex() > progress.place:
-                await self._run_verification_step(partial(self._workers.run, store.verify, digest))
-                progress.place = digest.hex()
-        referenced = await self._thread.call(lambda reader: reader.chunks_in_slot(slot))
-        for digest in referenced.keys() - await self._workers.run(store.digests_in_slot, slot):
-            self._backfill.report_absent(digest, referenced[digest][0])
-
-    async def _run_verification_step(self, step: Callable[[], Awaitable[int]]) -> int:
-        """Call ``step``, which verifies some data, and return the bytes read (0 if the file is gone). Running out of
-        file descriptors or memory is not corruption, so the step is then retried."""
+    async def _read(self, read: Callable[[], Awaitable[T]]) -> T:
+        """Return the result of ``read``, which verifies some data. Running out of file descriptors or memory is not
+        corruption, so it is then retried."""
         if self._clock.monotonic() - self._last_saved_s >= self.save_s:
             await self._save_progress()
         while True:
             try:
-                size = await step()
-                break
-            except (FileNotFoundError, ChunkMissing):
-                return 0  # deleted or garbage-collected in the meantime
-            except ChunkCorrupt:
-                return 0  # the store has quarantined the chunk, and backfill replaces it
+                return await read()
+            except FileNotFoundError:
+                raise
             except (OSError, MemoryError) as error:
                 _log.warning("scrub: a read failed and will be retried: %s", error)
                 await asyncio.sleep(self.retry_s)
-        self._pass.bytes += size
-        self.bytes_read += size
-        if not self._pass.hurried:
-            await self._throttle.acquire(size)
-        return size
+
+    async def _count_and_wait(self, step: ScrubStep) -> None:
+        self._pass.bytes += step.size
+        self.bytes_read += step.size
+        if not self._pass.hurried and (step.size or step.files):
+            await self._throttle.acquire(self._pace.duration_s(step, self._elapsed_s))
+
+    def _check_schedule(self, position: float) -> None:
+        """Warn when it becomes apparent that this pass takes longer than the period."""
+        progress, pace = self._pass, self._pace
+        progress.is_behind = not progress.hurried and pace.is_behind(self._elapsed_s, position, progress.chunk_bytes)
+        if not progress.is_behind or self._warned_pass is progress:
+            return
+        self._warned_pass = progress
+        needed_bytes_per_s = pace.estimate_total_bytes(position, progress.chunk_bytes) / (pace.period_s / 2)
+        if needed_bytes_per_s > pace.bytes_per_s_max:
+            advice = f"Set scrub_mb_per_s to at least {needed_bytes_per_s / 1e6:.3g}, or increase scrub_period_days"
+        else:
+            advice = "Unless this node was stopped for long, check the load on its disk, or increase scrub_period_days"
+        _log.warning(
+            "the scrub cannot finish within its period of %g days: it has read %.0f %% of the chunks in %.1f days. %s",
+            pace.period_s / 86400,
+            100 * position,
+            self._elapsed_s / 86400,
+            advice,
+        )
 
     # --- reports -------------------------------------------------------------------------------------------------
 
@@ -360,6 +424,7 @@ class Scrub:
             began_ms=self._pass.began_ms,
             finished_ms=self._pass.last_ms,
             damages=[Damage(what=what, repaired_from=source) for what, source in self._list_corruptions()],
+            behind_schedule=self._pass.is_behind,
             lost_contents=self._repair.lost_count,
             lost_chunks=self._backfill.lost_chunk_count,
         )

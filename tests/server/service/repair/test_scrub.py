@@ -109,14 +109,14 @@ async def test_scrub_resumes_after_a_restart_and_repeats_when_due(tmp_path: Path
         await asyncio.sleep(0)
         first = sorted(three.digests("n1"))
         assert store.read == first[:2]
-    async with fake_cluster(tmp_path, store=RecordingStore, scrub_period_days=1000 / 86400) as three:
+    async with fake_cluster(tmp_path, store=RecordingStore, scrub_period_days=10 / 86400) as three:
         store, scrub = three.stores["n1"], three.services["n1"].scrub
         assert isinstance(store, RecordingStore)
         scrub.poll_s, scrub.save_s = 0.01, 0.0
         three.services["n1"].start_scrub()
         await until(lambda: scrub.report().part == "done" and not scrub.report().running)
         assert store.read == first[1:], "what was read without a note is read again"
-        three.clock.advance(999.0)
+        three.clock.advance(9.0)
         await asyncio.sleep(0.05)
         assert not scrub.report().running
         count = len(store.read)
@@ -125,3 +125,30 @@ async def test_scrub_resumes_after_a_restart_and_repeats_when_due(tmp_path: Path
         await until(lambda: not scrub.report().running)
         three.clock.advance(-(10**6))  # a wrong clock is corrected
         await until(lambda: len(store.read) == count + 6)
+
+
+async def test_scrub_hands_unreferenced_files_to_the_garbage_collector(three: FakeCluster) -> None:
+    await _put_and_replicate(three)
+    await three.collect_garbage()
+    referenced = three.digests("n2")
+    strays = [b"\x07" + number.to_bytes(31) for number in range(limits.SCRUB_NAMES + 1)]
+    for digest in strays:
+        three.chunk_file("n2", digest).write_bytes(b"stray")
+    await _run_scrub_pass(three.services["n2"].scrub)
+    assert set(three.stores["n2"].garbage.waiting_since(three.clock.monotonic())) == set(strays)
+    await three.collect_garbage()
+    assert three.digests("n2") == referenced
+
+
+async def test_scrub_reports_a_rate_limit_that_is_too_low_for_its_period(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with fake_cluster(tmp_path, scrub_mb_per_s=1e-6) as three:
+        await _put_and_replicate(three)
+        scrub = three.services["n1"].scrub
+        scrub.poll_s = 0.01
+        assert not scrub.report().behind_schedule
+        three.services["n1"].start_scrub()
+        await until(lambda: scrub.report().behind_schedule)
+        assert "the scrub cannot finish within its period of 30 days" in caplog.text
+        assert "Set scrub_mb_per_s to at least" in caplog.text

@@ -1,0 +1,76 @@
+"""The scrub's steps over the chunks. They compare the chunk files with the state in both directions, in small batches,
+which no other periodic work does."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
+from itertools import islice
+
+from raftfs import limits
+from raftfs.server.chunks import FOLDERS, ChunkCorrupt, ChunkMissing, ChunkStore
+from raftfs.server.service.chunk_replication.backfill import Backfill
+from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.repair.scrub_pace import ScrubStep, digest_position
+from raftfs.server.state import Reader
+
+
+class ChunkScrubber:
+    def __init__(self, context: ServiceContext, store: ChunkStore, backfill: Backfill) -> None:
+        self._thread = context.housekeeping
+        self._workers = context.workers
+        self._store = store
+        self._backfill = backfill
+
+    async def verify_next_batch(self, after: bytes) -> tuple[bytes | None, ScrubStep]:
+        """Verify some of the referenced chunks that follow the digest or prefix ``after`` in its slot, and report the
+        absent ones to backfill. Return the last digest (None if the slot has no more), and what was read."""
+        digests = await self._thread.call(partial(_select_batch, after=after))
+        start = digest_position(after)
+        if not digests:
+            return None, ScrubStep(0, start=start, end=(after[0] + 1) / FOLDERS)
+        size, absent = await self._workers.run(self._verify_files, digests)
+        if absent:  # query again, because they may have been garbage-collected in the meantime
+            for seq, chunk in await self._thread.call(lambda reader: reader.find_chunks(absent)):
+                self._backfill.report_absent(chunk.digest, seq)
+        return digests[-1], ScrubStep(size, len(digests), start, digest_position(digests[-1]))
+
+    def _verify_files(self, digests: list[bytes]) -> tuple[int, list[bytes]]:
+        """Return the number of bytes verified, and the chunks that have no file."""
+        size = 0
+        absent = []
+        for digest in digests:
+            try:
+                size += self._store.verify(digest)
+            except (ChunkMissing, ChunkCorrupt, FileNotFoundError):  # the store has quarantined a corrupt one
+                if not self._store.has(digest):  # otherwise it is unreadable, which the store reports
+                    absent.append(digest)
+        return size, absent
+
+    async def report_unreferenced_files(self, slot: int) -> None:
+        """Report the slot's files that the state does not reference to the garbage collector."""
+        digests = self._store.iter_slot(slot)
+        with suppress(FileNotFoundError):  # the directory is gone, and its chunks were reported as absent
+            while await self._thread.call(partial(self._report_next_unreferenced, digests=digests)):
+                pass
+
+    def _report_next_unreferenced(self, reader: Reader, digests: Iterator[bytes]) -> bool:
+        """Return True if there may be more files."""
+        batch = [*islice(digests, limits.SCRUB_NAMES)]
+        with reader.transaction():
+            unreferenced = [digest for digest in batch if not reader.is_chunk_referenced(digest)]
+        self._store.report_unreferenced(unreferenced)
+        return len(batch) == limits.SCRUB_NAMES
+
+
+def _select_batch(reader: Reader, after: bytes) -> list[bytes]:
+    """Return the next referenced digests in the slot of ``after``: one large chunk, or many small ones."""
+    digests = []
+    size = 0
+    for chunk in reader.chunks_by_digest(after, limits.SCRUB_CHUNKS):
+        if chunk.digest[0] != after[0] or size >= limits.CHUNK_BYTES:
+            break
+        digests.append(chunk.digest)
+        size += chunk.length
+    return digests
