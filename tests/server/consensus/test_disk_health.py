@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedFactory
 
 STEP_S = 0.01
@@ -102,3 +104,18 @@ def test_node_with_a_stalled_disk_does_not_campaign(guarded: GuardedFactory) -> 
     cluster.crash("a")
     cluster.run(0.5, STEP_S)
     assert leaders(cluster) == ["b"]
+
+
+@pytest.mark.parametrize(("faulty", "winners"), [("b", "c"), ("c", "b"), ("bc", "bc")])
+def test_member_with_a_storage_fault_leads_only_if_no_other_can(
+    guarded: GuardedFactory, faulty: str, winners: str
+) -> None:
+    cluster = guarded()
+    cluster.elect("a")
+    for name in faulty:
+        cluster.nodes[name].raft.disk.has_storage_fault = True
+    cluster.run(0.2, STEP_S)
+    cluster.crash("a")
+    cluster.run(10 * stall_timeout_s(cluster), STEP_S)
+    (leader,) = leaders(cluster)
+    assert leader in winners

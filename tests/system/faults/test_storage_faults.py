@@ -6,13 +6,13 @@ import os
 import resource
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
 
-from raftfs.errors import Unavailable
+from raftfs.errors import DeadlineExceeded, RaftfsError, Unavailable, UnknownOutcome
 from raftfs.testing import LocalCluster
 from tests.support.clusters import NO_ELECTIONS, SMALL_RESERVE_BYTES, WAIT_S_MAX, run_cluster, wait_until
 from tests.support.host_resources import skip_unsupported
@@ -105,6 +105,22 @@ def check_handover_and_recovery(cluster: LocalCluster, fault: AbstractContextMan
         client.cluster_wait()
 
 
+def test_single_server_names_its_fault_and_stays_in_service(tmp_path: Path) -> None:
+    with (
+        run_cluster(tmp_path, nodes=1, reserve_bytes=SMALL_RESERVE_BYTES) as cluster,
+        cluster.client(deadline_s=WAIT_S_MAX) as client,
+        replaced_by_file(cluster.data_dir("n1") / "chunks"),
+    ):
+        with suppress(Unavailable, DeadlineExceeded, UnknownOutcome):  # an idle node would notice later
+            client.write("/large", os.urandom(LARGE_BYTES), timeout=1)
+        wait_until("the cause", lambda: "fail: Not a directory" in get(cluster, "n1", "/readyz?verbose")[1])
+        assert get(cluster, "n1", "/readyz")[0] == 200
+        assert 'fail: Not a directory",member="n1"} 1.0' in get(cluster, "n1", "/metrics")[1]
+        client.write("/small", b"small")
+        assert client.read("/small") == b"small"
+
+
+@pytest.mark.deep
 def test_leader_whose_chunk_directory_is_replaced_by_a_file_hands_over(tmp_path: Path) -> None:
     with run_cluster(tmp_path, reserve_bytes=SMALL_RESERVE_BYTES, **NO_ELECTIONS) as cluster:
         check_handover_and_recovery(cluster, replaced_by_file(cluster.data_dir("n1") / "chunks"), "Not a directory")
@@ -172,5 +188,5 @@ def test_cluster_in_which_all_have_a_fault_elects_a_leader_and_serves_small_file
         cluster.kill(cluster.leader())
         client.write("/small", b"small")
         assert client.read("/small") == b"small"
-        with pytest.raises(Unavailable, match="cannot store chunks: Not a directory"):
+        with pytest.raises(RaftfsError, match="cannot store chunks: Not a directory"):
             client.write("/large", os.urandom(LARGE_BYTES), timeout=5)

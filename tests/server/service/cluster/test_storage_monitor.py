@@ -15,6 +15,7 @@ from raftfs import errors, limits
 from raftfs.client.api.cluster import reasons_not_to_stop
 from raftfs.diagnosis import MemberProbe, find_problems
 from raftfs.disk.write_tracking import WriteTracker
+from raftfs.fault_injection.in_memory.fakes import FakeVolume
 from raftfs.server.service.cluster.write_health import WriteHealth
 from tests.support.three_services import FakeCluster, fake_cluster, until
 
@@ -134,6 +135,20 @@ async def test_small_files_are_stored_although_packs_cannot_be_written(three: Fa
     assert await three.read("n1", "/first") == LARGE[:20_000]
     assert await three.read("n1", "/second") == LARGE[:10_000]
     assert LARGE[:10_000] in (packs / "1.pack").read_bytes()
+
+
+class VolumeWithoutInodes(FakeVolume):
+    def free_and_total_inodes(self, folder: Path) -> tuple[int, int]:
+        return 0, 100_000
+
+
+async def test_doctor_names_exhausted_inodes(three: FakeCluster) -> None:
+    three.spaces["n1"]._volume = VolumeWithoutInodes()
+    three.spaces["n1"].refresh()
+    status = await three.leader.cluster.status()
+    [found] = [one for one in find_problems(status, [MemberProbe("n1", "", status, "", 0, 0)]) if one.about == "disk"]
+    assert found.severity == "critical"
+    assert found.what.endswith("only 0 of 100000 inodes are free: the node accepts no new data")
 
 
 class PausableStorage:
