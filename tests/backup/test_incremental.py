@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import random
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
 import msgspec
 import pytest
+from blake3 import blake3
 
 from raftfs import LifecycleRule, ObjectLockRequest, backup, errors
 from raftfs.backup.base_backup import BaseBackup
@@ -19,12 +20,14 @@ from raftfs.backup.contents import BackupContents
 from raftfs.backup.manifest import EntryLine, SegmentLine, VersionLine, read_segment
 from raftfs.backup.store import BackupDirectory, object_path
 from raftfs.client import AsyncClient, Progress
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster, InProcessNode
+from raftfs.follow import follow
 from raftfs.models.buckets import HistoryPolicy
+from raftfs.server.state.commands import Prune, SetClock
 from tests.backup.builders import read_local_files
 from tests.backup.test_create import passes_verification
 from tests.backup.test_history import REJECTIONS, TOP_LEVEL, change_randomly, restore
 from tests.portable.conftest import Clusters
-from tests.support.pruning import prune_old_versions
 
 
 def describe_backup(directory: Path) -> dict[str, Any]:
@@ -80,6 +83,24 @@ class Backups:
 
 
 @pytest.fixture
+async def node(tmp_path: Path) -> AsyncIterator[InProcessNode]:
+    async with InProcessCluster(tmp_path / "node", nodes=1) as cluster:
+        yield cluster.nodes["n1"]
+
+
+@pytest.fixture
+async def client(node: InProcessNode) -> AsyncIterator[AsyncClient]:
+    async with AsyncClient(node.url) as fs:
+        yield fs
+
+
+async def run_background_work(node: InProcessNode) -> None:
+    await node.service.lifecycle.run_round()
+    while (await node.service.proposer.propose(Prune())).pruned:
+        pass
+
+
+@pytest.fixture
 def backups(client: AsyncClient, tmp_path: Path) -> Backups:
     return Backups(client, tmp_path / "b")
 
@@ -111,7 +132,7 @@ async def change_anything(fs: AsyncClient, rng: random.Random, number: int) -> N
             await fs.snapshot_delete(rng.choice(snapshots).name)
             await fs.snapshot_create(f"past{number}", revision=rng.randint(1, await fs.revision()))
         case "policy":
-            await fs.set_history_policy(top, HistoryPolicy(versions=rng.choice([1, 3, None])))
+            await fs.set_history_policy(top, HistoryPolicy(age_s=rng.choice([0, None]), versions=rng.choice([1, None])))
         case "versioning" if rng.random() < 0.3:
             await fs.set_bucket(rng.choice(["many", "limited"]), versioning="Enabled")
         case "metadata":
@@ -126,7 +147,7 @@ async def change_anything(fs: AsyncClient, rng: random.Random, number: int) -> N
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.deep) for seed in range(1, 12))])
 async def test_incremental_backup_after_random_changes_equals_a_full_one(
-    client: AsyncClient, backups: Backups, seed: int
+    node: InProcessNode, client: AsyncClient, backups: Backups, seed: int
 ) -> None:
     rng = random.Random(seed)
     await client.create_bucket("versioned", versioning="Enabled")
@@ -138,8 +159,11 @@ async def test_incremental_backup_after_random_changes_equals_a_full_one(
     await write_many(client, "/many", 250)
     for generation in range(10 if seed else 4):
         for number in range(rng.choice([3, 15, 60])):
-            with suppress(*REJECTIONS):
+            with suppress(*REJECTIONS, errors.Pruned, errors.PreconditionFailed):
                 await change_anything(client, rng, 100 * generation + number)
+        if rng.random() < 0.4:
+            await client.cluster_configure({"history_age_s": rng.choice([0, None])})
+            await run_background_work(node)
         await backups.add_and_compare()
         if rng.random() < 0.3:
             backup.prune(backups.path, backup.Policy(last=1))
@@ -243,14 +267,35 @@ async def test_full_comparison_is_explained(clusters: Clusters, client: AsyncCli
     await backups.add_and_compare()
 
 
-async def wait_for(condition: Callable[[], Awaitable[bool]]) -> None:
-    async with asyncio.timeout(60):
-        while not await condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.1)
+async def test_unknown_changes_cause_a_full_comparison(client: AsyncClient, backups: Backups) -> None:
+    name = (await backup.create(client, backups.path)).backup.name
+    manifest = backups.path / f"backups/{name}.jsonl"
+    *lines, trailer = manifest.read_bytes().splitlines(keepends=True)
+    body = b"".join(lines).replace(b'"cursor":"0-0"', b'"cursor":"7-7"')
+    digests = [blake3(one).hexdigest().encode() for one in (b"".join(lines), body)]
+    manifest.write_bytes(body + trailer.replace(*digests))
+    await client.write("/file", b"")
+    assert "no longer retains" in (await backup.create(client, backups.path)).full_reason
+    await backups.add_and_compare()
+
+
+async def test_times_that_change_without_an_event_are_backed_up(
+    node: InProcessNode, client: AsyncClient, clusters: Clusters, backups: Backups
+) -> None:
+    source = await clusters.start("source", auth=None)
+    for name in ("first", "second"):
+        await source.write(f"/docs/{name}/file", b"", parents=True)
+        await follow(source, client, once=True)
+        await backups.add_and_compare()
+    await node.service.proposer.propose(SetClock(1000))
+    await backups.add_and_compare()
+    assert describe_backup(backups.path)["/docs/first/file"]["modified_ms"] == 1000
 
 
 @pytest.mark.deep
-async def test_versions_that_end_in_the_background_leave_the_backup(client: AsyncClient, backups: Backups) -> None:
+async def test_versions_that_end_in_the_background_leave_the_backup(
+    node: InProcessNode, client: AsyncClient, backups: Backups
+) -> None:
     for name in ("expired", "unkept", "ruled"):
         await client.create_bucket(name, versioning="Enabled")
     await client.mkdir("/worm")
@@ -265,15 +310,13 @@ async def test_versions_that_end_in_the_background_leave_the_backup(client: Asyn
     await client.write("/ruled/due/file", b"due", parents=True)
     assert (await backup.create(client, backups.path)).backup.versions == 3
 
-    await prune_old_versions(client, "/ruled/file")
-    await client.set_lifecycle("/ruled", [LifecycleRule(id="due", prefix="due/", expire_at_ms=0)])
+    rules = [
+        LifecycleRule(id="due", prefix="due/", expire_at_ms=0),
+        LifecycleRule(id="old", prefix="f", noncurrent_s=1),
+    ]
+    await client.set_lifecycle("/ruled", rules)
     await client.cluster_configure({"history_age_s": 0})
-
-    async def is_done() -> bool:
-        counts = [len((await client.history(f"/{name}/file")).versions) for name in ("expired", "unkept")]
-        is_locked = (await client.stat("/worm/file")).object_lock is not None
-        return counts == [1, 1] and not is_locked and not await client.exists("/ruled/due/file")
-
-    await wait_for(is_done)
+    await asyncio.sleep(4.1)
+    await run_background_work(node)
     await backups.add_and_compare()
     assert [key for key in describe_backup(backups.path) if "versions" in key] == ["versions of /ruled/due/file"]
