@@ -11,6 +11,8 @@ from blake3 import blake3
 from raftfs.buckets import NULL_ID, MalformedSetting, Versioning, bucket_of
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Envelope, Transaction
+from raftfs.server.state.storage.locked_versions import origin_of
+from raftfs.server.state.storage.namespace import VersionRow, decode_record
 from raftfs.server.state.storage.schema import StateMeta
 from raftfs.server.state.storage.version_ids import UNKNOWN_VERSIONING, load_versioning, make_version_id
 
@@ -43,6 +45,12 @@ class VersionIdSource:
                 self._cache.clear()
             self._cache[bucket] = found
         return found
+
+    def shown_id(self, path: str, version: VersionRow) -> str:
+        """Return the ID that S3 shows for a version, or "" if there is none."""
+        if version.is_directory:
+            return ""
+        return self.versioning(path).version_id(decode_record(version.metadata).version_id, origin_of(version))
 
     def next_id(self, path: str, revision: int, *, is_marker: bool = False) -> str:
         """Return the ID to store for the version or marker that ``path`` gets at ``revision``; "" for none."""

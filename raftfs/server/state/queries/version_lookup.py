@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from raftfs import paths
 from raftfs.buckets import NULL_ID, Versioning, bucket_of
 from raftfs.server.state.commands import HistoryPolicy, Stat
 from raftfs.server.state.queries.path_history import (
@@ -106,7 +107,7 @@ def find_versions(
             entry = history.entry_of_kept_row(kept)
         elif same:
             entry = same[0]
-        elif len(rows) == rows_max and not _are_all_versions_kept(db, path):
+        elif len(rows) == rows_max and not are_all_versions_kept(db, path):
             raise HistoryTooLong(path)
         else:
             continue
@@ -127,8 +128,9 @@ def _is_newer(entry: VersionSpan | Removal, kept: KeptRow) -> bool:
     return not is_same and history_position(entry) > kept.since
 
 
-def _are_all_versions_kept(db: sqlite3.Connection, path: str) -> bool:
-    stored = find_history_policy(db, path)
+def are_all_versions_kept(db: sqlite3.Connection, path: str) -> bool:
+    directory, _ = paths.split(path)
+    stored = find_history_policy(db, directory)
     return stored is not None and stored.policy == HistoryPolicy() and not has_keeping_jobs(db)
 
 

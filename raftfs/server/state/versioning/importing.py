@@ -24,7 +24,6 @@ from raftfs.server.state.commands import (
     AmendVersion,
     Code,
     CommitFile,
-    HistoryPolicy,
     ImportDirectory,
     Imported,
     ImportMarker,
@@ -43,7 +42,7 @@ from raftfs.server.state.queries.path_history import (
     history_position,
     is_file_or_marker,
 )
-from raftfs.server.state.queries.version_lookup import HistoryTooLong, find_versions
+from raftfs.server.state.queries.version_lookup import HistoryTooLong, are_all_versions_kept, find_versions
 from raftfs.server.state.rejections import Rejected, check_content_type, check_metadata, check_path, check_range
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.batch_insert import InsertBuffer
@@ -54,7 +53,6 @@ from raftfs.server.state.storage.kept_versions import (
     find_kept_data,
     find_kept_id,
     find_kept_revision,
-    has_keeping_jobs,
     insert_kept_row,
     update_kept_row,
 )
@@ -155,10 +153,9 @@ class VersionImporter:
         if (kept := find_kept_id(self._db, path, version_id)) is not None:
             origins.append(kept.origin)
         current = namespace.find(self._db, path)
-        if current is not None and names_version(version_id, self._id_of(path, current)):
+        if current is not None and names_version(version_id, self._tree.version_ids.shown_id(path, current)):
             origins.append(origin_of(current))
-        is_all_kept = self._tree.history_policies.nearest(path) == HistoryPolicy() and not has_keeping_jobs(self._db)
-        if is_all_kept or self._tree.version_ids.versioning(path).status is None:
+        if self._tree.version_ids.versioning(path).status is None or are_all_versions_kept(self._db, path):
             return origins
         rows_max = self._meta.rules.undelete_rows_max
         try:
@@ -168,13 +165,6 @@ class VersionImporter:
         except (MalformedSetting, HistoryTooLong) as error:
             raise Rejected(Code.INVALID, str(error)) from None
         return origins + [origin_of(one.entry.version) for one in found.values() if isinstance(one.entry, VersionSpan)]
-
-    def _id_of(self, path: str, version: VersionRow) -> str:
-        """Return the ID that S3 shows for a version, or "" if there is none."""
-        if version.is_directory:
-            return ""
-        stored = namespace.decode_record(version.metadata).version_id
-        return self._tree.version_ids.versioning(path).version_id(stored, origin_of(version))
 
     # Current versions
 
@@ -331,7 +321,7 @@ class VersionImporter:
             self._check_id_is_not_locked(path)
             kept = find_kept_id(self._db, path, version_id)
             current = namespace.find(self._db, path)
-            is_current = current is not None and self._id_of(path, current) == version_id
+            is_current = current is not None and self._tree.version_ids.shown_id(path, current) == version_id
             if is_current or (kept is not None and kept.version_id == version_id):
                 raise Rejected(Code.ALREADY_EXISTS, f"{path} already has the version {version_id!r}")
         self._check_position(PathHistory(self._db, self._meta.revision), path, position)

@@ -156,10 +156,8 @@ class WithholdingCommandHandler:
 
     def _has_id(self, path: str, version_id: str) -> bool:
         current = namespace.find(self._db, path)
-        if current is not None and not current.is_directory:
-            stored_id = namespace.decode_record(current.metadata).version_id
-            if self._tree.version_ids.versioning(path).version_id(stored_id, origin_of(current)) == version_id:
-                return True
+        if current is not None and self._tree.version_ids.shown_id(path, current) == version_id:
+            return True
         kept = find_kept_id(self._db, path, version_id)
         return kept is not None and kept.version_id == version_id
 
