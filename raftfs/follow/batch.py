@@ -36,6 +36,13 @@ def outermost_paths(candidates: Iterable[str]) -> list[str]:
     return sorted(path for path in unique if unique.isdisjoint(paths.ancestors(path)))
 
 
+def overlap(top: str, directories: Sequence[str]) -> list[str]:
+    """Return the parts of a subtree that are in one of the ``directories``."""
+    if is_replicated(top, directories):
+        return [top]
+    return [path for path in directories if paths.is_inside(path, top)]
+
+
 def normalize_roots(roots: Iterable[StorePath]) -> list[str]:
     """Return the paths to replicate in the form that a marker stores. Raises InvalidRequest."""
     found = outermost_paths(map(paths.normalize, roots))

@@ -8,9 +8,10 @@ import logging
 import time
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing, asynccontextmanager, suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftfs import limits
+from raftfs.backup.changed_paths import iter_change_pages, read_latest_cursor
 from raftfs.backup.locks import add_protection, iter_locked_versions, missing_protection
 from raftfs.client import AsyncClient
 from raftfs.client.api.transfer import for_each
@@ -25,8 +26,9 @@ from raftfs.errors import (
     TooLarge,
     UpgradeUnfinished,
 )
-from raftfs.follow.batch import is_replicated
+from raftfs.follow.batch import is_replicated, outermost_paths, overlap
 from raftfs.follow.contents import SourceReader
+from raftfs.follow.failures import path_too_long_message
 from raftfs.follow.target import Standby
 from raftfs.models import Entry
 from raftfs.models.object_lock import LockedVersion
@@ -37,6 +39,15 @@ log = logging.getLogger(__name__)
 
 _REJECTIONS: Final = (InvalidRequest, ObjectLocked, StorageFull, TooLarge)  # never a reason to stop replicating files
 _PAUSE_PER_PASS: Final = 3  # in durations of the previous pass, so that many locks do not keep both clusters busy
+_CHANGED_PATHS_MAX: Final = 500  # each costs two requests, so more are not worth it
+
+
+class _Position(NamedTuple):
+    """All locks below ``tops`` were copied up to this ``revision`` and ``cursor`` of the source."""
+
+    tops: list[str]
+    revision: int
+    cursor: str
 
 
 class LegacyLockReplicator:
@@ -48,6 +59,7 @@ class LegacyLockReplicator:
         self._target = target
         self.omissions = Omissions()
         self._failures = Omissions()  # of the pass in progress
+        self._position: _Position | None = None
 
     @asynccontextmanager
     async def replicating_locks(self) -> AsyncIterator[None]:
@@ -82,14 +94,35 @@ class LegacyLockReplicator:
             configs = await target.client.object_lock_configs()
             if configs and (await self._source.cluster_settings()).retention_days_max is None:  # data format 4
                 configs = []
+            tops = []
             for config in configs:
                 if not is_replicated(config.path, roots):
-                    for root in roots:
-                        if is_inside(root, config.path):
-                            await self._replicate_locks_below(root)
+                    tops += [root for root in roots if is_inside(root, config.path)]
                 elif not target.copies_versions:
-                    await self._replicate_locks_below(config.path)
+                    tops.append(config.path)
+            position = None
+            if tops and target.copies_versions and target.marker.revision is not None:
+                position = _Position(tops, target.marker.revision, await read_latest_cursor(self._source))
+            for path in tops if position is None else await self._find_changed_paths(position):
+                await self._replicate_locks_below(path)
+            self._position = None if self._failures else position
         self.omissions = self._failures
+
+    async def _find_changed_paths(self, now: _Position) -> list[str]:
+        """Return the paths at or below which locks may have changed since the last pass."""
+        last = self._position
+        if last is None or last.tops != now.tops or last.revision > now.revision:
+            return now.tops
+        changed = set[str]()
+        try:
+            async for page in iter_change_pages(self._source, last.revision, now.revision, last.cursor):
+                changed.update(path for path in page.paths if is_replicated(path, now.tops))
+                changed.update(path for tree in page.trees for path in overlap(tree, now.tops))
+                if len(changed) > _CHANGED_PATHS_MAX or any(map(path_too_long_message, changed)):
+                    return now.tops
+        except Pruned:
+            return now.tops
+        return outermost_paths(changed)
 
     async def _replicate_locks_below(self, top: str) -> None:
         waiting: list[list[LockedVersion]] = []

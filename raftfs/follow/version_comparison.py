@@ -5,13 +5,14 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
 
 from raftfs import limits
+from raftfs.buckets import NULL_ID
 from raftfs.client import Transaction
 from raftfs.client.http.body import SeekableBody
 from raftfs.follow.bandwidth_limit import BandwidthLimiter
@@ -30,6 +31,7 @@ from raftfs.revisions import StoreRevision
 log = logging.getLogger(__name__)
 
 _WITHHOLDING_ROUNDS_MAX: Final = 4  # hiding a version can reveal an older copy with the same ID
+_NEWEST_ENTRIES_MIN: Final = 32  # shorter histories are always compared completely
 _RETENTION_SLACK_MS: Final = 86_400_000  # a copied or renamed file gets the default retention from its arrival
 _LOCKED: Final = "the source has deleted a version or reduced its lock, but it is locked on the target"
 _OWN: Final = "the source lacks a version that the target had before it became a standby, and that may be the only copy"
@@ -54,9 +56,9 @@ class VersionComparison:
         self.missing.clear([top])
         self.surplus.clear([top])
 
-    async def compare(self, paths: Sequence[str]) -> None:
-        target = self._target
-        skipped = target.failures()
+    async def compare(self, paths: Sequence[str], event_counts: Mapping[str, int] | None = None) -> None:
+        """``event_counts``: the number of events for each path that nothing else has changed since its comparison."""
+        skipped = self._target.failures()
         paths = [path for path in paths if not skipped.find_at_or_above(path)]
         for path in paths:
             if reason := path_too_long_message(path):
@@ -64,8 +66,7 @@ class VersionComparison:
         paths = [path for path in paths if not path_too_long_message(path)]
         if not paths:
             return
-        originals = await read_histories(self._reader.source, paths, revision=self._reached)
-        copies = await read_histories(target.client, paths)
+        originals, copies = await self._read_both_sides(paths, event_counts or {})
         await self._withhold_deleted_versions(originals, copies)
         for path in paths:
             self.missing.discard(path)
@@ -80,6 +81,41 @@ class VersionComparison:
         locked = {one.path: originals[one.path] for one in failures if one.record and one.record.lock}
         if locked:
             await self._write(locked, {}, locks=False)
+
+    async def _read_both_sides(
+        self, paths: Sequence[str], event_counts: Mapping[str, int]
+    ) -> tuple[dict[str, KeyHistory], dict[str, KeyHistory]]:
+        """Events change only the newest entries of a history: each adds at most two, and ends one. If the standby has
+        all of those, the others need not be read. Adding or withholding an entry needs the complete history."""
+        source = self._reader.source
+        target = self._target.client
+        depths = {
+            path: 2 * event_counts[path] + 1
+            for path in paths
+            if path in event_counts and not (self.missing.find_at_or_above(path) or self.surplus.find_at_or_above(path))
+        }
+        newest = max([_NEWEST_ENTRIES_MIN, *depths.values()])
+        originals = await read_histories(source, list(depths), revision=self._reached, newest=newest)
+        copies = await read_histories(target, list(depths), newest=newest)
+        incomplete = [path for path in paths if path not in depths]
+        for path, depth in depths.items():
+            if originals[path].is_truncated or copies[path].is_truncated:
+                original = originals[path]._replace(versions=originals[path].versions[-depth:])
+                copy = copies[path]._replace(versions=copies[path].versions[-len(original.versions) :])
+                if self._has_same_entries(original, copy):
+                    originals[path] = original
+                    copies[path] = copy
+                else:
+                    incomplete.append(path)
+        originals |= await read_histories(source, incomplete, revision=self._reached)
+        copies |= await read_histories(target, incomplete)
+        return originals, copies
+
+    def _has_same_entries(self, original: KeyHistory, copy: KeyHistory) -> bool:
+        """A null version can have replaced one of any age."""
+        if not original.versions or any(record.version_id == NULL_ID for record in original.records):
+            return False
+        return match_versions(self._records_for(original, copy), copy.versions) == copy.versions
 
     # What the source lacks
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import math
 import time
+from collections import Counter
 from collections.abc import Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
@@ -20,7 +21,14 @@ from raftfs.client import AsyncClient
 from raftfs.client.http.request import Request
 from raftfs.client.synchronization.tree_comparison import RemoteTree
 from raftfs.errors import Forbidden, NoSuchRoute, Pruned, Unavailable, UpgradeUnfinished
-from raftfs.follow.batch import SINGLE_ENTRY_KINDS, changed_paths, is_replicated, outermost_paths, replicated_changes
+from raftfs.follow.batch import (
+    SINGLE_ENTRY_KINDS,
+    changed_paths,
+    is_replicated,
+    outermost_paths,
+    overlap,
+    replicated_changes,
+)
 from raftfs.follow.contents import SourceReader
 from raftfs.follow.directory_times import copy_all_directory_times, copy_directory_times
 from raftfs.follow.failures import path_too_long_message
@@ -30,7 +38,7 @@ from raftfs.follow.version_cursor import VersionCursor
 from raftfs.models import Change
 from raftfs.models.replication import VersionChanges
 from raftfs.portable.omissions import Omissions
-from raftfs.portable.version_export import export_versions, pair_histories
+from raftfs.portable.version_export import export_versions
 from raftfs.revisions import StoreRevision
 
 log = logging.getLogger(__name__)
@@ -42,9 +50,10 @@ _SURPLUS_RETRY_S: Final = 86_400.0  # by then, a lock may have ended
 
 @dataclass
 class _Changed:
-    """The ``files`` and ``trees`` whose versions may have changed, and the ``directories`` whose times may have."""
+    """The ``files`` and ``trees`` whose versions may have changed, and the ``directories`` whose times may have. Each
+    file has the number of its changes."""
 
-    files: set[str] = field(default_factory=set)
+    files: Counter[str] = field(default_factory=Counter)
     trees: set[str] = field(default_factory=set)
     directories: set[str] = field(default_factory=set)
 
@@ -53,11 +62,11 @@ class _Changed:
             self.directories.update(paths.ancestors(path))
             if change.type == "file":
                 if is_replicated(path, versioned):
-                    self.files.add(path)
+                    self.files[path] += 1
                 continue
             self.directories.add(path)
             if change.change not in SINGLE_ENTRY_KINDS:
-                self.trees.update(_overlap(path, versioned))
+                self.trees.update(overlap(path, versioned))
 
 
 class VersionReplicator:
@@ -136,12 +145,14 @@ class VersionReplicator:
             await self._restart(reached)
             self.has_backlog = True
             return
-        changed.files.update(path for path in feed.paths if is_replicated(path, versioned))
+        files = sorted({*changed.files, *(path for path in feed.paths if is_replicated(path, versioned))})
+        event_counts = {}
+        if revision == reached:  # otherwise the histories also have the entries of later events
+            event_counts = {path: changed.files[path] for path in changed.files.keys() - feed.paths}
 
         comparison = VersionComparison(self._reader, target, reached)
-        files = sorted(changed.files)
         for start in range(0, len(files), _GROUP_PATHS_MAX):
-            await comparison.compare(files[start : start + _GROUP_PATHS_MAX])
+            await comparison.compare(files[start : start + _GROUP_PATHS_MAX], event_counts)
         directories = [path for path in changed.directories if is_replicated(path, target.marker.paths)]
         await copy_directory_times(self._reader, target, directories, reached)
         uncompared = target.with_uncompared([*changed.trees, *self._find_due_retries()]).uncompared
@@ -205,7 +216,7 @@ class VersionReplicator:
             top, after = next(reversed(uncompared.items()))
             if not after:
                 comparison.start_tree(top)
-            group = await self._list_paths(_overlap(top, versioned), after, reached)
+            group = await self._list_paths(overlap(top, versioned), after, reached)
             await comparison.compare(group)
             if len(group) < _GROUP_PATHS_MAX:
                 del uncompared[top]
@@ -221,21 +232,35 @@ class VersionReplicator:
         found = []
         for directory in sorted(path for path in directories if path >= first):
             behind = after if directory == first else None
-            originals = export_versions(self._reader.source, directory, revision=reached, after=behind)
-            copies = export_versions(self._target.client, directory, after=behind)
-            async with aclosing(originals), aclosing(copies), aclosing(pair_histories(originals, copies)) as pairs:
-                async for original, _ in pairs:
-                    found.append(original.path)
-                    if len(found) >= _GROUP_PATHS_MAX and not path_too_long_message(original.path):  # a valid cursor
-                        return found
+            originals = await _list_histories(self._reader.source, directory, reached, behind, None)
+            # Without an end, each call would search the rest of a standby that has no old versions yet.
+            last = originals[-1] if _is_group_complete(originals) else None
+            copies = await _list_histories(self._target.client, directory, None, behind, last)
+            for path in sorted({*originals, *copies}):
+                found.append(path)
+                if _is_group_complete(found):
+                    return found
         return found
 
 
-def _overlap(top: str, directories: Sequence[str]) -> list[str]:
-    """Return the parts of a subtree that are in one of the ``directories``."""
-    if is_replicated(top, directories):
-        return [top]
-    return [path for path in directories if paths.is_inside(path, top)]
+async def _list_histories(
+    client: AsyncClient, directory: str, revision: StoreRevision | None, after: str | None, until: str | None
+) -> list[str]:
+    """Return one group of the paths that have older versions or a lock."""
+    found = []
+    histories = export_versions(
+        client, directory, revision=revision, after=after, until=until, newest=1, page_entries=_GROUP_PATHS_MAX + 1
+    )
+    async with aclosing(histories):
+        async for history in histories:
+            found.append(history.path)
+            if _is_group_complete(found):
+                break
+    return found
+
+
+def _is_group_complete(group: Sequence[str]) -> bool:
+    return len(group) >= _GROUP_PATHS_MAX and not path_too_long_message(group[-1])  # it has to be a valid cursor
 
 
 async def _read_changes(client: AsyncClient, **query: str) -> VersionChanges:

@@ -50,11 +50,13 @@ class ExportedVersion(_Response):
 
 class VersionExportPage(_Response):
     """One page of versions, in the byte order of their paths and then newest first. To get the next page, pass ``next``
-    as the ``cursor`` parameter. A page may be empty without being the last."""
+    as the ``cursor`` parameter. A page may be empty without being the last. ``truncated``: the paths whose older
+    entries are omitted because of the parameter ``newest``."""
 
     versions: list[ExportedVersion]
     next: str | None
     revision: StoreRevision
+    truncated: list[str] = Field(default_factory=list)
 
 
 class ChangedPaths(_Response):

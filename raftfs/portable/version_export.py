@@ -63,6 +63,7 @@ class _Entry(msgspec.Struct):
 class _Page(msgspec.Struct):
     versions: list[_Entry]
     next: str | None
+    truncated: list[str] = []
 
 
 _page_decoder: Final = msgspec.json.Decoder(_Page)
@@ -74,6 +75,9 @@ async def export_versions(
     *,
     revision: StoreRevision | None = None,
     after: str | None = None,
+    until: str | None = None,
+    newest: int | None = None,
+    page_entries: int = limits.EXPORT_PAGE_ENTRIES_DEFAULT,
     all_files: bool = False,
     chunks: bool = False,
     data_since: int | None = None,
@@ -85,6 +89,8 @@ async def export_versions(
     - ``revision``: omit what came later, and treat the files of that revision as current. The caller must keep it from
       being pruned. Tags and locks are the latest, and what was permanently deleted since is missing.
     - ``after``: start behind this path, which must be at or below ``path``.
+    - ``until``: end with this path.
+    - ``newest``: a history with more entries than this may be truncated.
     - ``all_files``: also yield the paths that have only a current file without a lock, which an export of the tree
       describes completely.
     - ``chunks``: fill in ``VersionRecord.chunks``.
@@ -92,14 +98,16 @@ async def export_versions(
 
     Raises UpgradeUnfinished if the cluster has an older data format or release, and Pruned.
     """
-    query = _build_query(revision, chunks, data_since) | {"path": normalize(path)}
+    query = _build_query(revision, chunks, data_since, newest) | {"path": normalize(path), "limit": str(page_entries)}
+    if until is not None:
+        query["until"] = until
     if after is not None:
         query["after"] = normalize(after)
     if all_files:
         query["all_files"] = "true"
     async with aclosing(_iter_histories(client, query)) as histories:
         async for history in histories:
-            if history.versions and (all_files or not is_plain_file(history)):
+            if history.is_truncated or (history.versions and (all_files or not is_plain_file(history))):
                 yield history
 
 
@@ -111,13 +119,14 @@ async def read_histories(
     chunks: bool = False,
     data_since: int | None = None,
     positions: bool = False,
+    newest: int | None = None,
 ) -> dict[str, KeyHistory]:
     """Return the history of each of these paths, with few requests. It is empty if the path has neither a file nor
     versions. With ``positions``, ``hidden`` also has the entries of the ordinary history that are not exported. The
     other arguments and the errors are as for ``export_versions``."""
     found = {path: KeyHistory(path, []) for path in map(normalize, paths)}
     for group in split_for_urls(list(found)):
-        query = _build_query(revision, chunks, data_since) | {"paths": "/".join(group)}
+        query = _build_query(revision, chunks, data_since, newest) | {"paths": "/".join(group)}
         if positions:
             query["positions"] = "true"
         async with aclosing(_iter_histories(client, query)) as histories:
@@ -181,7 +190,9 @@ class _VersionBody(SeekableBody):
         raise NotFound(f"revision {self._version.revision} of {self._path} has been deleted", outcome="not_applied")
 
 
-def _build_query(revision: StoreRevision | None, chunks: bool, data_since: int | None) -> dict[str, str]:
+def _build_query(
+    revision: StoreRevision | None, chunks: bool, data_since: int | None, newest: int | None
+) -> dict[str, str]:
     query = {"limit": str(limits.EXPORT_PAGE_ENTRIES_DEFAULT)}
     if revision is not None:
         query["revision"] = str(revision)
@@ -189,6 +200,8 @@ def _build_query(revision: StoreRevision | None, chunks: bool, data_since: int |
         query["chunks"] = "true"
     if data_since is not None:
         query["data_since"] = str(data_since)
+    if newest is not None:
+        query["newest"] = str(newest)
     return query
 
 
@@ -210,11 +223,13 @@ def split_for_urls(paths: Sequence[str], other_bytes: int = 0) -> Iterator[list[
 
 async def _iter_histories(client: AsyncClient, query: dict[str, str]) -> AsyncGenerator[KeyHistory, None]:
     entries = list[_Entry]()  # of one path, newest first
+    truncated = set[str]()
     page = await _fetch_page(client, query)
     while True:
+        truncated = {*page.truncated, *(one.path for one in entries[:1] if one.path in truncated)}
         for entry in page.versions:
             if entries and entries[0].path != entry.path:
-                yield _to_history(entries)
+                yield _to_history(entries, truncated)
                 entries = []
             if not entry.offset:
                 entries.append(entry)
@@ -227,7 +242,7 @@ async def _iter_histories(client: AsyncClient, query: dict[str, str]) -> AsyncGe
             break
         page = await _fetch_page(client, query | {"cursor": page.next})
     if entries:
-        yield _to_history(entries)
+        yield _to_history(entries, truncated)
 
 
 async def _fetch_page(client: AsyncClient, query: dict[str, str]) -> _Page:
@@ -243,7 +258,7 @@ async def _fetch_page(client: AsyncClient, query: dict[str, str]) -> _Page:
         raise BadAnswer(f"the response is not a valid page of versions ({describe_decode_error(error)})") from None
 
 
-def _to_history(entries: list[_Entry]) -> KeyHistory:
+def _to_history(entries: list[_Entry], truncated: set[str]) -> KeyHistory:
     """Keep the entries that S3 shows: the newest of each version, of each ID, and of those without an ID."""
     versions = list[StoredVersion]()
     hidden = set[int]()
@@ -266,7 +281,7 @@ def _to_history(entries: list[_Entry]) -> KeyHistory:
             seen_data.add(origin)
         if version_id is not None:
             seen_ids.add(version_id)
-    return KeyHistory(entries[0].path, versions[::-1], frozenset(hidden))
+    return KeyHistory(entries[0].path, versions[::-1], frozenset(hidden), entries[0].path in truncated)
 
 
 def _to_record(entry: _Entry, version_id: str | None) -> VersionRecord:

@@ -114,6 +114,8 @@ class KeyHistory(NamedTuple):
     versions: list[StoredVersion]
     hidden: frozenset[int] = frozenset()
     """The positions of the entries that are no versions of their own, such as those with older metadata."""
+    is_truncated: bool = False
+    """True if older entries were not read."""
 
     @property
     def records(self) -> list[VersionRecord]:

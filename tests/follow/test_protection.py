@@ -15,6 +15,10 @@ from raftfs.client import AsyncClient, Transaction
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.request import json_request
 from raftfs.follow import fail_back, follow, promote, read_status
+from raftfs.follow.bandwidth_limit import BandwidthLimiter
+from raftfs.follow.contents import SourceReader
+from raftfs.follow.legacy_locks import LegacyLockReplicator
+from raftfs.follow.target import Standby
 from raftfs.models.lifecycle import Lifecycle, LifecycleRule
 from tests.follow.clusters import interrupt_large_change, read_files
 from tests.follow.standby_checker import EXPECTED_ERRORS, add_random_operation, catch_up, read_tree
@@ -82,6 +86,32 @@ async def test_running_replicator_copies_locks_although_they_cause_no_events(sit
             await asyncio.sleep(0.02)
         await promote(target)
         await running
+
+
+async def test_locks_in_a_partly_replicated_directory_are_read_again_only_where_they_change(sites):
+    source, target = sites
+    for site in sites:
+        await enable(site, "/worm")
+    for name in "abc":
+        await source.write(f"/worm/part/{name}", name.encode(), parents=True)
+    await catch_up(sites, ["/worm/part"])
+    listed = []
+
+    class RecordingClient(AsyncClient):
+        async def locked_versions(self, path, **options):
+            listed.append(path)
+            return await super().locked_versions(path, **options)
+
+    standby = await Standby.load(target)
+    standby.copies_versions = True
+    async with RecordingClient(source.options.endpoints) as recording:
+        replicator = LegacyLockReplicator(SourceReader(recording, BandwidthLimiter([]), 1), standby)
+        for _ in range(2):
+            await replicator.replicate_locks()
+        await source.set_legal_hold("/worm/part/b", True)
+        await replicator.replicate_locks()
+    assert listed == ["/worm/part", "/worm/part/b"]
+    assert list(await locks(target)) == [("/worm/part/b", b"b")]
 
 
 async def test_default_retention_that_the_source_has_reduced_does_not_lock_later_files(sites):

@@ -17,6 +17,7 @@ from raftfs.follow.target import Standby
 from raftfs.models.buckets import HistoryPolicy
 from raftfs.portable.version_export import export_versions
 from tests.follow.standby_checker import EXPECTED_ERRORS, catch_up, left_out, replicating
+from tests.support.counting_relay import CountingRelay
 
 RETENTION = ObjectLockRequest(mode="compliance", retain_until_ms=int(time.time() + 7200) * 1000)
 
@@ -64,6 +65,27 @@ async def test_histories_are_equal_after_the_initial_copy_and_after_later_change
     version = (await read_status(target)).version
     await catch_up(sites)
     assert (await read_status(target)).version == version, "there was nothing to do"
+
+
+async def test_a_change_of_a_long_history_reads_only_its_newest_entries(sites):
+    source, target = sites
+    await source.create_bucket("docs", versioning="Enabled")
+    written = [
+        await source.write("/docs/hot", b"%d" % number, metadata={"padding": "x" * 2000}) for number in range(100)
+    ]
+    await catch_up(sites)
+    await source.write("/docs/hot", b"again")
+    await source.remove("/docs/hot")
+    with CountingRelay(source.options.endpoints[0]) as relay:
+        async with AsyncClient(relay.url) as counted:
+            await catch_up((counted, target))
+    assert 32 * 2000 // 2 < relay.received_bytes < 100 * 2000
+    await assert_same_histories(source, target)
+
+    await source.forget("/docs/hot", written[0].revision)
+    await source.write("/docs/hot", b"and again")
+    await catch_up(sites)
+    await assert_same_histories(source, target)
 
 
 async def test_a_file_whose_metadata_has_no_room_for_its_etag_is_copied_and_reported(sites):

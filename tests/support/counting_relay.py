@@ -37,6 +37,7 @@ class CountingRelay:
         self._server.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _RECEIVE_BUFFER_BYTES)
         self.url = f"http://127.0.0.1:{self._server.getsockname()[1]}"
         self.sent_bytes = 0
+        self.received_bytes = 0
         self.puts: list[UploadPut] = []
         self._hold_at: int | None = None
         self._open = threading.Event()
@@ -69,7 +70,7 @@ class CountingRelay:
 
     def _serve(self, client: socket.socket) -> None:
         with client, contextlib.suppress(OSError), socket.create_connection(self._target) as server:
-            back = threading.Thread(target=_forward, args=(server, client), daemon=True)
+            back = threading.Thread(target=self._forward, args=(server, client), daemon=True)
             back.start()
             put = None
             while data := client.recv(_PIECE_BYTES):
@@ -84,12 +85,12 @@ class CountingRelay:
                     put.sent_bytes += len(data)
                 server.sendall(data)
 
-
-def _forward(source: socket.socket, target: socket.socket) -> None:
-    """Copy bytes until either socket closes, then shut down both."""
-    with contextlib.suppress(OSError):
-        while data := source.recv(_PIECE_BYTES):
-            target.sendall(data)
-    for end in (source, target):
+    def _forward(self, server: socket.socket, client: socket.socket) -> None:
+        """Copy the server's bytes until either socket closes, then shut down both."""
         with contextlib.suppress(OSError):
-            end.shutdown(socket.SHUT_RDWR)
+            while data := server.recv(_PIECE_BYTES):
+                self.received_bytes += len(data)
+                client.sendall(data)
+        for end in (server, client):
+            with contextlib.suppress(OSError):
+                end.shutdown(socket.SHUT_RDWR)

@@ -32,6 +32,8 @@ class VersionExportRoute(RouteGroup):
             Parameter("path", "List this path and everything below it.", {"type": "string", "default": "/"}),
             Parameter("paths", "List exactly these paths instead, joined with slashes: `/a/b//c`."),
             Parameter("after", "Start behind this path."),
+            Parameter("until", "End with this path."),
+            Parameter("newest", "Allow omitting all but this many entries of each path.", int_schema(1)),
             Parameter("all_files", "Also list the paths that have only a current file without a lock.", FLAG_SCHEMA),
             Parameter("positions", "Also list the other entries of the history, as hidden markers.", FLAG_SCHEMA),
             Parameter("chunks", "Include the digests of each version's chunks.", FLAG_SCHEMA),
@@ -52,6 +54,8 @@ class VersionExportRoute(RouteGroup):
             chunks=bool(query.get("chunks")),
             since=query.get("data_since"),
             positions=bool(query.get("positions")),
+            until=query.get("until"),
+            newest=query.get("newest"),
             cursor=query.get("cursor"),
             limit=query.get("limit"),
         )
@@ -75,7 +79,8 @@ def _page_response(page: VersionExportPage, info: ReadInfo) -> Response:
     for fields in versions:
         if (author := page.authors.get(fields["revision"])) is not None:
             fields["author"] = author_json(author)
-    return json_read_response({"versions": versions, "next": page.next, "revision": page.revision}, info)
+    body = {"versions": versions, "next": page.next, "revision": page.revision, "truncated": page.truncated}
+    return json_read_response(body, info)
 
 
 def _version_json(one: ExportedVersion) -> dict[str, Any]:

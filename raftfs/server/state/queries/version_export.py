@@ -63,19 +63,22 @@ class ExportedVersion(msgspec.Struct, frozen=True):
 
 
 class VersionExportPage(NamedTuple):
-    """``authors`` are by revision. A page may be short or empty without being the last."""
+    """``authors`` are by revision. ``truncated``: the paths that have more entries than the request's ``newest``. A
+    page may be short or empty without being the last."""
 
     versions: list[ExportedVersion]
     next: str | None
     revision: int
     authors: dict[int | None, Author]
+    truncated: list[str]
 
 
 class VersionExportRequest(msgspec.Struct, frozen=True):
     """Selects the subtree at ``path`` or, if there are any, the single paths ``only``, behind the path ``after``.
     ``all_files``: also the paths with nothing but a current file without a lock. ``chunks``: list each version's
     chunks. ``since``: as in ``SubtreeExport``. ``positions``: add a hidden marker for each entry of the ordinary
-    history that is not exported."""
+    history that is not exported. ``until``: the last path. ``newest``: omit a path's older entries once the page has
+    this many."""
 
     path: str
     only: Sequence[str] = ()
@@ -84,6 +87,8 @@ class VersionExportRequest(msgspec.Struct, frozen=True):
     chunks: bool = False
     since: int | None = None
     positions: bool = False
+    until: str | None = None
+    newest: int | None = None
     cursor: str | None = None
     limit: int = limits.EXPORT_PAGE_ENTRIES_DEFAULT
 
@@ -104,6 +109,7 @@ class VersionExport:
         self._versioning = dict[str | None, Versioning]()
         self._budget = PageBudget()
         self._versions = list[ExportedVersion]()
+        self._truncated = list[str]()
         self._scanned_rows = 0
 
     def read(self) -> VersionExportPage:
@@ -112,7 +118,8 @@ class VersionExport:
         revisions = [one.marker.revision for one in self._versions if one.marker]
         revisions += [one.file.stat.revision for one in self._versions if one.file]
         following = None if cursor is None else serialize_cursor(cursor)
-        return VersionExportPage(self._versions, following, self._shown, load_authors(self._db, revisions))
+        authors = load_authors(self._db, revisions)
+        return VersionExportPage(self._versions, following, self._shown, authors, self._truncated)
 
     def _fill_page(self) -> _Cursor | None:
         if self._request.cursor is not None:
@@ -123,6 +130,8 @@ class VersionExport:
         if not is_valid or (start.path and not self._request.only and not paths.is_inside(start.path, self._top)):
             raise InvalidRequest(f"the cursor or the path to start behind does not belong to {self._top}")
         for scanned, (path, is_file) in enumerate(self._iter_paths(start.path)):
+            if self._request.until is not None and path > self._request.until:
+                break
             if scanned > limits.PAGE_HISTORIES_MAX:
                 return _Cursor(path)
             if is_file and (cursor := self._add_history(start if path == start.path else _Cursor(path))) is not None:
@@ -198,6 +207,9 @@ class VersionExport:
         first = len(self._versions)
         cursor = start
         for entry in self._iter_entries(path, start.before):
+            if not isinstance(entry, int) and len(self._versions) - first == self._request.newest:
+                self._truncated.append(path)
+                return None
             is_full = len(self._versions) >= self._request.limit or self._budget.is_spent
             if is_full or self._scanned_rows >= limits.PAGE_SCAN_ENTRIES_MAX:
                 return cursor
