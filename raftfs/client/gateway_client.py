@@ -72,7 +72,15 @@ async def _read_key_page(response: NodeResponse) -> KeyListingPage:
         raise BadAnswer(f"the response from {response.url} is not a valid listing ({error})") from None
 
 
-class _AnonymousTransport(MultiplexedTransport):
+class _GatewayTransport(MultiplexedTransport):
+    """Transfers proceed at the pace of the gateway's clients. None may therefore wait for another one's connection, and
+    each buffers little. The gateway's server limits their number."""
+
+    _transfers_max = limits.HTTP_CONNECTIONS_MAX
+    _read_buffer_bytes = limits.ANSWER_HELD_BYTES_MAX // 2
+
+
+class _AnonymousTransport(_GatewayTransport):
     async def send(self, request: Request, consume: Callable[[NodeResponse], Awaitable[T]]) -> T:
         return await super().send(replace(request, query={**request.query, "public": "true"}), consume)
 
@@ -82,7 +90,7 @@ class _AnonymousTransport(MultiplexedTransport):
         return super().start_read(method, f"{target}?public=true", byte_range, on_response)
 
 
-class _S3KeyTransport(MultiplexedTransport):
+class _S3KeyTransport(_GatewayTransport):
     def __init__(self, options: Options, key_digest: bytes) -> None:
         super().__init__(options)
         self._authorization = f"{header_names.S3_KEY_SCHEME} {key_digest.hex()}"
@@ -102,7 +110,7 @@ class GatewayClient(AsyncClient):
 
     @cached_property
     def _transport(self) -> MultiplexedTransport:
-        return MultiplexedTransport(self.options)
+        return _GatewayTransport(self.options)
 
     def track_members(self) -> None:
         """Start learning the cluster's members now, because the first request may come after the endpoints are gone."""

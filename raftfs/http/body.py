@@ -1,19 +1,29 @@
 """The body of a request, which is received from the client once but may be read several times.
 
 Up to BUFFERED_BODY_BYTES_MAX are buffered, so that the request can be retried on another node. A longer body is a
-stream that can be read only once, with backpressure.
+stream that can be read only once, with backpressure. A slow client's body counts as buffered only once it is complete.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+import time
+from collections.abc import AsyncIterator, Callable
+from contextlib import closing
 from typing import ClassVar, Final, Protocol
 
 from raftfs.errors import IncompleteBody, TooLarge
-from raftfs.limits import BODY_IDLE_S_MAX, BUFFERED_BODIES_BYTES_MAX, BUFFERED_BODY_BYTES_MAX, INLINE_BYTES_MAX
+from raftfs.limits import (
+    BODY_IDLE_S_MAX,
+    BUFFERED_BODIES_BYTES_MAX,
+    BUFFERED_BODY_BYTES_MAX,
+    INLINE_BYTES_MAX,
+    SLOW_CLIENT_S,
+)
+from raftfs.net.spool import Spool
 
 _CANNOT_RESEND: Final = "cannot resend the request body: it was already forwarded once and was too large to buffer"
+_MEMORY_POLL_S: Final = 0.05
 
 
 class BodySource(Protocol):
@@ -49,12 +59,14 @@ class RequestBody:
     __slots__ = (
         "_at_eof",
         "_buffered",
-        "_buffered_bytes",
+        "_counted_bytes",
         "_expects_continue",
         "_lock",
         "_source",
+        "_waited_s",
         "delivered_bytes",
         "is_waiting",
+        "on_buffered_slowly",
         "read_bytes",
         "read_error",
         "replayable",
@@ -72,7 +84,10 @@ class RequestBody:
         self.size = size
         self._source, self._expects_continue = source, expects_continue
         self._buffered: list[bytes] = []  # all pieces read so far, while ``replayable``
-        self._buffered_bytes = 0
+        self._counted_bytes = 0  # this body's part of ``total_buffered``
+        self._waited_s = 0.0  # for the client
+        self.on_buffered_slowly: Callable[[float], None] | None = None
+        """Called with the time that a slow client needed for its body, which must not count as the server's."""
         self._at_eof = size == 0
         self._lock: asyncio.Lock | None = None
         self.replayable = True  # all bytes read so far are still buffered
@@ -82,7 +97,7 @@ class RequestBody:
         self.read_error: IncompleteBody | None = None  # set if the client stalled or disconnected
         if data:
             self._buffered.append(data)
-            self.read_bytes = self._buffered_bytes = len(data)
+            self.read_bytes = self._counted_bytes = len(data)
             RequestBody.total_buffered.bytes += len(data)
             self._at_eof = True
 
@@ -99,8 +114,8 @@ class RequestBody:
         return None; the buffered bytes become the start of the stream."""
         if self.size is not None and self.size > BUFFERED_BODY_BYTES_MAX:
             return None
-        while not self._at_eof and self._can_buffer_more():
-            await self.read_piece(must_buffer=True)  # other requests may reach the limit during this read
+        if not self._at_eof and self.replayable:
+            await self._buffer(BUFFERED_BODY_BYTES_MAX, is_optional=True)
         if not (self._at_eof and self.replayable):
             return None
         if len(self._buffered) > 1:
@@ -110,7 +125,7 @@ class RequestBody:
     def bytes_or_stream(self) -> bytes | AsyncIterator[bytes]:
         """Return the body as bytes if it is buffered in one piece, otherwise as an iterator."""
         if self._at_eof and self.replayable and len(self._buffered) <= 1:
-            self.delivered_bytes += self._buffered_bytes
+            self.delivered_bytes += self.read_bytes
             return self._buffered[0] if self._buffered else b""
         return aiter(self)
 
@@ -120,8 +135,8 @@ class RequestBody:
             raise TooLarge(
                 f"the request body is {self.size} bytes long; the limit for this request is {bytes_max} bytes"
             )
-        while not self._at_eof and self.read_bytes <= bytes_max:
-            await self.read_piece(must_buffer=True)
+        if not self._at_eof:
+            await self._buffer(bytes_max, is_optional=False)
         if not self._at_eof or self.read_bytes > bytes_max:
             raise TooLarge(f"the request body exceeds the limit of {bytes_max} bytes")
         return b"".join(self._buffered)
@@ -132,20 +147,68 @@ class RequestBody:
         self.release()
         return pieces
 
-    def _can_buffer_more(self) -> bool:
-        """True if the buffer limits allow more. Small bodies, the most worth retrying, skip the process-wide limit."""
-        if self._buffered_bytes > BUFFERED_BODY_BYTES_MAX:
-            return False
-        return self._buffered_bytes < INLINE_BYTES_MAX or RequestBody.total_buffered.bytes < BUFFERED_BODIES_BYTES_MAX
+    async def _buffer(self, bytes_max: int, *, is_optional: bool) -> None:
+        """Read until the body ends or exceeds ``bytes_max``. ``is_optional``: also stop if memory is scarce."""
+        started_s = time.monotonic()
+        was_replayable, self.replayable = self.replayable, False  # if this call fails, the spool's bytes are lost
+        with closing(Spool()) as spool:
+            spool.on_spilled = lambda: self._count(0)
+            while not self._at_eof and self.read_bytes <= bytes_max:
+                if not spool.is_spilling or spool.is_stuck:
+                    self._count(self.read_bytes)
+                    if is_optional and not self._may_use_memory():
+                        break
+                await spool.receive(self._receive_piece)
+            spool.on_spilled = None
+            if spool.is_spilling and not spool.is_stuck:
+                self._count(0)
+                await self._wait_for_memory()
+            self._count(self.read_bytes)
+            if spool.end:
+                self._buffered.append(await spool.read_all())
+            if spool.is_spilling and self.on_buffered_slowly is not None:
+                self.on_buffered_slowly(time.monotonic() - started_s)
+        self.replayable = was_replayable
+
+    async def _wait_for_memory(self) -> None:
+        """Let slow bodies that end at the same time take turns, and leave half of the memory to fast clients."""
+        deadline_s = time.monotonic() + BODY_IDLE_S_MAX
+        while self.read_bytes > INLINE_BYTES_MAX and RequestBody.total_buffered.bytes > BUFFERED_BODIES_BYTES_MAX // 2:
+            if time.monotonic() > deadline_s:
+                return
+            await asyncio.sleep(_MEMORY_POLL_S)
+
+    def _may_use_memory(self) -> bool:
+        """Small bodies, the most worth retrying, skip the process-wide limit."""
+        return self._counted_bytes < INLINE_BYTES_MAX or RequestBody.total_buffered.bytes < BUFFERED_BODIES_BYTES_MAX
+
+    def _may_retain_streamed_piece(self) -> bool:
+        bytes_max = INLINE_BYTES_MAX if self._waited_s > SLOW_CLIENT_S else BUFFERED_BODY_BYTES_MAX
+        return self._counted_bytes <= bytes_max and self._may_use_memory()
+
+    def _count(self, size: int) -> None:
+        RequestBody.total_buffered.bytes += size - self._counted_bytes
+        self._counted_bytes = size
 
     def release(self) -> None:
-        """Free the buffer. The body is no longer replayable afterwards."""
-        RequestBody.total_buffered.bytes -= self._buffered_bytes
-        self._buffered_bytes, self._buffered, self.replayable = 0, [], False
+        """Free the buffer. The body is no longer replayable afterwards. A running iterator keeps its own reference."""
+        self._count(0)
+        self._buffered = []
+        self.replayable = False
+        self.on_buffered_slowly = None
 
-    async def read_piece(self, *, must_buffer: bool = False) -> bytes:
-        """Return the next piece from the client, or empty bytes at the end. Cancellation loses no data. A caller that
-        discards the piece passes ``must_buffer``, which buffers it regardless of the limits."""
+    async def read_piece(self) -> bytes:
+        """Return the next piece from the client, or empty bytes at the end. Cancellation loses no data."""
+        piece = await self._receive_piece()
+        if piece and self.replayable:
+            if self._may_retain_streamed_piece():
+                self._buffered.append(piece)
+                self._count(self.read_bytes)
+            else:
+                self.release()
+        return piece
+
+    async def _receive_piece(self) -> bytes:
         if self._source is None:
             return b""
         if self._expects_continue:
@@ -155,8 +218,10 @@ class RequestBody:
         try:
             piece = self._source.read_nowait()  # most bodies arrive with the headers, and need no timeout
             if not piece:
+                since_s = time.monotonic()
                 async with asyncio.timeout(BODY_IDLE_S_MAX):
                     piece = await self._source.read()
+                self._waited_s += time.monotonic() - since_s
         except TimeoutError:
             self.read_error = IncompleteBody(
                 f"timed out reading the request body: no data received for {BODY_IDLE_S_MAX:g} s"
@@ -169,25 +234,10 @@ class RequestBody:
             raise self.read_error from None
         finally:
             self.is_waiting = False
-        self._add_piece(piece, must_buffer)
-        return piece
-
-    def _add_piece(self, piece: bytes, must_buffer: bool) -> None:
-        if not piece:
-            self._at_eof = True
-            return
         self.read_bytes += len(piece)
-        if self.size is not None and self.read_bytes >= self.size:
+        if not piece or (self.size is not None and self.read_bytes >= self.size):
             self._at_eof = True
-        if self.replayable:
-            if must_buffer or self._can_buffer_more():
-                self._buffered.append(piece)
-                self._buffered_bytes += len(piece)
-                RequestBody.total_buffered.bytes += len(piece)
-            else:
-                # Too long to buffer, so stream the rest. A running iterator keeps its own reference to the pieces.
-                self.replayable = False
-                self._buffered = []
+        return piece
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         if not self.replayable:
@@ -212,8 +262,10 @@ class RequestBody:
                     piece = await self.read_piece()
                     if not piece:
                         return
-                    if self.replayable:
+                    if pieces is self._buffered:
                         position += 1
+                    else:  # the buffer has been released
+                        pieces = []
             yielded_bytes += len(piece)
             self.delivered_bytes += len(piece)
             yield piece

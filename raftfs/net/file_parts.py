@@ -30,7 +30,14 @@ class Descriptor:
 
 
 class LocalPart(ABC):
-    """A part of a body that is available locally. Its methods block, so they must run in a thread."""
+    """A part of a body that is available locally. ``read`` and ``send`` block, so they must run in a thread.
+
+    Its producer may ``revoke`` it while it waits for a slow client. The part then ends after ``sent_bytes``, and the
+    producer's next part continues there.
+    """
+
+    sent_bytes = 0
+    _is_revoked = False
 
     @abstractmethod
     def __len__(self) -> int: ...
@@ -43,16 +50,22 @@ class LocalPart(ABC):
     def _send_some(self, socket: Descriptor, sent: int) -> int:
         """Send some bytes from offset ``sent`` on, and return how many. Raises OSError."""
 
-    def send(self, socket: Descriptor, sent: int) -> int:
-        """Send from offset ``sent`` to a non-blocking socket, until the part ends or the client stalls. Return the new
-        offset. Raises OSError, or ConnectionError if the client has disconnected."""
-        while sent < len(self):
+    @property
+    def is_finished(self) -> bool:
+        return self._is_revoked or self.sent_bytes >= len(self)
+
+    def revoke(self) -> None:
+        self._is_revoked = True
+
+    def send(self, socket: Descriptor) -> None:
+        """Continue sending to a non-blocking socket, until the part ends or the client stalls. Raises OSError, or
+        ConnectionError if the client has disconnected."""
+        while not self.is_finished:
             try:
-                sent += self._send_some(socket, sent)
+                self.sent_bytes += self._send_some(socket, self.sent_bytes)
             except BlockingIOError:
                 if not _wait_briefly_for_writable(socket):
                     break
-        return sent
 
 
 class FilePart(LocalPart):
@@ -90,19 +103,24 @@ class FilePart(LocalPart):
 
 
 class MemoryPart(LocalPart):
-    """A body part in memory. If its buffer is writable, the producer overwrites it once the next part is requested."""
+    """A body part in memory. Revoking it frees the memory."""
 
     def __init__(self, data: memoryview) -> None:
-        self.data = data
+        self._data = data
+        self._size = len(data)
 
     def __len__(self) -> int:
-        return len(self.data)
+        return self._size
 
     def read(self) -> bytes:
-        return bytes(self.data)
+        return bytes(self._data)
+
+    def revoke(self) -> None:
+        super().revoke()
+        self._data = memoryview(b"")
 
     def _send_some(self, socket: Descriptor, sent: int) -> int:
-        return os.write(socket.fd, self.data[sent:])
+        return os.write(socket.fd, self._data[sent:])
 
 
 def _wait_briefly_for_writable(socket: Descriptor) -> bool:

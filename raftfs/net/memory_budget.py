@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from typing import Self
 
 from raftfs.limits import UPLOAD_QUEUE_STALL_S
 from raftfs.net.semaphore import WeightedSemaphore
@@ -22,17 +21,15 @@ class MemoryBudget:
     def free_bytes(self) -> int:
         return self._bytes_max - self._semaphore.used
 
-    @asynccontextmanager
-    async def try_reserve(self, size: int) -> AsyncIterator[bool]:
-        """Reserve ``size`` bytes for the block and yield True, or yield False if nobody got any for ``stall_s``."""
+    async def try_acquire(self, size: int) -> bool:
+        """Take ``size`` bytes and return True, or return False if nobody got any for ``stall_s``."""
         if not (self._semaphore.try_acquire(size) or await self._try_wait(size)):
-            yield False
-            return
+            return False
         self._granted_s = asyncio.get_running_loop().time()
-        try:
-            yield True
-        finally:
-            self._semaphore.release(size)
+        return True
+
+    def release(self, size: int) -> None:
+        self._semaphore.release(size)
 
     async def _try_wait(self, size: int) -> bool:
         if asyncio.get_running_loop().time() - self._granted_s > self._stall_s:
@@ -43,3 +40,27 @@ class MemoryBudget:
         except TimeoutError:
             return False
         return True
+
+
+class Reservation:
+    """One request's share of a budget. It may be released at any time, and then be acquired again."""
+
+    def __init__(self, budget: MemoryBudget) -> None:
+        self._budget = budget
+        self._size = 0
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.release()
+
+    async def try_acquire(self, size: int) -> bool:
+        """Return True if the reservation is held afterwards. One that is already held keeps its size."""
+        if not self._size and await self._budget.try_acquire(size):
+            self._size = size
+        return self._size > 0
+
+    def release(self) -> None:
+        size, self._size = self._size, 0
+        self._budget.release(size)

@@ -161,6 +161,7 @@ class S3Gateway:
             raise
 
     def _build_request_context(self, request: S3Request, signer: Signer, payload: str) -> S3Call:
+        request.claim_connection_share("anyone" if signer is ANONYMOUS_SIGNER else f"key {signer.access_key}")
         anonymous = self._keys.anonymous_store
         store = anonymous if signer is ANONYMOUS_SIGNER else self._keys.client_for_key(signer.access_key, signer.secret)
         defer = self._run_cleanup_in_background

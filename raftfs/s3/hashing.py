@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Iterable
 from typing import Final
 
+from raftfs.limits import SLOW_CLIENT_S
 from raftfs.s3.protocol.checksums import Hasher
 
 _BATCH_BYTES: Final = 1024 * 1024  # less is not worth a thread switch
@@ -19,6 +21,7 @@ class ParallelHasher:
         self._hashers = [hasher for hasher in hashers if hasher is not None]
         self._batch: list[bytes] = []
         self._batch_bytes = 0
+        self._batch_started_s = 0.0
         self._running: list[asyncio.Future[None]] = []
 
     async def update(self, piece: bytes) -> None:
@@ -26,9 +29,11 @@ class ParallelHasher:
             # The client is slower than the hashers. Thousands of such uploads must not each hold a batch in memory.
             self._hash_now([piece])
             return
+        if not self._batch:
+            self._batch_started_s = time.monotonic()
         self._batch.append(piece)
         self._batch_bytes += len(piece)
-        if self._batch_bytes >= _BATCH_BYTES:
+        if self._batch_bytes >= _BATCH_BYTES or time.monotonic() - self._batch_started_s > SLOW_CLIENT_S:
             batch, loop = await self._take_batch(), asyncio.get_running_loop()
             self._running = [loop.run_in_executor(None, _feed, hasher, batch) for hasher in self._hashers]
 

@@ -73,6 +73,7 @@ class WebdavGateway:
         if handler is None:
             raise DavError(405, f"method {request.method} is not allowed")
         caller = await self._auth.authenticate(request.headers.get("Authorization", ""))
+        request.claim_connection_share(caller)
         host = request.headers.get("Host", "")
         if (
             self._hosts is not None

@@ -13,6 +13,8 @@ from multiprocessing import get_context
 import pytest
 
 from raftfs.http.connections.zero_copy import ZeroCopySender
+from raftfs.limits import FAST_CLIENT_BYTES
+from raftfs.net.client_pace import ClientPace
 from raftfs.net.file_parts import Descriptor, SocketPart
 from tests.support.host_resources import skip_unsupported
 
@@ -26,7 +28,9 @@ async def relay(data: bytes) -> bytes:
         source.setblocking(False)
         node.sendall(data)
         transport, _ = await loop.create_connection(asyncio.Protocol, sock=target)
-        await ZeroCopySender(transport).send(SocketPart(Descriptor(os.dup(source.fileno())), len(data)))
+        pace = ClientPace()
+        pace.record(FAST_CLIENT_BYTES)  # only a fast client gets a pipe
+        await ZeroCopySender(transport, pace).send(SocketPart(Descriptor(os.dup(source.fileno())), len(data)))
         transport.close()
         return client.recv(len(data), socket.MSG_WAITALL)
 

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import asyncio
 
-from raftfs.net.memory_budget import MemoryBudget
+from raftfs.net.memory_budget import MemoryBudget, Reservation
 
 
 async def test_requests_take_turns() -> None:
     budget = MemoryBudget(10, stall_s=60.0)
 
     async def free_bytes_while_reserved() -> int | None:
-        async with budget.try_reserve(6) as is_reserved:
+        with Reservation(budget) as memory:
+            is_reserved = await memory.try_acquire(6)
             await asyncio.sleep(0)
             return budget.free_bytes if is_reserved else None
 
@@ -21,5 +22,5 @@ async def test_requests_take_turns() -> None:
 
 async def test_slow_holder_does_not_block_others() -> None:
     budget = MemoryBudget(10, stall_s=0.01)
-    async with budget.try_reserve(6), budget.try_reserve(6) as second, budget.try_reserve(4) as third:
-        assert (second, third, budget.free_bytes) == (False, True, 0)
+    assert [await budget.try_acquire(size) for size in (6, 6, 4)] == [True, False, True]
+    assert budget.free_bytes == 0

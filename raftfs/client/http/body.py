@@ -200,10 +200,13 @@ class _SpooledBody(FileObjectBody):
 
 
 class StreamBody(Body):
-    """A source that can be read only once. Its first ``BUFFERED_BODY_BYTES_MAX`` are buffered for retries."""
+    """A source that can be read only once. Its first ``replay_bytes_max`` are buffered for retries."""
 
-    def __init__(self, source: AsyncIterator[bytes], size: int | None = None) -> None:
+    def __init__(
+        self, source: AsyncIterator[bytes], size: int | None = None, replay_bytes_max: int = BUFFERED_BODY_BYTES_MAX
+    ) -> None:
         self._source = source
+        self._replay_bytes_max = replay_bytes_max
         self._replay_buffer: list[bytes] = []  # all bytes so far; cleared when they exceed the limit
         self._read_bytes = 0
         self._is_exhausted = False
@@ -215,7 +218,7 @@ class StreamBody(Body):
 
     @property
     def can_replay(self) -> bool:
-        return self._read_bytes <= BUFFERED_BODY_BYTES_MAX and not self._is_broken
+        return self._read_bytes <= self._replay_bytes_max and not self._is_broken
 
     async def chunks(self) -> AsyncIterator[bytes]:
         if not self.can_replay:
@@ -232,7 +235,7 @@ class StreamBody(Body):
                 return
             chunk = _as_bytes(pulled)
             self._read_bytes += len(chunk)
-            if self._read_bytes <= BUFFERED_BODY_BYTES_MAX:
+            if self._read_bytes <= self._replay_bytes_max:
                 self._replay_buffer.append(chunk)
             else:
                 self._replay_buffer.clear()

@@ -115,6 +115,7 @@ class Download:
                 self._position += len(arrived)
                 if arrived:
                     yield arrived
+                del arrived, source  # the rest may take hours
                 requested = relayed = 0
                 while requested == relayed and self._position < self.stop:
                     requested = min(limits.CLIENT_BLOCK_BYTES, self.stop - self._position)

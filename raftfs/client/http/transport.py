@@ -87,6 +87,8 @@ class Transport:
     """Sends one client's requests. Bound to one event loop at a time; a new process or loop gets new sessions."""
 
     _leader_reads: ClassVar[bool] = False
+    _transfers_max: ClassVar[int] = limits.CLIENT_CONNECTIONS_MAX  # large uploads, and as many downloads
+    _read_buffer_bytes: ClassVar[int] = limits.CLIENT_BLOCK_BYTES  # aiohttp buffers twice this size of a response
 
     def __init__(self, options: Options, keeper: SessionKeeper | None = None) -> None:
         self.options, self._keeper = options, keeper
@@ -295,7 +297,7 @@ class Transport:
                 except BaseException:
                     limiter.release()
                     raise
-                if response.connection is None or _has_long_body(response):
+                if response.connection is None or self._has_long_body(response):
                     limiter.release()
                 else:
                     response.connection.add_callback(limiter.release)
@@ -316,6 +318,10 @@ class Transport:
         if isinstance(data, bytes) and request.body is not None:
             request.body.on_progress(len(data))
         return result
+
+    def _has_long_body(self, response: NodeResponse) -> bool:
+        """Return True if the body may take long to read, as for a watch or a large file."""
+        return response.content_length is None or response.content_length > self._read_buffer_bytes
 
     def _idle_timeout_s(self, request: Request, *, direct: bool) -> float:
         if not direct:
@@ -456,8 +462,11 @@ class Transport:
     def _reset_loop_state(self) -> None:
         """Create the connection limiters. Large transfers have their own, so that small requests never wait for
         them."""
-        self._limiters = {long_body: ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX) for long_body in (False, True)}
-        self.download_limiter = ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX)
+        self._limiters = {
+            False: ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX),
+            True: ConnectionLimiter(self._transfers_max),
+        }
+        self.download_limiter = ConnectionLimiter(self._transfers_max)
         self._liveness = LivenessProber(self._probe_liveness)
 
     def _new_session(self, long_body: bool) -> aiohttp.ClientSession:
@@ -467,7 +476,7 @@ class Transport:
         return new_session(
             NodeConnector(limit=0, socket_factory=socket_factory),  # ConnectionLimiter enforces the limit
             self.options.connect_s,
-            read_bufsize=limits.CLIENT_BLOCK_BYTES,
+            read_bufsize=self._read_buffer_bytes,
             headers={"User-Agent": "raftfs-python"},
         )
 
@@ -506,11 +515,6 @@ async def _sign_in_for(request: Request, signing_in: Awaitable[T]) -> T:
     except RaftfsError as error:
         error.outcome = "not_applied" if request.mutation else None
         raise AttemptFailure(error, _NOT_SENT._replace(retryable=False)) from None
-
-
-def _has_long_body(response: NodeResponse) -> bool:
-    """Return True if the body may take long to read, as for a watch or a large file."""
-    return response.content_length is None or response.content_length > limits.CLIENT_BLOCK_BYTES
 
 
 async def _read_error_response(response: NodeResponse, endpoint: str) -> RaftfsError:

@@ -10,6 +10,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import closing
 from functools import cache
 from typing import Any
 
@@ -24,12 +25,13 @@ from raftfs.errors import HeadersTooLarge, IncompleteBody, InvalidRequest, Raftf
 from raftfs.http.body import RequestBody
 from raftfs.http.connections.half_closed import READ_METHODS, wrap_with_disconnect_probe
 from raftfs.http.connections.interfaces import ConnectionOwner
+from raftfs.http.connections.send_pace import SendPace
 from raftfs.http.dispatcher import iter_response_slices, slow_client_error
 from raftfs.http.http11 import CONTINUE_RESPONSE, SERVER_NAME
 from raftfs.http.monitoring.metrics import HttpMetrics
 from raftfs.http.request import ConnectionPeer
 from raftfs.http.response import Response, problem_response
-from raftfs.limits import BODY_IDLE_S_MAX, HEADER_LINE_BYTES_MAX, HEADERS_MAX, LINGER_S_MAX
+from raftfs.limits import BODY_IDLE_S_MAX, HEADER_LINE_BYTES_MAX, HEADERS_MAX, LINGER_S_MAX, RESPONSE_IDLE_S_MAX
 
 log = logging.getLogger(__name__)
 
@@ -161,12 +163,17 @@ class AiohttpExchange:
             return len(first)
         self.sent_response = stream = web.StreamResponse(status=response.status, headers=response.headers)
         await stream.prepare(self._request)
-        async for part in iter_response_slices(response, first):
-            try:
-                async with asyncio.timeout(BODY_IDLE_S_MAX):
-                    await stream.write(part)
-            except TimeoutError:
-                raise slow_client_error() from None
+        if self._request.transport is None:
+            raise ConnectionResetError("the client disconnected")
+        with closing(SendPace(self._request.transport)) as pace:
+            async for part in iter_response_slices(response, first):
+                try:
+                    async with asyncio.timeout(RESPONSE_IDLE_S_MAX):
+                        with pace:
+                            await stream.write(part)
+                except TimeoutError:
+                    raise slow_client_error() from None
+                pace.record(len(part))
         await stream.write_eof()
         return writer.output_size
 

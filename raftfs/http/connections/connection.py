@@ -7,9 +7,11 @@ Every connection starts here. An unusual or malformed request, or one whose head
 from __future__ import annotations
 
 import asyncio
+import os
 import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import closing, nullcontext, suppress
 from functools import partial
 from typing import Final, Protocol, cast
 
@@ -23,6 +25,7 @@ from raftfs.http.connections.half_closed import READ_METHODS, wrap_with_disconne
 from raftfs.http.connections.incoming_body import IncomingBody
 from raftfs.http.connections.interfaces import RequestServer
 from raftfs.http.connections.multiplexed_connection import MultiplexedHandler
+from raftfs.http.connections.send_pace import SendPace
 from raftfs.http.connections.zero_copy import ZeroCopySender
 from raftfs.http.dispatcher import iter_response_slices, slow_client_error, split_into_slices
 from raftfs.http.fast_path import FastPathCall
@@ -30,14 +33,16 @@ from raftfs.http.http11 import CONTINUE_RESPONSE, RequestHead, encode_response_h
 from raftfs.http.request import ConnectionPeer, Request
 from raftfs.http.response import Response
 from raftfs.limits import (
-    BODY_IDLE_S_MAX,
     PLAIN_BODY_BYTES_MAX,
     PLAIN_HEAD_BYTES_MAX,
     PLAIN_WAIT_S_MAX,
+    RESPONSE_IDLE_S_MAX,
     WRITE_SLICE_BYTES,
 )
 from raftfs.net import multiplexing_protocol
+from raftfs.net.client_pace import ClientPace
 from raftfs.net.file_parts import LocalPart, SocketPart
+from raftfs.net.spool import Spool
 
 _EXPECT: Final = istr("Expect")
 _FIRST_WRITE_BYTES_MAX: Final = PLAIN_HEAD_BYTES_MAX + WRITE_SLICE_BYTES  # a head and one slice of the body
@@ -287,27 +292,50 @@ class HttpConnection(asyncio.Protocol):
 
     def write_response(self, status: int, data: bytes, on_sent: Callable[[], None] | None = None) -> None:
         self._call, self.idle_since_s = None, time.monotonic()
-        is_long = len(data) > _FIRST_WRITE_BYTES_MAX
-        if self._transport is not None and not self._transport.is_closing():
-            self._transport.write(memoryview(data)[:_FIRST_WRITE_BYTES_MAX] if is_long else data)
-        if is_long or self._writable is not None:
-            self._is_cancellable = False
-            self._task = asyncio.create_task(self._run_request(partial(self._send_rest_of_response, data)))
-            if on_sent is not None:
-                self._task.add_done_callback(lambda _: on_sent())
+        written = self._start_writing(data)
+        if written < len(data) or self._writable is not None:
+            self._send_rest_in_background(memoryview(data)[written:], on_sent)
             return
         if on_sent is not None:
             on_sent()
         if self._transport is not None:
             self._start_next_request_or_close(self._transport)
 
-    async def _send_rest_of_response(self, data: bytes) -> None:
+    def _start_writing(self, data: bytes) -> int:
+        """Write a response or its start, and return the number of bytes that need no more attention. The transport
+        never gets a view of a long response, with which it would retain all of it."""
+        transport = self._transport
+        if transport is None or transport.is_closing():
+            return len(data)
+        if len(data) <= _FIRST_WRITE_BYTES_MAX:
+            transport.write(data)
+            return len(data)
+        sock = transport.get_extra_info("socket")
+        if sock is not None and self.peer.supports_zero_copy and not transport.get_write_buffer_size():
+            with suppress(OSError):  # the transport finds the same error
+                return os.write(sock.fileno(), data)
+        return 0
+
+    def _send_rest_in_background(self, rest: memoryview, on_sent: Callable[[], None] | None) -> None:
+        spool = Spool()
+        spool.append(rest)
+        spool.on_spilled = on_sent
+
+        def finish(_: object) -> None:
+            if spool.on_spilled is not None:
+                spool.on_spilled()
+            spool.close()
+
+        self._is_cancellable = False
+        self._task = asyncio.create_task(self._run_request(partial(self._send_rest_of_response, spool)))
+        self._task.add_done_callback(finish)
+
+    async def _send_rest_of_response(self, spool: Spool) -> None:
         """Complete a fast-path response at the client's pace. Raises ConnectionError, also if the client stalls."""
         try:
-            await self._drain()
-            for start in range(_FIRST_WRITE_BYTES_MAX, len(data), WRITE_SLICE_BYTES):
-                self._require_transport().write(memoryview(data)[start : start + WRITE_SLICE_BYTES])
-                await self._drain()
+            await self._drain(spool.pace)
+            async for piece in spool.iter_slices():
+                await self._write_and_drain(piece, spool.pace)
         except Unavailable as error:
             raise ConnectionResetError(f"response aborted: {error}") from error
 
@@ -382,44 +410,48 @@ class HttpConnection(asyncio.Protocol):
         chunked = length is None
         head = encode_response_head(response, length=None if length is None else int(length))
         transport.write(head)
-        if not chunked and self.peer.supports_zero_copy:
-            return len(head) + await self._send_zero_copy(response.body, first)
-        sent = len(head)
-        async for part in iter_response_slices(response, first):
-            sent += len(part)
-            self._require_transport().write(b"%x\r\n%s\r\n" % (len(part), part) if chunked else part)
-            await self._drain()
+        with closing(SendPace(transport)) as pace:
+            if not chunked and self.peer.supports_zero_copy:
+                return len(head) + await self._send_zero_copy(response.body, first, pace)
+            sent = len(head)
+            async for part in iter_response_slices(response, first):
+                sent += len(part)
+                self._require_transport().write(b"%x\r\n%s\r\n" % (len(part), part) if chunked else part)
+                await self._drain(pace)
+                pace.record(len(part))
         if chunked:
             self._require_transport().write(b"0\r\n\r\n")
         return sent
 
-    async def _send_zero_copy(self, pieces: AsyncIterator[bytes | LocalPart | SocketPart], first: bytes) -> int:
+    async def _send_zero_copy(
+        self, pieces: AsyncIterator[bytes | LocalPart | SocketPart], first: bytes, pace: ClientPace
+    ) -> int:
         """Send a body, and let the kernel copy the pieces that come from files or other sockets."""
-        sent = await self._write_and_drain(first)
+        sent = await self._write_and_drain(first, pace)
         sender: ZeroCopySender | None = None
         try:
             async for piece in pieces:
                 if isinstance(piece, bytes):
-                    sent += await self._write_and_drain(piece)
+                    sent += await self._write_and_drain(piece, pace)
                     continue
                 if sender is None:
                     # Buffered bytes must be flushed first, or the kernel's bytes would overtake them.
                     self._require_transport().set_write_buffer_limits(high=0)
-                    sender = ZeroCopySender(self._require_transport())
+                    sender = ZeroCopySender(self._require_transport(), pace)
                 while self._require_transport().get_write_buffer_size():
-                    await self._drain()
+                    await self._drain(pace)
                     await asyncio.sleep(0)
-                await sender.send(piece)
-                sent += len(piece)
+                sent += await sender.send(piece)
         finally:
             if sender is not None and self._transport is not None:
                 self._transport.set_write_buffer_limits()
         return sent
 
-    async def _write_and_drain(self, piece: bytes) -> int:
+    async def _write_and_drain(self, piece: bytes, pace: ClientPace) -> int:
         for part in split_into_slices(piece):
             self._require_transport().write(part)
-            await self._drain()
+            await self._drain(pace)
+            pace.record(len(part))
         return len(piece)
 
     def _require_transport(self) -> asyncio.Transport:
@@ -427,12 +459,13 @@ class HttpConnection(asyncio.Protocol):
             raise ConnectionResetError("the client disconnected")
         return self._transport
 
-    async def _drain(self) -> None:
+    async def _drain(self, pace: ClientPace | None = None) -> None:
         """Wait until the client can receive more. Raises Unavailable on timeout, or ConnectionError."""
         if self._writable is not None:
             try:
-                async with asyncio.timeout(BODY_IDLE_S_MAX):
-                    await self._writable
+                async with asyncio.timeout(RESPONSE_IDLE_S_MAX):
+                    with pace or nullcontext():
+                        await self._writable
             except TimeoutError:
                 raise slow_client_error() from None
         self._require_transport()

@@ -8,20 +8,30 @@ from contextlib import suppress
 
 from raftfs.errors import IncompleteBody
 from raftfs.http.http11 import CONTINUE_RESPONSE
-from raftfs.limits import BODY_READ_AHEAD_BYTES_MAX, BODY_READ_AHEAD_PIECES_MAX, LINGER_S_MAX, PLAIN_BODY_BYTES_MAX
+from raftfs.limits import (
+    BODY_READ_AHEAD_BYTES_MAX,
+    BODY_READ_AHEAD_PIECES_MAX,
+    LINGER_S_MAX,
+    PLAIN_BODY_BYTES_MAX,
+    TRICKLE_DELAY_S_MAX,
+    TRICKLE_PIECE_BYTES,
+    TRICKLE_PIECES_MIN,
+)
 
 
 class IncomingBody:
     """A ``BodySource`` that passes on the pieces as they were received, without copying them.
 
     It reads ahead no further than the handler has already read, so a request that waits for its turn holds little
-    memory. ``missing_bytes`` have not been received yet.
+    memory. The packets of a body that trickles in are joined, because each piece costs CPU time on every server that
+    it passes. ``missing_bytes`` have not been received yet.
     """
 
     def __init__(self, transport: asyncio.Transport, size: int) -> None:
         self._transport, self.missing_bytes = transport, size
         self._pieces = deque[bytes]()
         self._queued_bytes = self._read_bytes = 0
+        self._short_pieces = 0  # consecutive ones
         self._changed = asyncio.Event()
         self._is_paused = self._is_discarding = self._is_cut_off = False
 
@@ -30,13 +40,25 @@ class IncomingBody:
         piece, rest = data[: self.missing_bytes], data[self.missing_bytes :]
         self.missing_bytes -= len(piece)
         if piece and not self._is_discarding:
-            self._pieces.append(piece)
-            self._queued_bytes += len(piece)
-            ahead_bytes_max = min(max(self._read_bytes, PLAIN_BODY_BYTES_MAX), BODY_READ_AHEAD_BYTES_MAX)
-            is_full = self._queued_bytes >= ahead_bytes_max or len(self._pieces) >= BODY_READ_AHEAD_PIECES_MAX
-            self._set_paused(is_full and self.missing_bytes > 0)
+            self._short_pieces = self._short_pieces + 1 if len(piece) < TRICKLE_PIECE_BYTES else 0
+            is_trickling = self._short_pieces > TRICKLE_PIECES_MIN
+            if is_trickling and not self._pieces:
+                asyncio.get_running_loop().call_later(TRICKLE_DELAY_S_MAX, self._changed.set)
+            self._enqueue(piece, may_join=is_trickling)
+            if is_trickling and self.missing_bytes and self._queued_bytes < TRICKLE_PIECE_BYTES:
+                return rest
         self._changed.set()
         return rest
+
+    def _enqueue(self, piece: bytes, *, may_join: bool) -> None:
+        if may_join and self._pieces and len(self._pieces[-1]) < TRICKLE_PIECE_BYTES:
+            self._pieces[-1] += piece
+        else:
+            self._pieces.append(piece)
+        self._queued_bytes += len(piece)
+        ahead_bytes_max = min(max(self._read_bytes, PLAIN_BODY_BYTES_MAX), BODY_READ_AHEAD_BYTES_MAX)
+        is_full = self._queued_bytes >= ahead_bytes_max or len(self._pieces) >= BODY_READ_AHEAD_PIECES_MAX
+        self._set_paused(is_full and self.missing_bytes > 0)
 
     def cut_off(self) -> None:
         """Record that the client will send nothing more."""

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
-from contextlib import nullcontext
+from contextlib import closing
+from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
 from raftfs import errors, paths
@@ -12,7 +13,7 @@ from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.pending_write import PendingWrite
 from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.errors import RaftfsError
-from raftfs.limits import BUFFERED_BODIES_BYTES_MAX, BUFFERED_BODY_BYTES_MAX, CHUNK_BYTES, PLAIN_BODY_BYTES_MAX
+from raftfs.limits import BUFFERED_BODIES_BYTES_MAX, CHUNK_BYTES, PLAIN_BODY_BYTES_MAX
 from raftfs.models import Entry
 from raftfs.models.transactions import (
     ComposeOperation,
@@ -27,7 +28,8 @@ from raftfs.models.transactions import (
     TransactionResult,
     WriteOperation,
 )
-from raftfs.net.memory_budget import MemoryBudget
+from raftfs.net.memory_budget import MemoryBudget, Reservation
+from raftfs.net.spool import Spool, next_piece
 from raftfs.net.tokens import make_upload_name
 from raftfs.revisions import FileRevision
 from raftfs.s3.body import VerifiedBody
@@ -63,21 +65,47 @@ async def put_body(
     """Store the request body as an object. A body of one chunk is buffered if memory allows: its checksums are then
     known in advance, so one request can create the object."""
     size = content.size
-    # With If-Match, each concurrent metadata change causes a retry. A retry that resent the body would rarely win.
-    if size is not None and size <= (CHUNK_BYTES if condition.if_match is None else PLAIN_BODY_BYTES_MAX):
-        async with nullcontext(True) if size <= PLAIN_BODY_BYTES_MAX else _body_memory.try_reserve(size) as is_reserved:
-            if is_reserved or size <= BUFFERED_BODY_BYTES_MAX:  # staging would buffer as much, for its retries
-                return await put_buffered(call, await read_object(content, content_type, metadata), condition)
-    return await write_object_from_stream(
-        call, content.pieces(), size,
-        lambda: (attributes.build_checksums(content.md5, content.checksum), content.length), content_type, metadata,
-        condition,
-    )  # fmt: skip
+    if size is not None and size <= PLAIN_BODY_BYTES_MAX:
+        return await put_buffered(call, await read_object(content, content_type, metadata), condition)
+    pieces = content.pieces()
+    with closing(Spool()) as spool:
+        # With If-Match, each concurrent metadata change causes a retry. A retry that resent the body would rarely win.
+        if size is not None and size <= CHUNK_BYTES and condition.if_match is None:
+            with Reservation(_body_memory) as memory:
+                if await _try_receive_whole(spool, pieces, size, memory):
+                    data = await spool.read_all()
+                    spool.close()
+                    return await put_buffered(call, _with_checksums(data, content, content_type, metadata), condition)
+        return await write_object_from_stream(
+            call, spool.drain_before(pieces), size,
+            lambda: (attributes.build_checksums(content.md5, content.checksum), content.length), content_type, metadata,
+            condition,
+        )  # fmt: skip
+
+
+async def _try_receive_whole(spool: Spool, pieces: AsyncIterator[bytes], size: int, memory: Reservation) -> bool:
+    """Receive a body, and return True with ``memory`` reserved for it. A slow client's body waits on disk until it is
+    complete. Return False if the body has to be streamed, beginning with the bytes in the spool."""
+    read = partial(next_piece, pieces)
+    await spool.receive_sample(read, size)
+    if not spool.is_spilling and not await memory.try_acquire(size):
+        return False
+    spool.on_spilled = memory.release
+    while await spool.receive(read):
+        if spool.is_stuck:
+            return False
+    spool.on_spilled = None
+    return await memory.try_acquire(size)
 
 
 async def read_object(content: VerifiedBody, content_type: str, metadata: Mapping[str, str]) -> BufferedObject:
     """Read and verify a request body, and add its checksums to the metadata."""
-    data = await content.read()
+    return _with_checksums(await content.read(), content, content_type, metadata)
+
+
+def _with_checksums(
+    data: bytes, content: VerifiedBody, content_type: str, metadata: Mapping[str, str]
+) -> BufferedObject:
     sums = attributes.build_checksums(content.md5, content.checksum)
     return BufferedObject(data, content_type, {**metadata, **attributes.checksums_to_metadata(sums, len(data))}, sums)
 

@@ -82,6 +82,7 @@ class S3Request:
         self.pending_read = pending_read
         self.method, self.headers, self.body = raw.method, raw.headers, raw.body
         self.takes_sockets = raw.peer.supports_zero_copy
+        self.claim_connection_share = raw.claim_connection_share
         target = raw.target
         if not target.startswith("/") and (absolute := _URL_ORIGIN_PATTERN.match(target)):
             target = target[absolute.end() :] or "/"

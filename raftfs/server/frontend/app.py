@@ -54,6 +54,7 @@ class FrontendApp:
     async def respond(self, request: Request) -> Response:
         if request.required_access is not RequiredAccess.NOTHING:
             self._rate_limiter.count(request.client.address)
+            request.claim_connection_share(_credentials_of(request))
         if self._hosts is not None and not await self._hosts.is_request_allowed(request):
             request.client.unknown_host = request.headers["Host"].encode("ascii", "backslashreplace").decode()
         if request.write:
@@ -106,6 +107,17 @@ class FrontendApp:
             return response
         self._accepted_callers.append(credentials)
         return None
+
+
+def _credentials_of(request: Request) -> str:
+    """Return the secret or the certificate with which a request is sent. A frontend cannot verify them, but nobody can
+    use up another client's connections without knowing its secret."""
+    if request.route == "link":
+        return request.path.partition("/")[0]
+    token = request.headers.get("Authorization", "").rstrip().rpartition(" ")[2].strip()
+    if token or request.client.certificate is None:
+        return token
+    return f"certificate {request.client.certificate}"
 
 
 def load_certificates(config: FrontendConfig) -> tuple[Credentials | None, Credentials | None]:

@@ -131,8 +131,7 @@ class Forwarder:
 
     async def _relay_response(self, request: Request, response: NodeResponse) -> Response:
         """Stream a node's response to the client; a small response is buffered instead."""
-        if request.route == "dirs" and isinstance(response, BufferedResponse):
-            # A stream would not fit into a frame, so a gateway would have to request the listing again over HTTP.
+        if isinstance(response, BufferedResponse) and _is_relayed_whole(request, response):
             return Response(response.body, status=response.status, headers=end_to_end_headers(response))
         size = response.content_length
         if request.is_head or response.status == 304 or (size is not None and size <= limits.INLINE_BYTES_MAX):
@@ -143,6 +142,13 @@ class Forwarder:
         silence_s = limits.WATCH_SILENCE_S_MAX if ROUTES[request.route].endless else None
         body = _stream_body(response, silence_s, request.peer.supports_zero_copy)
         return Response(body, status=response.status, headers=end_to_end_headers(response))
+
+
+def _is_relayed_whole(request: Request, response: BufferedResponse) -> bool:
+    """A streamed listing would not fit into a frame, so a gateway would have to request it again over HTTP. Long file
+    content is passed on whole so that the server can move it to the disk if the client is slow."""
+    is_long = response.content_length > limits.WRITE_SLICE_BYTES
+    return request.route == "dirs" or (is_long and request.frame_bytes_max is None)
 
 
 def _is_linearizable(request: Request) -> bool:
@@ -174,7 +180,9 @@ async def _stream_body(
                 arrived, socket = source
                 if arrived:
                     yield arrived
-                yield SocketPart(socket, left_bytes - len(arrived))
+                left_bytes -= len(arrived)
+                del piece, arrived, source  # the rest may take hours
+                yield SocketPart(socket, left_bytes)
                 return
     except TimeoutError:
         raise errors.Unavailable(f"{response.host} sent no data for {silence_s:g} s") from None

@@ -1,7 +1,8 @@
 """Forwards a large PUT so that it survives a leader change.
 
 The body is sent in parts as a named upload. Each response reports the durable offset, from which a new leader resumes.
-Only bytes that may not be durable yet stay in memory. Parts are large because the disks are idle between them.
+Only bytes that may not be durable yet are retained: in memory, or on disk if the client is slow. A fast client's parts
+are large because the disks are idle between them.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from multidict import CIMultiDict
 from raftfs import limits
 from raftfs.errors import IncompleteBody
 from raftfs.http import Request, Response
+from raftfs.net.spool import Spool
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS, ConnectFailed
 from raftfs.outgoing.uploads import NamedUpload, parse_upload_offset
 from raftfs.server.frontend.error_details import error_detail
@@ -28,25 +30,31 @@ class ResumablePut(NamedUpload):
     Create it before any of the body is sent, and ``close`` it at the end."""
 
     total_part_bytes: ClassVar[int] = 0
-    """The total size of the current parts of all PUTs in this process. Parts shrink as it nears PARTS_BYTES_MAX."""
+    """The total size of the current parts of this process's fast PUTs. Parts shrink as it nears PARTS_BYTES_MAX."""
 
     def __init__(self, upstream: Upstream, request: Request, *, requires_auth: bool) -> None:
         super().__init__(_staged_upload_name(request))
         self._upstream, self._request, self._requires_auth = upstream, request, requires_auth
-        self._buffer = bytearray().join(request.body.take_buffered_pieces())  # the client's bytes from ``offset`` on
+        self._spool = Spool(is_long=True)  # the client's bytes from ``offset`` on
+        for piece in request.body.take_buffered_pieces():
+            self._spool.append(piece)
         self._read_lock = asyncio.Lock()
         self._last_progress = 0  # at the last call of ``has_progressed_since_last_call``
         self._is_legacy_leader = False  # the leader runs an older release, so parts go to /v1/uploads
-        self._part_bytes = 0  # size of the current part, included in ``total_part_bytes``
+        self._part_bytes = 0  # this PUT's share of ``total_part_bytes``
         self.is_resuming = False
         """True if an earlier attempt has sent bytes, which may still be on their way to a leader."""
 
     def __repr__(self) -> str:
-        return f"<ResumablePut {self.name}, {len(self._buffer)} bytes from {self.offset} on>"
+        return f"<ResumablePut {self.name}, bytes {self.offset} to {self._spool.end}>"
 
     def close(self) -> None:
-        self._buffer.clear()
-        ResumablePut.total_part_bytes -= self._part_bytes
+        self._spool.close()
+        self._count_part_bytes(0)
+
+    def _count_part_bytes(self, size: int) -> None:
+        ResumablePut.total_part_bytes += size - self._part_bytes
+        self._part_bytes = size
 
     @staticmethod
     def supports(request: Request) -> bool:
@@ -60,7 +68,7 @@ class ResumablePut(NamedUpload):
     def has_progressed_since_last_call(self) -> bool:
         """Return True if bytes were received or became durable since the last call, which extends the deadline."""
         before = self._last_progress
-        self._last_progress = 2 * self.offset + len(self._buffer)  # a byte counts again once durable
+        self._last_progress = self.offset + self._spool.end  # a byte counts again once durable
         return self._last_progress > before
 
     async def send(self, leader: str, headers: CIMultiDict[str]) -> aiohttp.ClientResponse:
@@ -74,21 +82,19 @@ class ResumablePut(NamedUpload):
                         f"it could not report the offset of the upload: {error_detail(response.headers)}"
                     )
                 self._discard_durable_bytes(response)
+        if self.offset < self._spool.start:
+            raise ConnectFailed("this server had no temporary disk space for the bytes that must be sent again")
         while (response := await self._send_part(leader, headers.copy())).status == 204:
             self._discard_durable_bytes(response)
-            if self._request.route == "uploads" and self._request.body.is_complete and not self._buffer:
+            if self._request.route == "uploads" and self._request.body.is_complete and self.offset >= self._spool.end:
                 break  # a staged upload creates no file, so 204 is final
             response.release()
         return response
 
     async def _send_part(self, leader: str, headers: CIMultiDict[str]) -> aiohttp.ClientResponse:
         body, target = self._request.body, self._request.target
-        size = self.offset + len(self._buffer) if body.is_complete else body.size
-        ResumablePut.total_part_bytes -= self._part_bytes
-        free = (limits.PARTS_BYTES_MAX - ResumablePut.total_part_bytes) // 2
-        self._part_bytes = max(limits.PART_BYTES_MIN, min(limits.PART_BYTES_MAX, free), len(self._buffer))
-        ResumablePut.total_part_bytes += self._part_bytes
-        end = self.offset + self._part_bytes
+        size = self._spool.end if body.is_complete else body.size
+        end = self.offset + max(self._start_part(), self._spool.end - self.offset)
         end = size if size is not None and size <= end else end - end % limits.CHUNK_BYTES
         query = self.query
         if size is not None:
@@ -106,20 +112,35 @@ class ResumablePut(NamedUpload):
         target += f"{'&' if '?' in target else '?'}{urlencode(query)}"
         return await self._upstream.send(leader, "PUT", target, headers, self._iter_part(end), expect=True)
 
+    def _start_part(self) -> int:
+        """Return the size of the next part, and count it unless it is retained on disk."""
+        self._count_part_bytes(0)
+        if self._spool.pace.is_slow:
+            return limits.PART_BYTES_MIN
+        free = (limits.PARTS_BYTES_MAX - ResumablePut.total_part_bytes) // 2
+        self._count_part_bytes(max(limits.PART_BYTES_MIN, min(limits.PART_BYTES_MAX, free)))
+        self._spool.stop_spilling()
+        self._spool.on_spilled = lambda: self._count_part_bytes(0)
+        return self._part_bytes
+
     async def _iter_part(self, end: int) -> AsyncIterator[bytes]:
         """Yield the bytes from ``offset`` to ``end``. Raises IncompleteBody if the client's body is cut off."""
-        at, body = self.offset, self._request.body
+        at = self.offset
+        body = self._request.body
+        spool = self._spool
         while at < end:
             async with self._read_lock:  # an attempt that is being cancelled may still be reading
-                if (start := at - self.offset) < 0:
+                if at < self.offset:
                     raise IncompleteBody(
                         "cannot forward the upload: "
                         "this attempt was abandoned, and a later attempt has already sent more data"
                     )
-                piece = bytes(self._buffer[start : start + limits.CLIENT_BLOCK_BYTES])
-                if not piece and not body.is_complete:
-                    piece = await body.read_piece()
-                    self._buffer += piece
+                if spool.is_stuck:  # rather than failing now, the upload fails only if the leader changes
+                    spool.discard_before(at)
+                if at < spool.end or body.is_complete:
+                    piece = await spool.read(at, at + limits.WRITE_SLICE_BYTES)
+                else:
+                    piece = await spool.receive(body.read_piece)
             if not piece:
                 return
             piece = piece[: end - at]
@@ -129,9 +150,8 @@ class ResumablePut(NamedUpload):
 
     def _discard_durable_bytes(self, response: aiohttp.ClientResponse) -> None:
         """Advance ``offset`` to the durable offset in a response, and free the bytes before it."""
-        offset = max(self.offset, parse_upload_offset(response.headers))
-        del self._buffer[: offset - self.offset]
-        self.offset = offset
+        self.offset = max(self.offset, parse_upload_offset(response.headers))
+        self._spool.discard_before(self.offset)
 
     def try_switch_to_legacy_upload(self, response: Response) -> bool:
         """If a leader on an older release rejected this part, switch to ``PUT /v1/uploads`` and return True."""

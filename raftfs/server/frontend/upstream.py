@@ -66,7 +66,7 @@ class Upstream:
                 limits.UPSTREAM_CONNECT_S_MAX,
                 skip_auto_headers=("User-Agent", "Accept", "Accept-Encoding", "Content-Type"),
                 max_headers=2 * limits.HEADERS_MAX,
-                read_bufsize=limits.ANSWER_HELD_BYTES_MAX // 2,  # aiohttp buffers twice this size
+                read_bufsize=limits.ANSWER_HELD_BYTES_MAX // 2,  # aiohttp buffers twice this size, and one more read
                 trace_configs=[_connection_trace_config()],
             )
         return self._session

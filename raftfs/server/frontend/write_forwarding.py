@@ -62,6 +62,11 @@ class _NoResponseError(Exception):
         self.expired = expired
 
 
+def _mark_error_as_retrieved(task: asyncio.Task[NodeResponse]) -> None:
+    if not task.cancelled():
+        task.exception()
+
+
 class ForwardedWrite:
     """One write that is forwarded to the leader, with its retry state. ``data`` is the body, if small enough to buffer.
     ``local`` executes the write while this node leads. ``pending`` is the fast path's attempt, if any."""
@@ -282,6 +287,7 @@ class ForwardedWrite:
         """Wait for the leader's response. Whenever the request stalls, query the other nodes for a leader change.
         Raises ATTEMPT_ERRORS and _NoResponseError."""
         task = asyncio.ensure_future(sending)
+        task.add_done_callback(_mark_error_as_retrieved)  # it may fail just as this attempt is abandoned
         loop, body = asyncio.get_running_loop(), self._request.body
         adapt = self._directory.adaptive_timeout.load_adjusted_timeout_s
         given_bytes, moved_s, complete_s, delay_s = body.delivered_bytes, loop.time(), None, adapt(limits.SLOW_S)
@@ -296,8 +302,10 @@ class ForwardedWrite:
                 if task.done():
                     return task.result()
                 if body.delivered_bytes != given_bytes or body.is_waiting:
-                    given_bytes, moved_s, delay_s = body.delivered_bytes, now_s, adapt(limits.SLOW_S)
-                    self._last_sent_s = now_s
+                    is_trickling = body.is_waiting and body.delivered_bytes - given_bytes < limits.TRICKLE_PIECE_BYTES
+                    delay_s = adapt(limits.SLOW_UPLOAD_CHECK_S if is_trickling else limits.SLOW_S)
+                    given_bytes = body.delivered_bytes
+                    moved_s = self._last_sent_s = now_s
                     continue
                 if self._data is None and body.is_complete and complete_s is None:
                     complete_s = now_s  # the deadline of a streamed write starts when its body is complete

@@ -3,22 +3,24 @@
 from __future__ import annotations
 
 import asyncio
-import os
+import random
 from collections.abc import AsyncIterator
+from contextlib import closing
 
 import pytest
 
 from raftfs.client.http.upload_relay import RelayedBody
 from raftfs.errors import InvalidRequest, Unavailable
-from raftfs.limits import CHUNK_BYTES
+from raftfs.limits import RELAYED_PARTS_BYTES_MAX, SLOW_CLIENT_BLOCK_BYTES
 
-PART_BYTES = 2 * CHUNK_BYTES
-DATA = os.urandom(PART_BYTES + 700_000)
+PART_BYTES = RELAYED_PARTS_BYTES_MAX // 2
+SAMPLE = bytes(SLOW_CLIENT_BLOCK_BYTES)
+DATA = random.Random(1).randbytes(700_001)
 
 
-async def pieces() -> AsyncIterator[bytes]:
-    for start in range(0, len(DATA), 300_000):
-        yield DATA[start : start + 300_000]
+async def pieces(data: bytes) -> AsyncIterator[bytes]:
+    for start in range(0, len(data), 300_000):
+        yield data[start : start + 300_000]
 
 
 async def read(body: RelayedBody, start: int) -> bytes:
@@ -26,44 +28,46 @@ async def read(body: RelayedBody, start: int) -> bytes:
 
 
 async def test_only_the_current_part_can_be_read_again() -> None:
-    body = RelayedBody(pieces(), len(DATA), PART_BYTES)
-    body.start_next_part()
-    assert await read(body, 0) == DATA[:PART_BYTES]
-    assert await read(body, 12345) == DATA[12345:PART_BYTES]
-    body.start_next_part()
-    assert await read(body, PART_BYTES) == await read(body, PART_BYTES) == DATA[PART_BYTES:]
-    with pytest.raises(Unavailable):
-        await read(body, PART_BYTES - 1)
-    await body.finish()
+    data = DATA * (PART_BYTES // len(DATA) + 2)
+    with closing(RelayedBody(pieces(data), len(data))) as body:
+        await body.start_next_part()
+        assert await read(body, 0) == data[:PART_BYTES]
+        assert await read(body, 12345) == data[12345:PART_BYTES]
+        await body.start_next_part()
+        assert await read(body, PART_BYTES) == await read(body, PART_BYTES) == data[PART_BYTES:]
+        with pytest.raises(Unavailable):
+            await read(body, PART_BYTES - 1)
+        await body.finish()
 
 
 async def test_attempt_that_is_cancelled_while_it_waits_for_the_client_loses_nothing() -> None:
     is_waiting, may_continue = asyncio.Event(), asyncio.Event()
 
     async def stalling() -> AsyncIterator[bytes]:
-        yield b"one"
+        yield SAMPLE
         is_waiting.set()
         await may_continue.wait()
         yield b"two"
 
-    body = RelayedBody(stalling(), 6, PART_BYTES)
-    body.start_next_part()
-    attempt = asyncio.create_task(read(body, 0))
-    await is_waiting.wait()
-    attempt.cancel()
-    await asyncio.wait([attempt])
-    may_continue.set()
-    assert await read(body, 0) == b"onetwo"
+    with closing(RelayedBody(stalling(), len(SAMPLE) + 3)) as body:
+        await body.start_next_part()
+        attempt = asyncio.create_task(read(body, 0))
+        await is_waiting.wait()
+        attempt.cancel()
+        await asyncio.wait([attempt])
+        may_continue.set()
+        assert await read(body, 0) == SAMPLE + b"two"
+        await body.finish()
 
 
 @pytest.mark.parametrize("excess_bytes", [-1, 1])
 async def test_stream_of_the_wrong_length_is_rejected(excess_bytes: int) -> None:
-    body = RelayedBody(pieces(), len(DATA) - excess_bytes, 2 * PART_BYTES)
-    body.start_next_part()
+    body = RelayedBody(pieces(DATA), len(DATA) - excess_bytes)
+    await body.start_next_part()
 
     async def send() -> None:
         await read(body, 0)
         await body.finish()
 
-    with pytest.raises(InvalidRequest):
+    with closing(body), pytest.raises(InvalidRequest):
         await send()

@@ -12,7 +12,9 @@ import pytest
 
 from raftfs.errors import IncompleteBody
 from raftfs.http import HttpMetrics, HttpServer, Request, RequestBody, Response
-from raftfs.limits import BUFFERED_BODIES_BYTES_MAX, INLINE_BYTES_MAX
+from raftfs.limits import BUFFERED_BODIES_BYTES_MAX, INLINE_BYTES_MAX, SLOW_CLIENT_BLOCK_BYTES
+from raftfs.net.spool import ALL_SPOOLS
+from tests.support.three_services import until
 
 _SIZE = 1_000_000  # small enough to be buffered on its own
 _COUNT = BUFFERED_BODIES_BYTES_MAX // _SIZE + 20
@@ -51,10 +53,10 @@ async def test_many_slow_clients_cannot_exhaust_memory(http: aiohttp.ClientSessi
         while sum(request.body.read_bytes for request in app.calls) < _COUNT * (_SIZE - 1):  # noqa: ASYNC110
             await asyncio.sleep(0.005)
         assert RequestBody.total_buffered.bytes <= BUFFERED_BODIES_BYTES_MAX + _COUNT * 4 * INLINE_BYTES_MAX
-        assert RequestBody.total_buffered.bytes < _COUNT * (_SIZE - 1)
-        for size, how in ((1000, "kept"), (_SIZE, "streamed")):
-            async with http.put(f"{server.url}/v1/files/b", data=bytes(size)) as response:
-                assert await response.text() == f"{size} {how}"
+        await until(lambda: RequestBody.total_buffered.bytes < BUFFERED_BODIES_BYTES_MAX // 2)
+        await until(lambda: ALL_SPOOLS.memory_bytes < _COUNT * SLOW_CLIENT_BLOCK_BYTES)
+        async with http.put(f"{server.url}/v1/files/b", data=bytes(_SIZE)) as response:
+            assert await response.text() == f"{_SIZE} kept"
         for writer in writers:
             writer.transport.abort()
     assert RequestBody.total_buffered.bytes == 0

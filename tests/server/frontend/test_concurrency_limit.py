@@ -94,7 +94,7 @@ async def test_cancelled_request_releases_its_permit() -> None:
 async def test_response_that_is_being_streamed_holds_no_permit(http: aiohttp.ClientSession) -> None:
     async def script(exchange: Exchange) -> None:
         await exchange.read_body()
-        await exchange.respond(200, b"x" * (64 * ANSWER_HELD_BYTES_MAX if exchange.method == "GET" else 1))
+        await exchange.respond(200, b"x" * (512 * ANSWER_HELD_BYTES_MAX if exchange.method == "GET" else 1))
 
     async with single_permit_frontend(script) as url:
         slow = [await http.get(url) for _ in range(3)]

@@ -82,14 +82,14 @@ async def test_unread_long_response_applies_backpressure_to_the_node() -> None:
     sent = asyncio.Event()
 
     async def script(exchange: Exchange) -> None:
-        await exchange.respond(200, b"x" * (64 * ANSWER_HELD_BYTES_MAX))
+        await exchange.respond(200, b"x" * (512 * ANSWER_HELD_BYTES_MAX))
         sent.set()
 
     async with scripted_upstream(script) as (upstream, url):
         response = await upstream.send(url, "GET", "/v1/files/a", CIMultiDict(), None)
         await asyncio.sleep(0.1)
         assert not sent.is_set()
-        assert len(await response.read()) == 64 * ANSWER_HELD_BYTES_MAX
+        assert len(await response.read()) == 512 * ANSWER_HELD_BYTES_MAX
 
 
 @pytest.mark.parametrize("size", [1, 2_000_000])

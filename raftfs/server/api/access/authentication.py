@@ -51,6 +51,7 @@ class Authenticator:
             return await handler(request)
         caller = await self._authenticate(request)
         _record_for_audit(request, caller)
+        request.claim_connection_share(caller.name)
         # Forwarders often poll the progress of an upload; polls do not count toward the client's rate limit.
         with self._access.acting_as(caller, counted=not request.has_parameter("peek")):
             if need is RequiredAccess.ADMIN:

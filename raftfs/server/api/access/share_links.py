@@ -130,6 +130,7 @@ class ShareLinkRoutes(RouteGroup):
             await self._check_password(share, _basic_auth_password(request))
         caller = Caller(request.client.name, [Grant("reader", share.path)], share=share)
         request.client.touched = caller.touched
+        request.claim_connection_share(caller.name)
         request.disclosure = Disclosure.NONE  # from here on, errors may name the shared path
         try:
             with self.service.access.acting_as(caller):

@@ -6,7 +6,7 @@ Nothing is compressed: most large files already are, and compression would cost 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import aclosing
 from functools import partial
 from typing import Final
@@ -14,7 +14,7 @@ from typing import Final
 from raftfs import errors, paths
 from raftfs.disk.file_attributes import modification_ms
 from raftfs.http import Request, Response
-from raftfs.limits import ARCHIVE_ENTRIES_MAX, ARCHIVES_MAX, PAGE_ENTRIES_DEFAULT, WRITE_SLICE_BYTES
+from raftfs.limits import ARCHIVE_ENTRIES_MAX, ARCHIVES_ENTRIES_MAX, PAGE_ENTRIES_DEFAULT, WRITE_SLICE_BYTES
 from raftfs.revisions import StoreRevision
 from raftfs.server.api.files.reading import add_freshness_headers
 from raftfs.server.api.files.zip_writer import ZipEntry, ZipWriter
@@ -23,7 +23,9 @@ from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, Route
 from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import READ_HEADERS, READ_QUERY, SKIP_PRUNED
 from raftfs.server.service.authorization import Caller, current_caller
+from raftfs.server.service.files.download_limit import ActiveZipDownload
 from raftfs.server.service.files.operations import Files
+from raftfs.server.service.files.reads import OpenFile
 from raftfs.server.service.options import ReadOptions
 from raftfs.server.state import Page, Reader, Stat
 from raftfs.server.state.storage.namespace import PRUNED_REVISION
@@ -39,8 +41,8 @@ class ArchiveRoute(RouteGroup):
     @operation(
         "GET /v1/archive/{path}",
         "Download files and directories as one ZIP file.",
-        text=f"An archive can contain at most {ARCHIVE_ENTRIES_MAX:,} files. A node serves up to {ARCHIVES_MAX} "
-        "archives at a time and rejects further requests with 503. With `skip_pruned`, a note named "
+        text=f"An archive can contain at most {ARCHIVE_ENTRIES_MAX:,} files. A node rejects further requests with "
+        f"503 while its archives have about {ARCHIVES_ENTRIES_MAX:,} entries in all. With `skip_pruned`, a note named "
         f"`NAME{_PRUNED_SUFFIX}` takes the place of each pruned file in a directory.",
         query=(
             *READ_QUERY,
@@ -91,8 +93,8 @@ async def archive_response(
         revision, caller = info.revision if read.revision is None else read.revision, current_caller()
         pinned = ReadOptions("stale", revision=revision)
         stats = _walk_paths(files, _drop_nested_paths(selected), pinned, placeholders=skip_pruned)
-        pieces = _generate_zip(files, stats, base, pinned)
-        response.body = _stream_with_download_slot(files, pieces, revision, caller)
+        generate = partial(_generate_zip, files, stats, base, pinned)
+        response.body = _stream_with_download_slot(files, generate, number, revision, caller)
     return response
 
 
@@ -123,12 +125,16 @@ def _drop_nested_paths(selected: Sequence[str]) -> list[str]:
 
 
 async def _stream_with_download_slot(
-    files: Files, pieces: AsyncGenerator[bytes, None], revision: StoreRevision, caller: Caller | None
+    files: Files,
+    generate: Callable[[ActiveZipDownload], AsyncGenerator[bytes, None]],
+    entries: int,
+    revision: StoreRevision,
+    caller: Caller | None,
 ) -> AsyncGenerator[bytes, None]:
     """Yield a ZIP file's pieces, holding a download slot and protecting ``revision`` from expiry. Raises Overloaded."""
     clock, ready = asyncio.get_running_loop().time, b""
-    with files.archive_slots.acquire(caller) as slot, files.holds.hold_for_download(revision, "archive"):
-        async with aclosing(pieces):
+    with files.archive_slots.acquire(caller, entries) as slot, files.holds.hold_for_download(revision, "archive"):
+        async with aclosing(generate(slot)) as pieces:
             async for piece in pieces:
                 ready += piece
                 if len(ready) >= _SEND_BYTES_MIN:
@@ -141,12 +147,13 @@ async def _stream_with_download_slot(
 
 
 async def _generate_zip(
-    files: Files, stats: AsyncIterator[Stat], base: str, read: ReadOptions
+    files: Files, stats: AsyncIterator[Stat], base: str, read: ReadOptions, slot: ActiveZipDownload
 ) -> AsyncGenerator[bytes, None]:
     """Yield the ZIP file in pieces of up to about WRITE_SLICE_BYTES. The caller must have checked permissions."""
     writer, number = ZipWriter(), 0
     async for stat in stats:
         number += 1
+        slot.entries = max(slot.entries, number)  # directories were not counted at the start
         if number > 2 * ARCHIVE_ENTRIES_MAX:
             raise errors.TooLarge("there are too many directories for one ZIP download")
         entry = _zip_entry(stat, base)
@@ -157,17 +164,23 @@ async def _generate_zip(
             yield writer.add_entry(entry, b"")
             continue
         opened = await files.open(stat.path, read)
-        async with aclosing(opened.read(0, entry.size)) as pieces:
-            if entry.size <= WRITE_SLICE_BYTES:
-                yield writer.add_entry(entry, b"".join([piece async for piece in pieces]))
-                continue
+        if entry.size <= WRITE_SLICE_BYTES:
+            yield writer.add_entry(entry, b"".join([piece async for piece in _read_file(opened)]))
+            continue
+        async with aclosing(_read_file(opened)) as pieces:
             yield writer.start_entry(entry)
             async for piece in pieces:
-                for at in range(0, len(piece), WRITE_SLICE_BYTES):
-                    yield writer.add_data(memoryview(piece)[at : at + WRITE_SLICE_BYTES])
+                yield writer.add_data(memoryview(piece))
             yield writer.end_entry()
     for piece in writer.finish():
         yield piece
+
+
+async def _read_file(opened: OpenFile) -> AsyncGenerator[bytes, None]:
+    async with aclosing(opened.read_for_client(0, opened.stat.size)) as pieces:
+        async for piece in pieces:
+            assert isinstance(piece, bytes)
+            yield piece
 
 
 async def _walk_paths(

@@ -14,7 +14,7 @@ from raftfs import errors, models
 from raftfs.http import Request, Response, header_names, json_response, problem_response
 from raftfs.http.conditions import if_range_matches, parse_range
 from raftfs.http.request import QueryParameters
-from raftfs.limits import FILE_BYTES_MAX, PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX
+from raftfs.limits import FILE_BYTES_MAX, FRAMED_BODY_BYTES_MIN, PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX
 from raftfs.net import key_listing
 from raftfs.net.file_parts import LocalPart
 from raftfs.net.headers import BUCKET_STAMP
@@ -477,6 +477,7 @@ def _content_response(
     if small is not None:
         return Response(small, status=status, headers=headers)
     headers["Content-Length"] = str(stop - start)
+    zero_copy = zero_copy and stop - start > FRAMED_BODY_BYTES_MIN  # the server reads a shorter body into memory
     return Response(_stream_range(opened, start, stop, zero_copy), status=status, headers=headers)
 
 
@@ -486,12 +487,13 @@ async def _stream_range(
     """Yield bytes [start, stop) of a file; raise Unavailable if it delivers another number of bytes. With ``zero_copy``
     (never under TLS), a piece may be a range of a local file, which a thread sends directly to the socket."""
     left = stop - start
-    async with aclosing(opened.read_parts(start, stop) if zero_copy else opened.read(start, stop)) as source:
+    async with aclosing(opened.read_for_client(start, stop, zero_copy=zero_copy)) as source:
         async for piece in source:
-            left -= len(piece)
-            if left < 0:
+            if len(piece) > left:
+                left -= len(piece)
                 break
             yield piece
+            left -= len(piece) if isinstance(piece, bytes) else piece.sent_bytes
     if left:
         raise errors.Unavailable(
             f"reading {opened.stat.path} returned {stop - start - left} bytes instead of {stop - start}"

@@ -40,6 +40,7 @@ class Replicas(CorruptChunkTracker):
         self.fetcher = ChunkFetcher(context, health)
         self._chunk_cache = ChunkCache(context.config.chunk_memory_bytes)
         self._recent_range_digests: dict[bytes, None] = {}
+        self._block_repairs = asyncio.Semaphore(limits.CHUNK_TRANSFERS_AT_ONCE_MAX)
         ChunkRequestHandlers(context, store, groups)
 
     def __repr__(self) -> str:
@@ -61,6 +62,25 @@ class Replicas(CorruptChunkTracker):
         return await self._read_or_fetch(
             ref, lambda: self.store.read_range(ref.digest, start, stop) or self.store.get_for_ranges(ref.digest)
         )
+
+    async def read_block(self, ref: ChunkRef, start: int, stop: int) -> bytes:
+        """Return the verified bytes [start, stop) of a chunk, at most READ_PART_BYTES_MAX. However many callers there
+        are, only a few whole chunks are in memory for them. Raises like ``get``."""
+        if (recent := self._chunk_cache.get(ref.digest)) is not None:
+            return recent[start:stop]
+
+        def read_local() -> bytes:
+            store = self.store
+            return store.read_range(ref.digest, start, stop) or store.get_for_ranges(ref.digest)[start:stop]
+
+        with suppress(ChunkMissing, ChunkCorrupt, OSError, MemoryError):  # ``get`` reports them
+            return await self._workers.run(read_local)
+        if self.store.full or not self._is_assigned_here(ref.digest):  # the next block would fetch the chunk again
+            with suppress(ChunkUnavailable):
+                if len(block := await self.fetcher.fetch_range(ref.digest, start, stop)) == stop - start:
+                    return block
+        async with self._block_repairs:
+            return (await self.get(ref))[start:stop]
 
     async def _read_or_fetch(self, ref: ChunkRef, read_local: Callable[[], bytes]) -> bytes:
         if (recent := self._chunk_cache.get(ref.digest)) is not None:
@@ -98,9 +118,9 @@ class Replicas(CorruptChunkTracker):
             return await self.fetcher.fetch_range(digest, start, stop)
         return None
 
-    async def read_local_into_buffer(self, ref: ChunkRef, buffer: memoryview | None) -> memoryview | None:
-        """Read and verify a full-size local chunk into ``buffer``, or a new one. On None, fall back to ``get``."""
-        return await self._workers.run(self.store.read_into, ref.digest, buffer)
+    async def read_local_into_buffer(self, ref: ChunkRef) -> memoryview | None:
+        """Read and verify a full-size local chunk into a reusable buffer. On None, fall back to ``get``."""
+        return await self._workers.run(self.store.read_into, ref.digest, None)
 
     async def open_local_range(self, ref: ChunkRef, start: int, stop: int) -> FilePart | None:
         """Return bytes [start, stop) of a chunk as a range of its local file; None unless it is already verified."""

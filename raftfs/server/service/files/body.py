@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
+from functools import partial
 from typing import TypeAlias
 
 from raftfs import limits
 from raftfs.errors import IncompleteBody, InvalidRequest, TooLarge
-from raftfs.net.buffers import new_buffer
+from raftfs.net.spool import Spool
 
 BodySource: TypeAlias = bytes | AsyncIterator[bytes]
 """A complete body in memory, or a stream of its pieces."""
@@ -21,15 +22,15 @@ class UploadBody:
     def __init__(
         self, content: BodySource, length: int | None, *, start: int = 0, size_max: int = limits.FILE_BYTES_MAX
     ) -> None:
-        self._in_memory = content if isinstance(content, bytes) else None
+        self.in_memory = content if isinstance(content, bytes) else None
         self._pieces = _as_stream(content) if isinstance(content, bytes) else content
         self.size_max = size_max
         self.start = self.position = start
         self.size = None if length is None else start + length
-        self._unread = self._received = memoryview(b"")
+        self._unread = memoryview(b"")
         self._read_timeout: asyncio.Timeout | None = None
         self._stopped = False
-        self.filled = 0  # bytes read by the last call of fill(), even if it failed
+        self._error: IncompleteBody | None = None  # raised after the unread bytes
         self.ended = False  # the last byte has been received
 
     def __repr__(self) -> str:
@@ -46,56 +47,45 @@ class UploadBody:
 
     async def read_head(self, max_bytes: int) -> bytes:
         """Read at most the first ``max_bytes + 1`` bytes, to find out whether the whole body fits ``max_bytes``."""
-        if self._in_memory is not None and len(self._in_memory) <= max_bytes:
+        if self.in_memory is not None and len(self.in_memory) <= max_bytes:
             self.ended = True
-            self._advance_and_check_length(len(self._in_memory))
-            return self._in_memory
-        buffer = memoryview(bytearray(self.next_read_size(max_bytes) + 1))
-        return bytes(buffer[: await self.fill(buffer)])
+            self._advance_and_check_length(len(self.in_memory))
+            return self.in_memory
+        head = bytearray()
+        while len(head) <= max_bytes and (piece := await self._read_until(self.start + max_bytes + 1)):
+            head += piece
+        return bytes(head)
 
-    async def read_all(self) -> bytes | memoryview:
-        """Read a whole body of known length, without a copy if it is in memory. Raises like ``fill``. After
-        IncompleteBody, ``rewound`` still has the bytes that were received."""
-        assert self.size is not None
-        if self._in_memory is not None:
-            return await self.read_head(len(self._in_memory))
-        self._received = new_buffer(self.size - self.position)
-        await self.fill(self._received)
-        await self.require_end_of_body()
-        return self._received
-
-    def rewound(self, error: IncompleteBody) -> UploadBody:
-        """Return a body that repeats a failed ``read_all``: it yields the bytes received, and then raises ``error``."""
-
-        async def pieces() -> AsyncIterator[bytes]:
-            yield bytes(self._received[: self.filled])
-            raise error
-
-        return UploadBody(pieces(), self.size, size_max=self.size_max)
+    def unread(self, data: bytes | memoryview, error: IncompleteBody | None = None) -> None:
+        """Put back the bytes that were read last. ``error``: the failure that followed them, which is repeated too."""
+        self._unread = memoryview(b"".join([data, self._unread]))
+        self.position -= len(data)
+        self.ended = False
+        self._error = error
 
     def next_read_size(self, max_bytes: int) -> int:
         """Return ``max_bytes``, or fewer if the body is known to end sooner."""
         return max_bytes if self.size is None else min(max_bytes, max(self.size - self.position, 0))
 
-    async def fill(self, buffer: memoryview, is_overdue: Callable[[], bool] | None = None) -> int:
-        """Fill the buffer and return the number of bytes read. A short read means that the body has ``ended``, or that
-        ``is_overdue`` returned True after some bytes were read.
+    async def fill(self, spool: Spool, size: int, should_stop: Callable[[], bool]) -> None:
+        """Read until the spool has ``size`` bytes, the body has ``ended``, or ``should_stop`` returns True after some
+        bytes were read.
 
         Raises IncompleteBody if the body ends before its declared length or was interrupted, InvalidRequest if it
         exceeds that length, and TooLarge if the file exceeds its size limit.
         """
-        self.filled = 0
-        while self.filled < len(buffer):
-            if not self._unread and not await self._try_receive_piece():
-                break
-            part = self._unread[: len(buffer) - self.filled]
-            buffer[self.filled : self.filled + len(part)] = part
-            self._unread = self._unread[len(part) :]
-            self.filled += len(part)
-            if is_overdue is not None and is_overdue():
-                break
-        self._advance_and_check_length(self.filled)
-        return self.filled
+        read = partial(self._read_until, self.position + size - spool.end)
+        while spool.end < size and not (spool.end and should_stop()) and await spool.receive(read):
+            pass
+
+    async def _read_until(self, stop: int) -> memoryview:
+        """Return the next bytes before the file offset ``stop``, or none at the end of the body."""
+        if not self._unread:
+            await self._try_receive_piece()
+        piece = self._unread[: stop - self.position]
+        self._unread = self._unread[len(piece) :] or memoryview(b"")  # an empty view would retain the bytes
+        self._advance_and_check_length(len(piece))
+        return piece
 
     async def require_end_of_body(self) -> None:
         if not self.ended and (self._unread or await self._try_receive_piece()):
@@ -109,6 +99,8 @@ class UploadBody:
 
     async def _try_receive_piece(self) -> bool:
         """Wait for the next non-empty piece. Return False at the end of the body."""
+        if self._error is not None:
+            raise self._error
         while not self.ended:
             try:
                 async with asyncio.timeout(None) as self._read_timeout:
@@ -118,7 +110,7 @@ class UploadBody:
             except StopAsyncIteration:
                 self.ended = True
             except TimeoutError:
-                taken = self.position + self.filled - self.start
+                taken = self.position - self.start
                 raise IncompleteBody(
                     f"another request took over this upload after {taken} bytes", outcome="not_applied"
                 ) from None

@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from raftfs import errors, limits
-from raftfs.net.buffers import new_buffer
 from raftfs.net.semaphore import WeightedSemaphore
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.chunk_replication.push import ChunksByDigest, PushResult
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import Buffer, ServiceContext
 from raftfs.server.service.files.body import UploadBody
+from raftfs.server.service.files.upload_memory import ChunkReservation, UploadMemory, receive_chunk
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state.commands import ChunkRef, Result, UploadChunk, UploadState
@@ -52,9 +52,14 @@ class ChunkSender:
         self._grace_s = context.config.chunk_grace_s  # how long a peer retains an unreferenced chunk
         self._upload_expiry_s = context.config.upload_expiry_s
         self.links = replicas.pusher.health.links
-        self.memory = WeightedSemaphore(limits.UPLOADS_BYTES_MAX)
+        self.memory = UploadMemory(self.links)
         # upload id → replica transfers still in flight, each with its destination member
         self._in_flight = defaultdict[int, dict[asyncio.Task[None], str]](dict)
+
+    def new_reservation(self, size: int, write: WriteOptions, *, is_first: bool) -> ChunkReservation:
+        """Return the memory for a chunk, not acquired yet. Only the first chunk of a request waits with a timeout."""
+        timeout_s = self._proposer.timeout_s(write.timeout_s) if is_first else None
+        return ChunkReservation(self.memory, size, ack_all=write.ack == "all", timeout_s=timeout_s)
 
     def start_chunk_timer(self) -> Callable[[], bool]:
         """Return a function that says whether the bytes received since this call must be stored, even if they do not
@@ -234,30 +239,30 @@ class ChunkWriter:
         self._is_body_read = False  # no chunk follows the one being sent
         self._in_flight_bytes = WeightedSemaphore(limits.UPLOAD_BYTES_IN_FLIGHT_MAX)
 
-    async def run(self, head: bytes = b"") -> int:
-        """Write the body, and return the upload's id once the body is durable. ``head``: bytes already read from it.
-        Raises IncompleteBody, TooLarge, StorageFull or Unavailable (all not applied), or the error of ``verify``."""
+    async def run(self) -> int:
+        """Write the body, and return the upload's id once the body is durable. Raises IncompleteBody, TooLarge,
+        Overloaded, StorageFull or Unavailable (all not applied), or the error of ``verify``."""
         with self._sender.unwrap_exception_group():
             async with asyncio.TaskGroup() as chunks:
-                broken = await self._split_and_send_body(chunks, head)
+                broken = await self._split_and_send_body(chunks)
         if broken is not None:
             raise broken
         return await asyncio.shield(self._upload)
 
-    async def _split_and_send_body(self, chunks: asyncio.TaskGroup, head: bytes) -> errors.IncompleteBody | None:
+    async def _split_and_send_body(self, chunks: asyncio.TaskGroup) -> errors.IncompleteBody | None:
         """Split the body into chunks. If it is interrupted and ``keep_partial`` is set, return the error."""
         body, last, broken = self._body, None, None
         verified = previous = _ChunkProposalState()
         verified.committed.set()
         if self._verify is None:
             verified.proposed.set()
-        while broken is None and (not body.ended or head):
-            offset = body.position - len(head)
-            size = len(head) + body.next_read_size(limits.CHUNK_BYTES - offset % limits.CHUNK_BYTES - len(head))
+        while broken is None and not body.ended:
+            offset = body.position
+            size = body.next_read_size(limits.CHUNK_BYTES - offset % limits.CHUNK_BYTES)
             if size == 0:
                 await body.require_end_of_body()
                 break
-            chunk, broken = await self._read_chunk(offset, size, head)
+            chunk, broken = await self._read_chunk(offset, size)
             if chunk is None:
                 break
             self._is_body_read = broken is not None or body.ended or body.next_read_size(1) == 0
@@ -265,7 +270,8 @@ class ChunkWriter:
             task = chunks.create_task(self._replicate_and_propose_chunk(chunk, previous, after))
             # Use a callback: a task that is cancelled before it starts never runs its ``finally`` block.
             task.add_done_callback(chunk.release)
-            head, previous, last = b"", after, chunk
+            previous = after
+            last = chunk
         if self._verify is not None:
             if last is not None:
                 await last.checksummed.wait()
@@ -273,32 +279,28 @@ class ChunkWriter:
             verified.proposed.set()
         return broken
 
-    async def _read_chunk(
-        self, offset: int, size: int, head: bytes
-    ) -> tuple[_PendingChunk | None, errors.IncompleteBody | None]:
+    async def _read_chunk(self, offset: int, size: int) -> tuple[_PendingChunk | None, errors.IncompleteBody | None]:
         """Return the next chunk (None at the end), and the error if the body was interrupted within it."""
         reserved = size + sum(ref.length for _, ref in self._tail)
-        await self._reserve_memory(reserved)
-        release, broken = partial(self._release_memory, reserved), None
+        memory = self._sender.new_reservation(reserved, self._write, is_first=offset == self._body.start)
+        await self._in_flight_bytes.acquire(reserved)
+
+        def release() -> None:
+            self._in_flight_bytes.release(reserved)
+            memory.release()
+
         try:
-            buffer = new_buffer(size)
-            buffer[: len(head)] = head
-            try:
-                await self._body.fill(buffer[len(head) :], self._sender.start_chunk_timer())
-            except errors.IncompleteBody as error:
-                if not self._keep_partial:
-                    raise
-                broken = error
+            data, broken = await receive_chunk(
+                self._body, size, memory, self._sender.start_chunk_timer(), keep_partial=self._keep_partial
+            )
         except BaseException:
             release()
             raise
-        filled = len(head) + self._body.filled
-        if filled == 0:
+        if not data:
             release()
             return None, broken
-        return _PendingChunk(
-            offset, buffer[:filled], self._take_chunks_to_merge(offset + filled, filled), release
-        ), broken
+        preceding = self._take_chunks_to_merge(offset + len(data), len(data))
+        return _PendingChunk(offset, memoryview(data), preceding, release), broken
 
     def _take_chunks_to_merge(self, end: int, length: int) -> list[ChunkAtOffset]:
         """Return the upload's trailing chunks to merge with the next ``length`` bytes, which end at offset ``end``.
@@ -315,20 +317,6 @@ class ChunkWriter:
             first -= 1
             length += tail[first][1].length
         return tail[first:]
-
-    async def _reserve_memory(self, size: int) -> None:
-        await self._in_flight_bytes.acquire(size)
-        try:
-            if size > limits.BUFFERED_BODY_BYTES_MAX:  # smaller chunks bypass the queue
-                await self._sender.links.wait_for_bandwidth(ack_all=self._write.ack == "all")
-            await self._sender.memory.acquire(size)
-        except BaseException:
-            self._in_flight_bytes.release(size)
-            raise
-
-    def _release_memory(self, size: int) -> None:
-        self._in_flight_bytes.release(size)
-        self._sender.memory.release(size)
 
     async def _replicate_and_propose_chunk(
         self, chunk: _PendingChunk, previous: _ChunkProposalState, state: _ChunkProposalState

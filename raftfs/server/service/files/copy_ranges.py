@@ -18,7 +18,8 @@ from raftfs.errors import TooLarge
 from raftfs.revisions import FileRevision, StoreRevision
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.files.chunk_writer import ChunkSender
-from raftfs.server.service.files.reads import DownloadMemoryLimits, OpenFile
+from raftfs.server.service.files.piece_reader import DownloadMemoryLimits
+from raftfs.server.service.files.reads import OpenFile
 from raftfs.server.service.options import ReadInfo, WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.repair.content_repair import ContentRepair

@@ -27,7 +27,8 @@ from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.batch_reads import FileRange, find_piece, read_ranges
 from raftfs.server.service.files.download_limit import ZipDownloadLimiter
-from raftfs.server.service.files.reads import DownloadMemoryLimits, OpenFile, ReadGate
+from raftfs.server.service.files.piece_reader import DownloadMemoryLimits
+from raftfs.server.service.files.reads import OpenFile, ReadGate
 from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import ReadInfo, ReadOptions, WriteOptions
 from raftfs.server.service.proposals import Proposer

@@ -4,28 +4,23 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncGenerator, Callable
-from contextlib import AbstractContextManager, ExitStack, aclosing
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from contextlib import AbstractContextManager, ExitStack, aclosing, asynccontextmanager
 from functools import partial
 from typing import Final
 
-import msgspec
-
 from raftfs import limits
-from raftfs.errors import InvalidRequest, Overloaded, Pruned, RangeNotSatisfiable, Unavailable
-from raftfs.net.file_parts import LocalPart, MemoryPart
-from raftfs.net.semaphore import WeightedSemaphore
+from raftfs.errors import InvalidRequest, Pruned, RangeNotSatisfiable, Unavailable
+from raftfs.net.file_parts import LocalPart
 from raftfs.server.chunks import ChunkStore
 from raftfs.server.service.authorization import AccessControl, require_role
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.service.lru import lru_put
+from raftfs.server.service.files.piece_reader import DownloadMemoryLimits, PieceRange, PieceReader
 from raftfs.server.service.options import ReadInfo, ReadOptions
 from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import FileVersion, Stat
-from raftfs.server.state.storage.patches import apply_patches
-from raftfs.server.state.storage.pieces import ContentPiece
 
 _LOOKUP_BYTES: Final = 256 * limits.CHUNK_BYTES  # the pieces of a longer range are looked up in steps of this size
 _PATCHED_LOOKUP_BYTES: Final = 16 * limits.CHUNK_BYTES  # the step size if patch data is read as well
@@ -78,58 +73,15 @@ class ReadGate:
         return ReadInfo(reader.revision(), stale, age_ms)
 
 
-class _PieceRange(msgspec.Struct, frozen=True):
-    """The bytes [start, stop) of one piece (a chunk or inline data) of a file."""
-
-    piece: ContentPiece
-    start: int
-    stop: int
-
-    def extract_patched_bytes(self, data: bytes | LocalPart) -> bytes | LocalPart:
-        """Return this range of the piece's data, with patches applied. A ``LocalPart`` is already cut to the range."""
-        if not isinstance(data, LocalPart) and self.stop - self.start != len(data):
-            data = data[self.start : self.stop]
-        if not self.piece.patches:
-            return data
-        assert isinstance(data, bytes), "a patched chunk is not fetched as a part"
-        return apply_patches(data, self.piece.offset + self.start, self.piece.patches)
-
-
-def _read_local_pieces(store: ChunkStore, parts: list[_PieceRange], cached_only: bool) -> bytes | None:
+def _read_local_pieces(store: ChunkStore, parts: list[PieceRange], cached_only: bool) -> bytes | None:
     found = []
     for part in parts:
         piece = part.piece
         data = piece.data or store.try_read(piece.chunk.digest, piece.length, part.start, part.stop, cached_only)
         if data is None:
             return None
-        patched = part.extract_patched_bytes(data)
-        assert isinstance(patched, bytes)
-        found.append(patched)
+        found.append(part.extract_patched_bytes(data))
     return b"".join(found)
-
-
-class _ChunkPrefetch(msgspec.Struct, frozen=True):
-    """A chunk fetch in flight. Its length is reserved in ``budget`` until the consumer has received its bytes."""
-
-    task: asyncio.Task[bytes | LocalPart]
-    part: _PieceRange
-    budget: WeightedSemaphore
-
-    def release_memory(self) -> None:
-        self.budget.release(self.part.piece.length)
-
-
-class DownloadMemoryLimits:
-    """The memory limits that all downloads on a node share. Read-ahead has a separate budget, so that it never delays
-    another download's next chunk."""
-
-    def __init__(self) -> None:
-        self.current_chunks = WeightedSemaphore(limits.READ_BYTES_MAX)  # for the chunk that each download is sending
-        self.read_ahead = WeightedSemaphore(limits.READ_AHEAD_BYTES_MAX)
-        self.patches = WeightedSemaphore(limits.READ_PATCH_BYTES_MAX)  # for patches, which a download loads first
-        self.wait_timeout_s = limits.READ_WAIT_S_MAX  # how long a download waits for memory
-        # LRU cache of chunks that were read whole for a range, by digest; essential without block checksums
-        self.chunk_cache: dict[bytes, bytes] = {}
 
 
 class OpenFile:
@@ -155,7 +107,7 @@ class OpenFile:
 
         Raises RangeNotSatisfiable unless 0 <= start <= stop <= size. Any iteration step can raise ChunkUnavailable (no
         reachable node has an intact replica), CorruptData (no member has an intact copy of a small content), or
-        Overloaded (too many slow downloads are holding chunks).
+        Overloaded. The consumer holds shared memory, so it must not wait for a client.
         """
         if not 0 <= start <= stop <= self.stat.size:
             raise RangeNotSatisfiable(
@@ -163,10 +115,20 @@ class OpenFile:
             )
         return self._stream_bytes(start, stop)
 
-    def read_parts(self, start: int, stop: int) -> AsyncGenerator[bytes | LocalPart, None]:
-        """Like ``read``, but may yield ``LocalPart`` objects (file ranges or buffers) for a thread to send. The caller
-        must finish with each one before requesting the next. Requires 0 <= start <= stop <= size."""
-        return self._stream_with_prefetch(start, stop, as_parts=True)
+    async def read_for_client(
+        self, start: int, stop: int, *, zero_copy: bool = False
+    ) -> AsyncGenerator[bytes | LocalPart, None]:
+        """Like ``read``, at any pace. With ``zero_copy``, it may yield ``LocalPart`` objects, which the caller must
+        ``send`` before it requests the next piece. Requires 0 <= start <= stop <= size."""
+        if (data := self.read_inline(start, stop)) is not None:
+            yield data
+            return
+        async with (
+            self._open_pieces(start, stop) as reader,
+            aclosing(reader.iter_for_client(zero_copy=zero_copy)) as pieces,
+        ):
+            async for piece in pieces:
+                yield piece
 
     def read_inline(self, start: int, stop: int) -> bytes | None:
         """Return bytes [start, stop), which must be in range, if the file is stored inline; otherwise None."""
@@ -183,54 +145,26 @@ class OpenFile:
             if data:
                 yield data
             return
-        async with aclosing(self._stream_with_prefetch(start, stop, as_parts=False)) as pieces:
+        async with self._open_pieces(start, stop) as reader, aclosing(reader.iter_chunks()) as pieces:
             async for piece in pieces:
-                assert isinstance(piece, bytes)
                 yield piece
 
-    async def _stream_with_prefetch(
-        self, start: int, stop: int, *, as_parts: bool
-    ) -> AsyncGenerator[bytes | LocalPart, None]:
-        """Yield the bytes [start, stop) piece by piece, prefetching later chunks while one is being sent."""
+    @asynccontextmanager
+    async def _open_pieces(self, start: int, stop: int) -> AsyncIterator[PieceReader]:
         patched = self._reader.patched_content(self._version.content) if stop - start > limits.CHUNK_BYTES else None
         patch_bytes = 0 if patched is None else min(patched.bytes, stop - start, limits.READ_PATCH_BYTES_MAX)
-        if patch_bytes:
-            await self._wait_for_memory(self._memory.patches, patch_bytes)
-        parts: deque[_PieceRange] = deque()
-        prefetches: deque[_ChunkPrefetch] = deque()
-        spare: list[memoryview] = []  # the previous chunk's buffer; reusing memory is much faster than allocating it
-        protected = ExitStack()
-        try:
-            await self._collect_and_pin_pieces(
-                start, stop, _PATCHED_LOOKUP_BYTES if patch_bytes else _LOOKUP_BYTES, parts, protected
-            )
-            while parts or prefetches:
-                if not prefetches:
-                    part = parts.popleft()
-                    if part.piece.data is not None:
-                        yield part.extract_patched_bytes(part.piece.data)
-                        continue
-                    await self._wait_for_memory(self._memory.current_chunks, part.piece.length)
-                    prefetches.append(self._start_fetch(part, as_parts))
-                self._read_ahead(parts, prefetches, as_parts, spare)
-                spare.clear()  # no memory budget accounts for it
-                part, data = prefetches[0].part, await prefetches[0].task
-                self._read_ahead(parts, prefetches, as_parts, spare)
-                yield part.extract_patched_bytes(data)
-                if isinstance(data, MemoryPart) and not data.data.readonly:
-                    spare.append(data.data)
-                del data
-                prefetches.popleft().release_memory()
-        finally:
-            for chunk in prefetches:
-                chunk.task.cancel()
-                chunk.release_memory()
-            self._memory.patches.release(patch_bytes)
-            with protected:
-                await asyncio.gather(*(chunk.task for chunk in prefetches), return_exceptions=True)
+        with ExitStack() as protected:
+            if patch_bytes:
+                await self._memory.wait_for(self._memory.patches, patch_bytes)
+                protected.callback(self._memory.patches.release, patch_bytes)
+            parts = deque[PieceRange]()
+            step = _PATCHED_LOOKUP_BYTES if patch_bytes else _LOOKUP_BYTES
+            await self._collect_and_pin_pieces(start, stop, step, parts, protected)
+            async with aclosing(PieceReader(parts, self._replicas, self._memory)) as reader:
+                yield reader
 
     async def _collect_and_pin_pieces(
-        self, start: int, stop: int, step: int, parts: deque[_PieceRange], protected: ExitStack
+        self, start: int, stop: int, step: int, parts: deque[PieceRange], protected: ExitStack
     ) -> None:
         """Append the pieces of bytes [start, stop) to ``parts``, ``step`` bytes at a time. They are protected from
         deletion until ``protected`` is closed, because a slow client may outlast the file's history."""
@@ -253,66 +187,14 @@ class OpenFile:
             if start < stop:
                 await asyncio.sleep(0)
 
-    async def _wait_for_memory(self, budget: WeightedSemaphore, length: int) -> None:
-        try:
-            async with asyncio.timeout(self._memory.wait_timeout_s):
-                await budget.acquire(length)
-        except TimeoutError:
-            raise Overloaded(
-                "the download buffers are full, because too many clients are reading slowly; try again later",
-                retry_after_s=1.0,
-            ) from None
-
-    def _read_ahead(
-        self, parts: deque[_PieceRange], prefetches: deque[_ChunkPrefetch], as_parts: bool, spare: list[memoryview]
-    ) -> None:
-        """Prefetch the chunks after the current one, as far as memory allows."""
-        while parts and parts[0].piece.data is None and len(prefetches) <= limits.READ_AHEAD_CHUNKS:
-            if not self._memory.read_ahead.try_acquire(parts[0].piece.length):
-                return
-            part = parts.popleft()
-            if as_parts and not part.piece.patches:
-                fetching = self._fetch_into_buffer(part, spare.pop() if spare else None)
-            else:
-                fetching = self._fetch(part, False)
-            prefetches.append(_ChunkPrefetch(asyncio.create_task(fetching), part, self._memory.read_ahead))
-
-    def _start_fetch(self, part: _PieceRange, as_parts: bool) -> _ChunkPrefetch:
-        return _ChunkPrefetch(asyncio.create_task(self._fetch(part, as_parts)), part, self._memory.current_chunks)
-
-    async def _fetch_into_buffer(self, part: _PieceRange, buffer: memoryview | None) -> bytes | LocalPart:
-        chunk = part.piece.chunk
-        if part.stop - part.start == limits.CHUNK_BYTES and not self._replicas.store.is_known_intact(chunk.digest):
-            data = await self._replicas.read_local_into_buffer(chunk, buffer)
-            if data is not None:
-                return MemoryPart(data)
-            found = await self._fetch(part, True)
-            return MemoryPart(memoryview(found)) if isinstance(found, bytes) else found
-        return await self._fetch(part, True)
-
-    async def _fetch(self, part: _PieceRange, as_parts: bool) -> bytes | LocalPart:
-        chunk, as_parts = part.piece.chunk, as_parts and not part.piece.patches
-        if as_parts and (file := await self._replicas.open_local_range(chunk, part.start, part.stop)) is not None:
-            return file
-        data = self._memory.chunk_cache.get(chunk.digest)
-        if (
-            data is None
-            and (partial_data := await self._replicas.try_fetch_range(chunk, part.start, part.stop)) is not None
-        ):
-            return partial_data
-        data = data or await self._replicas.get_range_or_chunk(chunk, part.start, part.stop)
-        if part.stop < part.piece.length <= len(data):
-            lru_put(self._memory.chunk_cache, chunk.digest, data, limits.READ_RECENT_CHUNKS_MAX)
-        return data
-
-    async def _find_piece_ranges(self, start: int, stop: int) -> list[_PieceRange]:
+    async def _find_piece_ranges(self, start: int, stop: int) -> list[PieceRange]:
         return self._look_up_piece_ranges(start, stop)
 
-    def _look_up_piece_ranges(self, start: int, stop: int) -> list[_PieceRange]:
+    def _look_up_piece_ranges(self, start: int, stop: int) -> list[PieceRange]:
         """Return the pieces that hold bytes [start, stop). Raises Pruned if the version was pruned since opening."""
         pieces = self._reader.read_pieces(self._version.content, start, stop)
         parts = [
-            _PieceRange(piece, max(start - piece.offset, 0), min(stop - piece.offset, piece.length)) for piece in pieces
+            PieceRange(piece, max(start - piece.offset, 0), min(stop - piece.offset, piece.length)) for piece in pieces
         ]
         if sum(part.stop - part.start for part in parts) != stop - start:
             raise Pruned(f"revision {self.stat.revision} of {self.stat.path} is no longer retained")

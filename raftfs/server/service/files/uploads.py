@@ -39,6 +39,7 @@ from raftfs.server.service.files.chunk_writer import (
 )
 from raftfs.server.service.files.resumed_uploads import ResumedUploadVerifier
 from raftfs.server.service.files.single_chunk import SingleChunkWriter
+from raftfs.server.service.files.upload_memory import ChunkReservation, ReceivedChunk, receive_chunk
 from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer, raise_if_rejected, request_fingerprint, under_lease
@@ -165,7 +166,8 @@ class UploadService:
                 if body.ended and not is_part:
                     result = await self._put_inline(command, head, sha256, write)
                 else:
-                    result = await self._put_chunks(command, body, sha256, write, name, head, more=more, size=size)
+                    body.unread(head)
+                    result = await self._put_chunks(command, body, sha256, write, name, more=more, size=size)
         if isinstance(command, Append) and result.stat is not None and not result.replayed:
             self._compactor.on_append(result.stat.inode, result.stat.size, body.position)
         if result.stat is not None:
@@ -200,28 +202,40 @@ class UploadService:
         size = body.size
         assert size is not None
         self._sender.require_free_space()
-        async with self.acquire_upload_slot(write):
-            if size > limits.BUFFERED_BODY_BYTES_MAX:  # smaller chunks bypass the queue
-                await self._sender.links.wait_for_bandwidth(ack_all=write.ack == "all")
-            async with self._sender.memory.hold(size):
-                try:
-                    data = await body.read_all()
-                except errors.IncompleteBody as error:
-                    if name is None:
-                        raise
-                    partial_body = body.rewound(error)
-                else:
+        self._proposer.require_write_can_be_acked(write)
+        memory = self._sender.new_reservation(size, write, is_first=True)
+        # A body that has yet to arrive would hold the slot at its client's pace.
+        async with nullcontext() if body.in_memory is None else self.acquire_upload_slot(write):
+            try:
+                data, interruption = await self._receive_whole_body(body, size, memory, keep_partial=name is not None)
+                if interruption is None and len(data) == size:
                     if sha256 is not None:
                         await self._sender.update_checksum(checksum := hashlib.sha256(), data)
                         check_digest("sha-256", checksum.digest(), sha256)
                     command = msgspec.structs.replace(command, size=size)
                     return await self._single_chunks.write(command, data, write, sha256)
-        # Store the received bytes in the named upload, so that the client can resume. This raises the error again.
-        return await self._put_chunks(command, partial_body, sha256, write, name, b"", more=False, size=size)
+            finally:
+                memory.release()
+        # Continue as an upload. If the body was interrupted, that lets the client resume, and raises the error again.
+        body.unread(data, interruption)
+        del data
+        return await self._put_chunks(command, body, sha256, write, name, more=False, size=size)
+
+    async def _receive_whole_body(
+        self, body: UploadBody, size: int, memory: ChunkReservation, *, keep_partial: bool
+    ) -> ReceivedChunk:
+        """Like ``receive_chunk``, but without a copy if the body is in memory."""
+        if body.in_memory is not None:
+            await memory.acquire()
+            return ReceivedChunk(await body.read_head(len(body.in_memory)), None)
+        received = await receive_chunk(body, size, memory, lambda: False, keep_partial=keep_partial)
+        if received.error is None and len(received.data) == size:
+            await body.require_end_of_body()
+        return received
 
     async def _put_chunks(
         self, command: CommitCommand, body: UploadBody, sha256: bytes | None, write: WriteOptions, name: str | None,
-        head: bytes, *, more: bool, size: int | None,
+        *, more: bool, size: int | None,
     ) -> Result:  # fmt: skip
         """Write a large body, or one part of a file, to an upload. Commit the upload if it is complete."""
         size = size if more else body.size
@@ -235,37 +249,35 @@ class UploadService:
             require_upload_access(existing.path)
         require_offset(existing, body)
         await self._reject_early_if_commit_fails(command, size, sha256, write)
-        async with self.acquire_upload_slot(write):
-            # Start the upload while the first chunk is in flight. Use a background task: if this call is cancelled
-            # before the id is known, the upload must still be aborted.
-            upload = self._background.spawn(
-                self.start(command.path, write, name, existing), f"upload to {command.path}"
+        self._proposer.require_write_can_be_acked(write)
+        # Start the upload while the first chunk is in flight. Use a background task: if this call is cancelled
+        # before the id is known, the upload must still be aborted.
+        upload = self._background.spawn(self.start(command.path, write, name, existing), f"upload to {command.path}")
+        try:
+            checksum = None if sha256 is None else await self._hash_existing_bytes(existing)
+            upload_id = await ChunkWriter(
+                self._sender,
+                body,
+                write,
+                upload,
+                tail=self._chunks_after_last_boundary(existing),
+                file_size=size,
+                keep_partial=name is not None,
+                checksum=checksum,
+            ).run()
+            if name is not None and more:
+                if checksum is not None:
+                    lru_put(self._hashes, upload_id, (body.position, checksum), limits.UPLOADS_VERIFIED_MAX)
+                return Result(Code.OK, 0, upload=self._get_upload(name))
+            if checksum is not None and sha256 is not None:
+                check_digest("sha-256", checksum.digest(), sha256)
+            return await self.commit_upload(
+                upload_id, msgspec.structs.replace(command, size=body.position), write, sha256
             )
-            try:
-                checksum = None if sha256 is None else await self._hash_existing_bytes(existing)
-                upload_id = await ChunkWriter(
-                    self._sender,
-                    body,
-                    write,
-                    upload,
-                    tail=self._chunks_after_last_boundary(existing),
-                    file_size=size,
-                    keep_partial=name is not None,
-                    checksum=checksum,
-                ).run(head)
-                if name is not None and more:
-                    if checksum is not None:
-                        lru_put(self._hashes, upload_id, (body.position, checksum), limits.UPLOADS_AT_ONCE_MAX)
-                    return Result(Code.OK, 0, upload=self._get_upload(name))
-                if checksum is not None and sha256 is not None:
-                    check_digest("sha-256", checksum.digest(), sha256)
-                return await self.commit_upload(
-                    upload_id, msgspec.structs.replace(command, size=body.position), write, sha256
-                )
-            except BaseException as error:
-                if name is None or is_permanent_error(error):
-                    self.abort(upload)
-                raise
+        except BaseException as error:
+            if name is None or is_permanent_error(error):
+                self.abort(upload)
+            raise
 
     async def _hash_existing_bytes(self, existing: UploadState | None) -> hashlib._Hash:
         """Return the SHA-256 state of the upload's bytes so far. Bytes that another leader received are read back; if
@@ -281,7 +293,7 @@ class UploadService:
             start, ref = pieces[-1]
             await self._sender.update_checksum(sha256, (await self._sender.read_chunk(ref))[offset - start :])
             offset = start + ref.length
-            lru_put(self._hashes, existing.id, (offset, sha256.copy()), limits.UPLOADS_AT_ONCE_MAX)
+            lru_put(self._hashes, existing.id, (offset, sha256.copy()), limits.UPLOADS_VERIFIED_MAX)
         return sha256
 
     def _chunks_after_last_boundary(self, upload: UploadState | None) -> list[ChunkAtOffset]:
@@ -412,21 +424,19 @@ class UploadService:
             checksum = hashlib.new(algorithm) if algorithm else None
             verify = None if checksum is None else lambda: check_digest(algorithm, checksum.digest(), digest)
             write = _with_upload_ack_mode(upload, write)
-            async with self.acquire_upload_slot(write):
-                upload_id = self._background.spawn(
-                    self.start(upload.path, write, name, upload), f"upload to {upload.path}"
-                )
-                await ChunkWriter(
-                    self._sender,
-                    body,
-                    write,
-                    upload_id,
-                    tail=self._chunks_after_last_boundary(upload),
-                    file_size=body.size_max,
-                    keep_partial=True,
-                    checksum=checksum,
-                    verify=verify,
-                ).run()
+            self._proposer.require_write_can_be_acked(write)
+            upload_id = self._background.spawn(self.start(upload.path, write, name, upload), f"upload to {upload.path}")
+            await ChunkWriter(
+                self._sender,
+                body,
+                write,
+                upload_id,
+                tail=self._chunks_after_last_boundary(upload),
+                file_size=body.size_max,
+                keep_partial=True,
+                checksum=checksum,
+                verify=verify,
+            ).run()
             return await self._commit_if_complete(self._reader.find_upload(name) or upload, write)
 
     async def _commit_if_complete(self, upload: UploadState, write: WriteOptions) -> UploadProgress:
@@ -519,7 +529,8 @@ class UploadService:
 
     @asynccontextmanager
     async def acquire_upload_slot(self, write: WriteOptions) -> AsyncIterator[None]:
-        """Hold one of the upload slots. Raises Overloaded, and Unavailable if ``ack="all"`` cannot be met."""
+        """Hold one of the slots for writes that do not wait for their client. Raises Overloaded, and Unavailable if
+        ``ack="all"`` cannot be met."""
         self._proposer.require_write_can_be_acked(write)
         too_many = self._waiting >= limits.UPLOADS_WAITING_MAX
         timeout_s = 0.0 if too_many else self._proposer.timeout_s(write.timeout_s)

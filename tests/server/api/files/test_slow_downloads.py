@@ -16,7 +16,7 @@ from yarl import URL
 from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
-from raftfs.limits import ARCHIVES_MAX, ARCHIVES_PER_CALLER_MAX
+from raftfs.limits import ARCHIVE_ENTRIES_MAX, ARCHIVE_OVERHEAD_ENTRIES
 from raftfs.server.service.authorization import Caller
 from raftfs.server.service.files.download_limit import ZipDownloadLimiter
 from tests.server.api.calls import ApiDriver
@@ -71,8 +71,9 @@ async def test_snapshot_names_reserved_for_downloads_are_rejected(api: ApiDriver
 async def test_download_limit_reserves_slots_for_users_and_evicts_stalled_downloads(
     cluster: InProcessCluster, url: str, link: str, http: aiohttp.ClientSession
 ) -> None:
-    visitors = [await http.get(url + link) for _ in range(ARCHIVES_PER_CALLER_MAX + 1)]
-    users = [await http.get(f"{url}/v1/archive/d") for _ in range(ARCHIVES_MAX - ARCHIVES_PER_CALLER_MAX + 1)]
+    cluster.nodes["n1"].service.files.archive_slots.entries_max = 4 * (ARCHIVE_OVERHEAD_ENTRIES + 10)
+    visitors = [await http.get(url + link) for _ in range(3)]
+    users = [await http.get(f"{url}/v1/archive/d") for _ in range(3)]
     try:
         for *accepted, rejected in (visitors, users):
             assert {download.status for download in accepted} == {200}
@@ -90,11 +91,12 @@ async def test_download_limit_reserves_slots_for_users_and_evicts_stalled_downlo
     await until(lambda: not cluster.nodes["n1"].service.files.holds.revisions())
 
 
-async def test_one_token_cannot_take_all_download_slots() -> None:
+@pytest.mark.parametrize(("entries", "admitted"), [(300, 1000), (ARCHIVE_ENTRIES_MAX, 7)])
+async def test_one_token_cannot_take_all_download_slots(entries: int, admitted: int) -> None:
     slots, greedy = ZipDownloadLimiter(), Caller("greedy", [])
     with ExitStack() as downloads:
-        for _ in range(ARCHIVES_PER_CALLER_MAX):
-            downloads.enter_context(slots.acquire(greedy))
+        for _ in range(admitted):
+            downloads.enter_context(slots.acquire(greedy, entries))
         with pytest.raises(errors.Overloaded, match="greedy"):
-            downloads.enter_context(slots.acquire(greedy))
-        downloads.enter_context(slots.acquire(Caller("other", [])))
+            downloads.enter_context(slots.acquire(greedy, entries))
+        downloads.enter_context(slots.acquire(Caller("other", []), entries))

@@ -53,12 +53,11 @@ async def test_range_reads_and_zero_copy_reads_include_patches(three: FakeCluste
     for start, stop in [(0, len(data)), (7, 8), (CHUNK, CHUNK + 60_000), (3 * CHUNK + 999, len(data) - 1)]:
         assert b"".join([piece async for piece in file.read(start, stop)]) == data[start:stop]
     at = 0
-    async for part in file.read_parts(0, len(data)):
-        if isinstance(part, bytes):
-            assert part == data[at : at + len(part)]
-        else:
-            assert at == 2 * CHUNK, "only this chunk has no patch"
+    async for part in file.read_for_client(0, len(data), zero_copy=True):
+        assert (part if isinstance(part, bytes) else part.read()) == data[at : at + len(part)]
         at += len(part)
+        if not isinstance(part, bytes):
+            part.sent_bytes = len(part)
     assert at == len(data)
 
 

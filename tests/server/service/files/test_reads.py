@@ -232,8 +232,8 @@ async def test_closing_a_read_early_releases_its_read_ahead_memory(three: FakeCl
     assert memory.read_ahead.peak_used > 0
 
 
-async def test_chunks_held_for_slow_clients_are_bounded(three: FakeCluster) -> None:
-    """Each paused download holds a chunk. When memory is exhausted, the next download waits and is then rejected."""
+async def test_chunks_held_for_internal_readers_are_bounded(three: FakeCluster) -> None:
+    """Each paused reader holds a chunk. When memory is exhausted, the next one waits and is then rejected."""
     await three.put("/f", BIG)
     files = three.leader.files
     files._read_memory.wait_timeout_s = 0.05

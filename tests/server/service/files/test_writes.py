@@ -323,43 +323,14 @@ async def test_bytes_of_an_upload_in_flight_are_bounded(three: FakeCluster) -> N
     assert three.leader.chunk_sender.memory.used == 0
 
 
-async def test_slow_uploads_do_not_block_other_uploads(three: FakeCluster) -> None:
-    """A client sends a tree of large files eight at a time. Another client's file must not wait for the whole tree."""
-    resume = asyncio.Event()
-
-    async def stalled() -> AsyncIterator[bytes]:
-        yield bytes(limits.INLINE_BYTES_MAX + 1)
-        await resume.wait()
-
-    uploads = three.leader.uploads
-    tasks = [
-        asyncio.create_task(three.put(f"/slow{n}", stalled(), size=None))
-        for n in range(limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
-    ]
-    await until(lambda: uploads.slots.used == len(tasks))
-    await three.put("/f", BIG, write=WriteOptions(timeout_s=5.0))
-    assert three.leader.chunk_sender.memory.used <= len(tasks) * limits.CHUNK_BYTES
-    resume.set()
-    await asyncio.gather(*tasks)
-    assert three.leader.chunk_sender.memory.used == 0
-    assert three.leader.chunk_sender.memory.peak_used <= limits.UPLOADS_BYTES_MAX
-
-
-async def test_uploads_beyond_the_slot_limit_wait_and_are_then_rejected(three: FakeCluster) -> None:
-    resume = asyncio.Event()
-
-    async def slow(n: int) -> AsyncIterator[bytes]:
-        yield bytes([n]) * (limits.INLINE_BYTES_MAX + 1)
-        await resume.wait()
-
-    uploads = [asyncio.create_task(three.put(f"/f{n}", slow(n), size=None)) for n in range(limits.UPLOADS_AT_ONCE_MAX)]
-    await until(lambda: three.leader.uploads.slots.used == limits.UPLOADS_AT_ONCE_MAX)
-    with pytest.raises(errors.Overloaded) as caught:
-        await three.put("/late", BIG, write=WriteOptions(timeout_s=0.01))
-    assert caught.value.outcome == "not_applied"
-    waiting = asyncio.create_task(three.put("/patient", BIG))
-    resume.set()
-    await asyncio.gather(*uploads, waiting)
+async def test_uploads_beyond_the_memory_limit_wait_and_are_then_rejected(three: FakeCluster) -> None:
+    async with three.leader.chunk_sender.memory.hold(limits.UPLOADS_BYTES_MAX):
+        with pytest.raises(errors.Overloaded) as caught:
+            await three.put("/late", BIG, write=WriteOptions(timeout_s=0.01))
+        assert caught.value.outcome == "not_applied"
+        waiting = asyncio.create_task(three.put("/patient", BIG))
+        await asyncio.sleep(0.01)
+    await waiting
     assert await three.read("n3", "/patient") == BIG
 
 

@@ -1,0 +1,47 @@
+"""Keeps little of a streamed response in the buffers of its connection, until the client has proved to be fast.
+
+Linux lets a socket queue megabytes. A thousand slow clients would use up the memory that all TCP connections of the
+machine share, and each would seem to accept nothing for minutes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import sys
+from contextlib import suppress
+
+from raftfs.limits import CHUNK_BYTES, SLOW_CLIENT_BLOCK_BYTES, UNSENT_BYTES_MAX
+from raftfs.net.client_pace import ClientPace
+
+
+class SendPace(ClientPace):
+    """The pace of one response on ``transport``. ``close`` it at the end."""
+
+    def __init__(self, transport: asyncio.Transport) -> None:
+        super().__init__()
+        self._transport = transport
+        self._fast_bytes = 0  # accepted since the client was last found slow
+        self._is_limited = False
+        self._limit_buffers(True)
+
+    def record(self, size: int) -> None:
+        super().record(size)
+        self._fast_bytes = self._fast_bytes + size if self.is_fast else 0
+        # A frontend or gateway accepts the first megabyte at once, even if its own client is slow.
+        if self._fast_bytes >= CHUNK_BYTES // 2:
+            self._limit_buffers(False)
+
+    def close(self) -> None:
+        self.on_slow = None
+        self._limit_buffers(False)
+
+    def _limit_buffers(self, is_limited: bool) -> None:
+        if is_limited == self._is_limited or self._transport.is_closing():
+            return
+        self._is_limited = is_limited
+        if self._transport.get_extra_info("sslcontext") is not None:
+            self._transport.set_write_buffer_limits(SLOW_CLIENT_BLOCK_BYTES if is_limited else None)
+        if sys.platform == "linux" and (sock := self._transport.get_extra_info("socket")) is not None:
+            with suppress(OSError):  # not a TCP socket
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES_MAX if is_limited else 0)

@@ -1,0 +1,219 @@
+"""Reads the pieces of a download in order: whole chunks for fast consumers, and small blocks for slow clients."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import AsyncGenerator
+from itertools import islice
+from typing import Final
+
+import msgspec
+
+from raftfs import limits
+from raftfs.errors import Overloaded
+from raftfs.net.client_pace import ClientPace
+from raftfs.net.file_parts import FilePart, LocalPart, MemoryPart
+from raftfs.net.semaphore import WeightedSemaphore
+from raftfs.server.service.chunk_replication.replicas import Replicas
+from raftfs.server.service.lru import lru_put
+from raftfs.server.state.storage.patches import apply_patches
+from raftfs.server.state.storage.pieces import ContentPiece
+
+_BLOCK_BYTES: Final = limits.SLOW_CLIENT_BLOCK_BYTES
+
+
+class PieceRange(msgspec.Struct, frozen=True):
+    """The bytes [start, stop) of one piece (a chunk or inline data) of a file."""
+
+    piece: ContentPiece
+    start: int
+    stop: int
+
+    def __len__(self) -> int:
+        return self.stop - self.start
+
+    def extract_patched_bytes(self, data: bytes) -> bytes:
+        """Return this range with patches applied, given the bytes of either the range or the whole piece."""
+        if len(self) != len(data):
+            data = data[self.start : self.stop]
+        if not self.piece.patches:
+            return data
+        return apply_patches(data, self.piece.offset + self.start, self.piece.patches)
+
+
+class DownloadMemoryLimits:
+    """The memory limits that all downloads on a node share. Read-ahead has a separate budget, so that it never delays
+    another download's next chunk."""
+
+    def __init__(self) -> None:
+        self.current_chunks = WeightedSemaphore(limits.READ_BYTES_MAX)  # for the chunk that each download is sending
+        self.read_ahead = WeightedSemaphore(limits.READ_AHEAD_BYTES_MAX)
+        self.patches = WeightedSemaphore(limits.READ_PATCH_BYTES_MAX)  # for patches, which a download loads first
+        self.wait_timeout_s = limits.READ_WAIT_S_MAX  # how long a download waits for memory
+        # LRU cache of chunks that were read whole for a range, by digest; essential without block checksums
+        self.chunk_cache: dict[bytes, bytes] = {}
+
+    async def wait_for(self, budget: WeightedSemaphore, length: int) -> None:
+        try:
+            async with asyncio.timeout(self.wait_timeout_s):
+                await budget.acquire(length)
+        except TimeoutError:
+            raise Overloaded("the download buffers are full; try again later", retry_after_s=1.0) from None
+
+
+class _ChunkFetch(msgspec.Struct, frozen=True):
+    """The fetch of one range. ``size`` bytes are reserved in ``budget`` until the consumer has received its bytes."""
+
+    task: asyncio.Task[bytes | memoryview | FilePart]
+    budget: WeightedSemaphore
+    size: int
+
+
+class PieceReader:
+    """Delivers the ranges in ``parts``, whose chunks the caller protects from deletion. Call ``aclose`` at the end."""
+
+    def __init__(self, parts: deque[PieceRange], replicas: Replicas, memory: DownloadMemoryLimits) -> None:
+        self._parts = parts  # what has not been delivered yet
+        self._replicas = replicas
+        self._memory = memory
+        self._fetches = deque[_ChunkFetch]()  # one for each of the first ``_parts``
+        self._lent: LocalPart | None = None  # what the consumer is sending
+
+    async def aclose(self) -> None:
+        tasks = [fetch.task for fetch in self._fetches]
+        self._release_chunks()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def iter_chunks(self) -> AsyncGenerator[bytes, None]:
+        """Yield one piece at a time, for a consumer that does not depend on a client's pace."""
+        while self._parts:
+            part = self._parts[0]
+            if part.piece.data is not None:
+                yield part.extract_patched_bytes(part.piece.data)
+            else:
+                if not self._fetches:
+                    await self._memory.wait_for(self._memory.current_chunks, part.piece.length)
+                    self._start_fetch(part, self._memory.current_chunks, zero_copy=False)
+                data = await self._first_range(zero_copy=False, read_ahead=True)
+                assert isinstance(data, bytes)
+                yield data
+                del data
+            self._advance(len(part))
+
+    async def iter_for_client(self, *, zero_copy: bool) -> AsyncGenerator[bytes | LocalPart, None]:
+        """Yield short pieces and, with ``zero_copy``, long ``LocalPart`` objects. The first piece is always bytes.
+
+        Chunks are taken back as soon as the client is slow. It then gets blocks, which are read and verified one by
+        one and need no shared memory. So does any client while that memory is in use, so that none waits for another.
+        """
+        pace = ClientPace(self._release_chunks)
+        may_lend = False
+        while self._parts:
+            size = limits.WRITE_SLICE_BYTES if pace.is_fast else _BLOCK_BYTES
+            piece: bytes | LocalPart
+            if not pace.is_slow and self._try_hold_first_chunk(is_fast=pace.is_fast, zero_copy=may_lend):
+                # A client that may still prove slow must not take the read-ahead memory from others.
+                read_ahead = pace.is_fast or self._memory.current_chunks.used <= limits.CHUNK_BYTES
+                piece = await self._cut_held_chunk(size, zero_copy=zero_copy, may_lend=may_lend, read_ahead=read_ahead)
+            else:
+                piece = await self._read_block(size)
+            with pace.expecting(len(piece)):
+                yield piece
+            delivered = len(piece) if isinstance(piece, bytes) else piece.sent_bytes
+            if isinstance(piece, LocalPart):
+                piece.revoke()
+            pace.record(delivered)
+            self._advance(delivered)
+            may_lend = zero_copy
+
+    def _try_hold_first_chunk(self, *, is_fast: bool, zero_copy: bool) -> bool:
+        part = self._parts[0]
+        budget = self._memory.current_chunks
+        if self._fetches:
+            return True
+        if part.piece.data is not None or (not is_fast and budget.used >= limits.READ_BYTES_MAX // 2):
+            return False
+        if not budget.try_acquire(part.piece.length):
+            return False
+        self._start_fetch(part, budget, zero_copy=zero_copy)
+        return True
+
+    async def _cut_held_chunk(
+        self, size: int, *, zero_copy: bool, may_lend: bool, read_ahead: bool
+    ) -> bytes | LocalPart:
+        """Return the rest of the first range as a part that can be revoked, or else a copy of about ``size`` bytes."""
+        data = await self._first_range(zero_copy=zero_copy, read_ahead=read_ahead)
+        if isinstance(data, FilePart):
+            self._lent = data
+            return data
+        rest = memoryview(data)[len(data) - len(self._parts[0]) :]
+        if len(data) <= limits.WRITE_SLICE_BYTES:
+            return bytes(rest)
+        if not may_lend:
+            return bytes(rest[:size])
+        self._lent = MemoryPart(rest)
+        return self._lent
+
+    async def _read_block(self, size: int) -> bytes:
+        first = self._parts[0]
+        stop = min(first.stop, (first.start + size) // _BLOCK_BYTES * _BLOCK_BYTES)
+        block = PieceRange(first.piece, first.start, stop)
+        if block.piece.data is not None:
+            return block.extract_patched_bytes(block.piece.data)
+        return block.extract_patched_bytes(await self._replicas.read_block(block.piece.chunk, block.start, block.stop))
+
+    def _advance(self, size: int) -> None:
+        first = self._parts[0]
+        self._lent = None
+        if size < len(first):
+            self._parts[0] = PieceRange(first.piece, first.start + size, first.stop)
+            return
+        self._parts.popleft()
+        if self._fetches:
+            fetch = self._fetches.popleft()
+            fetch.budget.release(fetch.size)
+
+    def _release_chunks(self) -> None:
+        if self._lent is not None:
+            self._lent.revoke()
+        while self._fetches:
+            fetch = self._fetches.pop()
+            if not fetch.task.cancel() and not fetch.task.cancelled():
+                fetch.task.exception()  # marks it as retrieved
+            fetch.budget.release(fetch.size)
+
+    async def _first_range(self, *, zero_copy: bool, read_ahead: bool) -> bytes | memoryview | FilePart:
+        """Return the first range as it was when its fetch started."""
+        if read_ahead:
+            self._read_ahead(zero_copy=zero_copy)
+        return await self._fetches[0].task
+
+    def _read_ahead(self, *, zero_copy: bool) -> None:
+        """Prefetch the chunks after the current one, as far as memory allows."""
+        for part in islice(self._parts, len(self._fetches), limits.READ_AHEAD_CHUNKS + 1):
+            if part.piece.data is not None or not self._memory.read_ahead.try_acquire(part.piece.length):
+                return
+            self._start_fetch(part, self._memory.read_ahead, zero_copy=zero_copy)
+
+    def _start_fetch(self, part: PieceRange, budget: WeightedSemaphore, *, zero_copy: bool) -> None:
+        fetching = self._fetch_for_zero_copy(part) if zero_copy and not part.piece.patches else self._fetch(part)
+        self._fetches.append(_ChunkFetch(asyncio.create_task(fetching), budget, part.piece.length))
+
+    async def _fetch_for_zero_copy(self, part: PieceRange) -> bytes | memoryview | FilePart:
+        chunk = part.piece.chunk
+        if (file := await self._replicas.open_local_range(chunk, part.start, part.stop)) is not None:
+            return file
+        if len(part) == limits.CHUNK_BYTES and (data := await self._replicas.read_local_into_buffer(chunk)) is not None:
+            return data
+        return await self._fetch(part)
+
+    async def _fetch(self, part: PieceRange) -> bytes:
+        chunk = part.piece.chunk
+        data = self._memory.chunk_cache.get(chunk.digest)
+        data = data or await self._replicas.try_fetch_range(chunk, part.start, part.stop)
+        if data is None:
+            data = await self._replicas.get_range_or_chunk(chunk, part.start, part.stop)
+        if part.stop < part.piece.length <= len(data):
+            lru_put(self._memory.chunk_cache, chunk.digest, data, limits.READ_RECENT_CHUNKS_MAX)
+        return part.extract_patched_bytes(data)

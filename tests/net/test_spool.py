@@ -1,0 +1,70 @@
+"""A spool returns the bytes that it was given, from memory or from the disk, and never wrong ones."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import random
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from raftfs.errors import Unavailable
+from raftfs.limits import FAST_CLIENT_BYTES, SLOW_CLIENT_BLOCK_BYTES
+from raftfs.net.client_pace import ClientPace
+from raftfs.net.spool import Spool
+
+DATA = random.Random(1).randbytes(6_000_000)
+
+
+async def spill(spool: Spool) -> None:
+    spilled = asyncio.Event()
+    spool.on_spilled = spilled.set
+    spool.spill()
+    await spilled.wait()
+
+
+@pytest.mark.parametrize("seed", range(6))
+async def test_any_range_is_read_back_while_bytes_are_spilled_and_discarded(seed: int) -> None:
+    rng = random.Random(seed)
+    with closing(Spool(is_long=seed % 2 == 0)) as spool:
+        discarded = 0
+        while spool.end < len(DATA):
+            spool.append(DATA[spool.end : spool.end + rng.choice([1, 1000, 70_000, 300_000])])
+            match rng.randrange(12):
+                case 0:
+                    spool.spill()
+                case 1:
+                    spool.stop_spilling()
+                case 2:
+                    discarded = rng.randint(discarded, spool.end)
+                    spool.discard_before(discarded)
+            start = rng.randint(discarded, spool.end)
+            stop = start + rng.randrange(200_000)
+            assert await spool.read(start, stop) == DATA[start : min(stop, spool.end)]
+        assert await spool.read(discarded, len(DATA)) == DATA[discarded:]
+
+
+async def test_corrupt_temporary_file_is_detected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    with closing(Spool()) as spool:
+        spool.append(DATA[: 3 * SLOW_CLIENT_BLOCK_BYTES])
+        await spill(spool)
+        (file,) = (link for link in Path("/proc/self/fd").iterdir() if link.resolve().parent == tmp_path)
+        os.pwrite(int(file.name), bytes([DATA[SLOW_CLIENT_BLOCK_BYTES] ^ 1]), SLOW_CLIENT_BLOCK_BYTES)
+        assert await spool.read(0, 10) == DATA[:10]
+        with pytest.raises(Unavailable, match="checksum"):
+            await spool.read_all()
+
+
+async def test_client_is_slow_while_it_stalls_and_fast_once_it_has_caught_up() -> None:
+    slow = asyncio.Event()
+    pace = ClientPace(slow.set)
+    with pace:
+        await slow.wait()
+        await asyncio.sleep(0.01)
+    pace.record(FAST_CLIENT_BYTES)
+    assert (pace.is_slow, pace.is_fast) == (True, False)
+    pace.record(FAST_CLIENT_BYTES)
+    assert (pace.is_slow, pace.is_fast) == (False, True)

@@ -1,0 +1,105 @@
+"""Slow uploads and downloads hold none of a node's shared memory, and transfer the right bytes."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, aclosing
+from pathlib import Path
+
+import pytest
+
+from raftfs import limits
+from raftfs.net.spool import ALL_SPOOLS
+from raftfs.server.chunks import hash_chunk
+from raftfs.server.service import ReadOptions
+from raftfs.server.service.authorization import ALL_PERMISSIONS, Caller
+from tests.support.three_services import FakeCluster, pieces, until
+
+CHUNK = limits.CHUNK_BYTES
+DATA = random.Random(1).randbytes(CHUNK + 500_000)
+SENT_AT_ONCE = 400_000
+
+
+async def stalling(data: bytes, resume: asyncio.Event) -> AsyncIterator[bytes]:
+    yield data[:SENT_AT_ONCE]
+    await resume.wait()
+    async for piece in pieces(data[SENT_AT_ONCE:]):
+        yield piece
+
+
+async def test_stalled_uploads_hold_no_memory_and_produce_the_usual_chunks(three: FakeCluster) -> None:
+    resume, memory = asyncio.Event(), three.leader.chunk_sender.memory
+    contents = [DATA, DATA, *[DATA[:500_000]] * limits.UPLOADS_AT_ONCE_MAX]
+    sizes = [None, *map(len, contents[1:])]
+    uploads = [
+        asyncio.create_task(three.put(f"/slow{number}", stalling(data, resume), size=size))
+        for number, (data, size) in enumerate(zip(contents, sizes, strict=True))
+    ]
+    await until(lambda: memory.used > 0)
+    await until(lambda: memory.used == 0)
+    assert ALL_SPOOLS.memory_bytes < len(uploads) * limits.SLOW_CLIENT_BLOCK_BYTES
+    await three.put("/fast", DATA)
+    resume.set()
+    await asyncio.gather(*uploads)
+    assert [await three.read("n1", f"/slow{number}") for number in range(3)] == contents[:3]
+    assert set(three.digests("n1")) == set(map(hash_chunk, (DATA[:CHUNK], DATA[CHUNK:], DATA[:500_000])))
+    assert memory.used == 0
+
+
+@pytest.mark.parametrize("size", [1_000_000, len(DATA)])
+async def test_slow_upload_succeeds_without_a_temporary_directory(
+    three: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, size: int
+) -> None:
+    monkeypatch.setenv("TMPDIR", str(tmp_path / "missing"))
+
+    async def trickle() -> AsyncIterator[bytes]:
+        position = 0
+        while not three.digests("n1"):
+            yield DATA[position : position + 5000]
+            position += 5000
+            await asyncio.sleep(0.01)
+        yield DATA[position:size]
+
+    await three.put("/f", trickle(), size=size)
+    assert await three.read("n2", "/f") == DATA[:size]
+
+
+async def test_tokens_take_turns_for_upload_memory(three: FakeCluster) -> None:
+    memory, served = three.leader.chunk_sender.memory, []
+
+    async def upload(name: str) -> None:
+        with three.leader.access.acting_as(Caller(name, ALL_PERMISSIONS)):
+            await memory.acquire_for_caller(1, ack_all=False, timeout_s=None)
+        served.append(name)
+
+    await memory.acquire(limits.UPLOADS_BYTES_MAX)
+    waiting = asyncio.gather(*map(upload, ["greedy"] * 5 + ["other"]))
+    await asyncio.sleep(0.01)
+    memory.release(limits.UPLOADS_BYTES_MAX)
+    await waiting
+    assert served.index("other") == 1
+
+
+async def test_stalled_downloads_hold_no_memory_and_continue_in_verified_blocks(three: FakeCluster) -> None:
+    await three.put("/f", DATA)
+    await until(lambda: all(len(three.digests(name)) == 2 for name in three.names))
+    files = three.leader.files
+    memory = files._read_memory
+    async with AsyncExitStack() as stack:
+        streams = []
+        for _ in range(2 * limits.READ_BYTES_MAX // CHUNK):
+            stream = (await files.open("/f", ReadOptions())).read_for_client(7, len(DATA))
+            await stack.enter_async_context(aclosing(stream))
+            streams.append((await anext(stream), stream))
+        await until(lambda: memory.current_chunks.used == memory.read_ahead.used == 0)
+        file = three.chunk_file("n1", hash_chunk(DATA[:CHUNK]))
+        with file.open("r+b") as chunk:
+            chunk.seek(200_000)
+            chunk.write(bytes([DATA[200_000] ^ 1]))
+        for first, stream in (streams[0], streams[-1]):
+            rest = [piece async for piece in stream]
+            assert b"".join([first, *rest]) == DATA[7:]
+            assert max(map(len, rest)) <= limits.WRITE_SLICE_BYTES
+    assert file.read_bytes() == DATA[:CHUNK]
