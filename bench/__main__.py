@@ -30,11 +30,17 @@ _OPTIONS = (  # flag, type, default, description, and the sets whose results dep
         float,
         3.0,
         "duration of one measurement",
-        (*_REQUEST_SETS, "mount", "growth", "memory", "lifecycle", "scale"),
+        (*_REQUEST_SETS, "mount", "growth", "memory", "lifecycle", "scale", "slow_clients"),
     ),
-    ("--clients", int, 32, "concurrent requests", (*_REQUEST_SETS, "growth", "memory", "recovery", "scale")),
-    ("--objects", int, 2000, "distinct small objects that are read", _REQUEST_SETS),
-    ("--large-mib", int, 64, "size of a large object in MiB", ("s3", "library", "programs", "mount")),
+    (
+        "--clients",
+        int,
+        32,
+        "concurrent requests",
+        (*_REQUEST_SETS, "growth", "memory", "recovery", "scale", "slow_clients"),
+    ),
+    ("--objects", int, 2000, "distinct small objects that are read", (*_REQUEST_SETS, "slow_clients")),
+    ("--large-mib", int, 64, "size of a large object in MiB", ("s3", "library", "programs", "mount", "slow_clients")),
     ("--tree-files", int, 500, "files in the tree that programs copy", ("programs", "mount")),
     ("--failovers", int, 10, "how often the leader is killed, and how often it is frozen", ("failover",)),
     (
@@ -45,6 +51,8 @@ _OPTIONS = (  # flag, type, default, description, and the sets whose results dep
         ("growth", "lifecycle", "scale"),
     ),
     ("--copied", int, 2000, "objects in the smaller of the two stores that are copied", ("recovery",)),
+    ("--slow-clients", int, 1000, "uploads and downloads of 10 KB/s each", ("slow_clients",)),
+    ("--slow-seconds", float, 30.0, "time until the slow transfers complete at full speed", ("slow_clients",)),
     ("--time-limit", float, math.inf, "seconds for the whole run; rounds after the first are skipped to meet it", ()),
 )
 

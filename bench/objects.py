@@ -45,6 +45,9 @@ class ObjectFactory:
     def payload(self, stored: StoredObject) -> Payload:
         return Payload(self._random[stored.offset : stored.offset + stored.size])
 
+    def view(self, stored: StoredObject) -> memoryview:
+        return memoryview(self._random)[stored.offset : stored.offset + stored.size]
+
     def verify(self, stored: StoredObject, data: bytes | bytearray, span: range | None = None) -> None:
         """Raise VerificationError unless ``data`` is the object's content, or the ``span`` of it."""
         span = span or range(stored.size)

@@ -55,10 +55,10 @@ def s3_systems(run: Run) -> Iterator[dict[str, Endpoint]]:
     run.result.versions |= {"MinIO": processes.version("minio"), "SeaweedFS": processes.version("weed", "version")}
     with ExitStack() as stack:
         # The peers start first, so that raftfs does not choose one of their fixed ports.
-        minio = stack.enter_context(_minio(run.subdirectory("minio")))
+        minio_cluster = stack.enter_context(minio(run.subdirectory("minio")))
         seaweedfs = stack.enter_context(_seaweedfs(run.subdirectory("seaweedfs")))
         raftfs = stack.enter_context(raftfs_s3(run.directory / "raftfs"))
-        yield {RAFTFS: raftfs, "MinIO": minio, "SeaweedFS": seaweedfs}
+        yield {RAFTFS: raftfs, "MinIO": minio_cluster, "SeaweedFS": seaweedfs}
 
 
 @contextmanager
@@ -74,7 +74,7 @@ def raftfs_endpoint(cluster: LocalCluster) -> Endpoint:
 
 
 @contextmanager
-def _minio(directory: Path) -> Iterator[Endpoint]:
+def minio(directory: Path) -> Iterator[Endpoint]:
     """Three servers with one drive each, which gives two data shards and one parity shard per object."""
     ports = range(_MINIO_PORT, _MINIO_PORT + 3)
     drives = [f"http://{namespace.ADDRESS}:{port}{directory}/drive{port}" for port in ports]
