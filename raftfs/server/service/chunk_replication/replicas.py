@@ -11,7 +11,7 @@ from functools import partial
 from raftfs import limits
 from raftfs.errors import ChunkUnavailable, RaftfsError, StorageFull
 from raftfs.net.file_parts import FilePart
-from raftfs.server.chunks import ChunkCorrupt, ChunkMissing, ChunkStore
+from raftfs.server.chunks import ChunkCorrupt, ChunkMissing, ChunkStore, ChunkUnreadable
 from raftfs.server.service.chunk_replication.corrupt_chunks import CorruptChunkTracker
 from raftfs.server.service.chunk_replication.fetch import ChunkFetcher
 from raftfs.server.service.chunk_replication.group_commit import GroupCommit
@@ -87,6 +87,8 @@ class Replicas(CorruptChunkTracker):
             return recent
         try:
             return await self._workers.run(read_local)
+        except ChunkUnreadable as unreadable:
+            return await self._fetch_in_place_of_unreadable(ref, unreadable.problem)
         except ChunkMissing:
             if self._is_assigned_here(ref.digest):
                 _log.info("chunk %s is missing on this node; fetching it from another member", ref.digest.hex())
@@ -97,6 +99,12 @@ class Replicas(CorruptChunkTracker):
                 "chunk %s cannot be read on this node; fetching it from another member: %s", ref.digest.hex(), error
             )
         return await self.fetch(ref)
+
+    async def _fetch_in_place_of_unreadable(self, ref: ChunkRef, problem: str) -> bytes:
+        try:
+            return await self.fetch(ref)
+        except ChunkUnavailable as error:
+            raise ChunkUnavailable(f"{error.detail}. On {self._me}, {problem}", retry_after_s=1.0) from error
 
     def _is_assigned_here(self, digest: bytes) -> bool:
         return self._reader.placement().owns_slot(self._me, digest[0])
