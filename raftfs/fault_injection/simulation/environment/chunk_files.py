@@ -145,8 +145,8 @@ class SimChunkStore(ChunkStore):
         current_process().loop.event_counts["chunks: a copy is given up"] += len(evicted)
         return evicted
 
-    def discard(self, written: Sequence[StagedChunk]) -> None:
-        super().discard(written)
+    def discard(self, written: Sequence[StagedChunk], *, is_renamed: bool = False) -> None:
+        super().discard(written, is_renamed=is_renamed)
         self._open_fds -= {one.fd for one in written}
 
     def close(self) -> None:

@@ -322,7 +322,7 @@ class Backfill:
 
     async def _queue_page_of_backlog(self) -> list[ChunkRef]:
         """Queue the missing chunks among the newest of the backlog, and return them."""
-        count = min(limits.BACKFILL_PAGE_CHUNKS, self.missing.room)
+        count = min(self.missing.capacity // 2, self.missing.room)  # many, so that each directory gets several
         newest = self.missing.backlog.ranges[-1]
         page = await self._thread.call(
             partial(backfill_scans.scan_range_downwards, self._store, self._owned_slots, newest, count)
@@ -350,6 +350,9 @@ class Backfill:
                 page = await self._untrack_unneeded_chunks(page)
             else:
                 page = await self._queue_page_of_backlog()
+                for digest in (await self._transfers.try_fetch_from_owners(page)).stored:
+                    self._stop_tracking_missing_chunk(digest)
+                page = [ref for ref in page if ref.digest in self.missing.queued]
             if not await self._fetch_page(page, nowhere) or loop.time() >= deadline_s:
                 break
         else:

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from raftfs import limits
 from raftfs.errors import DigestMismatch, RaftfsError, StorageFull
+from raftfs.server.chunks import FOLDERS
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.workers import Throttle
@@ -33,16 +34,31 @@ class BackfillTransfers:
     """Fetches and stores chunks at the configured rate."""
 
     def __init__(self, context: ServiceContext, replicas: Replicas) -> None:
+        self._me = context.config.id
+        self._reader = context.reader
+        self._consensus = context.consensus
+        self._transport = context.transport
         self._replicas = replicas
         self._store = replicas.store
         self._workers = context.workers
         self._throttle = Throttle(context.config.backfill_mb_per_s * 1e6)
-        self._period_s = context.config.backfill_period_s
+        # Not less than the default: what a page leaves undone must be checked and located again.
+        self._period_s = max(context.config.backfill_period_s, limits.BACKFILL_PERIOD_S_DEFAULT)
 
     def __repr__(self) -> str:
         return f"<BackfillTransfers at {self._throttle.bytes_per_s:.0f} bytes/s>"
 
-    async def fetch(self, refs: Sequence[ChunkRef], sources: Mapping[bytes, Sequence[str]]) -> PageOutcome:
+    async def try_fetch_from_owners(self, refs: Sequence[ChunkRef]) -> PageOutcome:
+        """Fetch the small ones of these chunks from peers that should have them, without asking first who does."""
+        table = self._reader.placement()
+        peers = list(filter(self._transport.connected, sorted(self._consensus.configuration.voters - {self._me})))
+        owners = [[peer for peer in peers if table.owns_slot(peer, slot)] for slot in range(FOLDERS)]
+        small = [ref for ref in refs if ref.length <= limits.BATCHED_CHUNK_BYTES_MAX and owners[ref.digest[0]]]
+        return await self.fetch(small, {ref.digest: owners[ref.digest[0]] for ref in small}, retry_singly=False)
+
+    async def fetch(
+        self, refs: Sequence[ChunkRef], sources: Mapping[bytes, Sequence[str]], *, retry_singly: bool = True
+    ) -> PageOutcome:
         """Fetch chunks from the peers that have them. No transfer starts after one period."""
         outcome = PageOutcome()
         if self._store.full:
@@ -60,8 +76,8 @@ class BackfillTransfers:
                     await self._fetch_single(ref, sources[ref.digest], outcome)
                 else:
                     failed = await self._fetch_batch(transfer.batch_source, transfer.refs, outcome)
-                    # Before other batches, so that a source without batches cannot use up the period with attempts.
-                    waiting.extendleft(_Transfer([ref], None) for ref in failed)
+                    if retry_singly:  # before other batches, whose attempts could use up the period
+                        waiting.extendleft(_Transfer([ref], None) for ref in failed)
 
         async with asyncio.TaskGroup() as group:
             for _ in range(self._replicas.fetcher.max_concurrent_fetches()):

@@ -11,7 +11,7 @@ from functools import partial
 from raftfs import limits
 from raftfs.errors import ChunkUnavailable, RaftfsError, StorageFull
 from raftfs.net.file_parts import FilePart
-from raftfs.server.chunks import ChunkCorrupt, ChunkMissing, ChunkStore, ChunkUnreadable
+from raftfs.server.chunks import DIGEST_BYTES, ChunkCorrupt, ChunkMissing, ChunkStore, ChunkUnreadable
 from raftfs.server.service.chunk_replication.corrupt_chunks import CorruptChunkTracker
 from raftfs.server.service.chunk_replication.fetch import ChunkFetcher
 from raftfs.server.service.chunk_replication.group_commit import GroupCommit
@@ -211,10 +211,15 @@ class Replicas(CorruptChunkTracker):
 
     async def query_chunk_presence(self, peer: str, digests: bytes) -> bytes | None:
         """Return the result of ``local_presence_flags`` on a peer, or None if the peer does not respond."""
+        page_bytes = limits.BACKFILL_PAGE_CHUNKS * DIGEST_BYTES
+        flags = b""
         try:
-            return await self._transport.request(peer, "chunk.have", digests, timeout_s=limits.CHUNK_GET_S_MAX)
+            for start in range(0, len(digests), page_bytes):
+                page = digests[start : start + page_bytes]
+                flags += await self._transport.request(peer, "chunk.have", page, timeout_s=limits.CHUNK_GET_S_MAX)
         except RaftfsError:
             return None
+        return flags
 
     def local_presence_flags(self, digests: Sequence[bytes]) -> bytes:
         """Return one byte for each digest: 1 if this node has the chunk, otherwise 0. Blocks on disk I/O."""
