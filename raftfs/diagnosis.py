@@ -144,7 +144,10 @@ _LOST_CHUNKS: Final = ProblemTemplate(
     "critical", "lost", "its log lists the affected files; restore them from a backup, or upload them again"
 )
 _MISSING_CHUNKS: Final = ProblemTemplate(
-    "warning", "chunks", "wait until it has fetched them; if the number does not fall, check its log for the reason"
+    "warning",
+    "chunks",
+    "wait until it has fetched them; if the number does not fall, start or replace members that are down, and check "
+    "its log",
 )
 _UNDER_REPLICATED: Final = ProblemTemplate(
     "warning",
@@ -162,6 +165,11 @@ _WITNESS_UNPREPARED: Final = ProblemTemplate(
     "warning",
     "witness",
     "after an outage, wait until the data nodes have fetched their missing chunks; otherwise enlarge its disk",
+)
+_DATA_NODES_UNAVAILABLE: Final = ProblemTemplate(
+    "critical",
+    "witness",
+    "start a data node that is down, or replace it if it is lost (`raftfs cluster replace`); free space on a full one",
 )
 _WITNESS_DISK_FULL: Final = ProblemTemplate(
     "critical",
@@ -719,6 +727,8 @@ def _find_witness_problems(best: ClusterStatus) -> Iterator[HealthProblem]:
         if witness.stands_in_for:
             what += f"; {witness.describe()}"
         yield _WITNESS_DISK_FULL.make_problem(witness.id, what)
+    elif witness.cannot_stand_in_for:
+        yield _DATA_NODES_UNAVAILABLE.make_problem(witness.id, what)
     elif witness.stands_in_for:
         found = _WITNESS_STANDING_IN.make_problem(witness.id, what)
         yield found if witness.free_bytes else replace(found, severity="critical")

@@ -388,6 +388,8 @@ class WitnessReport(_Response):
       rate is 0 or unknown, unless the witness is full.
     - ``stands_in_for``: the data nodes that are unreachable, full or have a storage fault, if writes of large files now
       need the witness.
+    - ``cannot_stand_in_for``: those data nodes, if they are so many that large files are rejected even with the
+      witness. ``outage_s`` is then 0.
     """
 
     id: str
@@ -395,12 +397,16 @@ class WitnessReport(_Response):
     write_bytes_per_s: int | None = None
     outage_s: int | None = None
     stands_in_for: list[str] = []
+    cannot_stand_in_for: list[str] = []
 
     def describe(self) -> str:
         """Return a sentence that says how long an outage of a data node may last."""
         name, absent = f"the witness {self.id}", ", ".join(self.stands_in_for)
         if self.free_bytes is None:
             return f"{name} is unreachable or draining, so it cannot stand in for a data node"
+        if self.cannot_stand_in_for:
+            unavailable = " and ".join(self.cannot_stand_in_for)
+            return f"{name} cannot stand in for {unavailable} at once, so large files are rejected"
         if not self.free_bytes and absent:
             return f"{name} has no space left to stand in for {absent}, so large files are rejected"
         if not self.free_bytes:

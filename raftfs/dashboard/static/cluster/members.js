@@ -19,6 +19,7 @@ function memberHealth(member, witness) {
   if (member.damaged_contents) return ["bad", `${formatCount(member.damaged_contents)} corrupt small ${member.damaged_contents === 1 ? "file" : "files"}`];
   if (member.storage_fault) return ["bad", member.storage_fault];
   if (witness && member.full && !witness.stands_in_for.length) return ["bad", "disk full: no fault tolerance"];
+  if (witness?.cannot_stand_in_for?.length) return ["bad", "too few data nodes: large files are rejected"];
   if (witness?.free_bytes === 0) return witness.stands_in_for.length ? ["bad", "full: large files are rejected"] : ["warn", "no space for an outage"];
   if (member.full) return ["bad", "disk full"];
   if (Math.abs(member.clock_ahead_ms) > CLOCK_SKEW_WARNING_MS) return ["warn", `clock ${member.clock_ahead_ms > 0 ? "ahead" : "behind"}`];

@@ -197,7 +197,7 @@ class FullDiskPolicy:
         for_log = voters.difference(self._low_reserve_members() if may_use_reserve else full, self._peers_without_log())
         for_chunks = voters.difference(full, unreachable, table.draining)
         if table.witness:  # the replacement of a data node accepts chunks before it votes
-            for_chunks |= witness.data_nodes(table, self._consensus.configuration) - self._full_peers - unreachable
+            for_chunks |= witness.data_nodes(table, self._consensus.configuration) - self._full_members() - unreachable
         if len(for_log) < majority or (chunks and len(for_chunks) < (table.write_quorum or majority)):
             where = self._space.describe() if full == {me} else f"the disks of {', '.join(sorted(full))} are full"
             where = where.removesuffix(f". {FULL_DISK_ADVICE}")

@@ -63,6 +63,15 @@ def report_witness(
         return models.WitnessReport(id=table.witness)
     free_bytes, rate = free_bytes_for_chunks(status), status.write_bytes_per_s
     unavailable = {name for name, one in statuses.items() if one is None or one.full or one.storage_fault}
+    nodes = data_nodes(table, members)
+    if nodes & unavailable and len(nodes - unavailable) + 1 < table.write_quorum:
+        return models.WitnessReport(
+            id=table.witness,
+            free_bytes=free_bytes,
+            write_bytes_per_s=rate,
+            outage_s=0,
+            cannot_stand_in_for=sorted(nodes & unavailable),
+        )
     return models.WitnessReport(
         id=table.witness, free_bytes=free_bytes, write_bytes_per_s=rate,
         outage_s=free_bytes // rate if rate else None if free_bytes else 0,
