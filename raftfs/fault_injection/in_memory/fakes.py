@@ -103,6 +103,7 @@ class FakeNetwork:
     def __init__(self, members: Sequence[str]) -> None:
         self.members = list(members)
         self.down: set[str] = set()
+        self.emptied: set[str] = set()  # members in ``down`` at whose address a node without data runs
         self.cut: set[frozenset[str]] = set()
         self.corrupting_peers: set[str] = set()
         self.in_flight: Counter[str] = Counter()
@@ -175,6 +176,9 @@ class FakeTransport:
 
     def connected(self, peer: str) -> bool:
         return self._network.can_reach(self._me, peer)
+
+    def has_lost_data_directory(self, peer: str) -> bool:
+        return peer in self._network.emptied
 
     def link_state(self, peer: str) -> BulkTransferState:
         return BulkTransferState()

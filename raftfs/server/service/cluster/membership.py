@@ -1,12 +1,13 @@
 """Membership changes: adding, promoting, replacing, moving and removing members, and leadership transfer.
 
 A new member starts as a learner. The leader promotes it to voter once it has the log and every chunk. A member is
-removed only if a majority of the remaining voters has every chunk: file data is written to a majority of the voters of
-that time, and must stay on a majority of the current voters. Even a learner may hold a chunk's last replica.
+removed only if each of its chunks is on a majority of the remaining voters: file data is written to a majority of the
+voters of that time, and must stay on a majority of the current voters. Even a learner may hold a chunk's last replica.
 
-With a placement table, a member must be drained first: the table marks it as draining, and it can be removed once the
-replica owners of every slot have their chunks. A removal never changes the table. A member that is still connected is
-also checked for last replicas (``last_replica_check``).
+With a placement table, a member must be drained first: the table marks it as draining, and it can be removed once other
+members have its chunks. A removal never changes the table.
+
+The members' status reports only explain a delay. The decision is made for each chunk, by ``last_replica_check``.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Set
 from contextlib import suppress
-from typing import TypeVar
+from typing import Literal, TypeVar
 
 import msgspec
 
@@ -26,7 +27,7 @@ from raftfs.server.consensus import Configuration, MemberRecord
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
 from raftfs.server.service.cluster.witness_role import fit_data_nodes
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.service.placement.last_replica_check import LastReplicaCheck
+from raftfs.server.service.placement.last_replica_check import Departure, LastReplicaCheck
 from raftfs.server.service.placement.slot_coverage import count_replicas_per_slot, has_assigned_chunks
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state import Placement
@@ -54,6 +55,7 @@ class MembershipManager:
     ) -> None:
         self._consensus, self._cluster, self._proposer = context.consensus, cluster, proposer
         self._reader, self._last_copies = context.reader, last_copies
+        self._transport = context.transport
         self._promotion_indexes: dict[str, int] = {}  # learner → log index whose chunks it needs for promotion
 
     async def add(self, name: str, peer: str, url: str, *, timeout_s: float | None = None) -> bool:
@@ -280,11 +282,12 @@ class MembershipManager:
             index = 1 if drained and table.slots else commit
             reason = _describe_missing_quorum(remaining, statuses)
             if not (reason or force):
-                reason = _describe_missing_replicas(name, table, remaining, statuses, index, drained=drained)
-            peer = self._consensus.status().peers.get(name)
-            if not (reason or force) and (statuses.get(name) is not None or (peer is not None and peer.connected)):
-                staying = {one for one in remaining.members if statuses.get(one.id) and one.id not in table.draining}
-                reason = await self._last_copies.reason_to_keep(name, staying, _remaining_s(last_s))
+                shortfall = _describe_incomplete_members(name, table, remaining, statuses, index, drained=drained)
+                departure = self._plan_departure(name, table, remaining, statuses, not shortfall, drained=drained)
+                # Nothing can depend on a lost data directory, so there is nothing to verify.
+                if shortfall or departure.condition != "lost":
+                    objection = await self._last_copies.reason_to_keep(departure, _remaining_s(last_s))
+                    reason = f"{objection}. Members: {shortfall}" if shortfall and objection else objection
             if not reason:
                 return present
             self._proposer.require_leader()
@@ -292,6 +295,26 @@ class MembershipManager:
                 change = "removed" if drained else "replaced"
                 raise Unavailable(f"{name} cannot be {change} yet: {reason}", outcome="not_applied", retry_after_s=1.0)
             await asyncio.sleep(min(limits.MEMBERS_POLL_S, last_s - _now_s()))
+
+    def _plan_departure(
+        self, name: str, table: Placement, remaining: Configuration, statuses: Mapping[str, NodeStatus | None],
+        others_are_complete: bool, *, drained: bool,
+    ) -> Departure:  # fmt: skip
+        peer = self._consensus.status().peers.get(name)
+        condition: Literal["running", "stopped", "lost"] = "stopped"
+        if statuses.get(name) is not None or (peer is not None and peer.connected):
+            condition = "running"
+        elif self._transport.has_lost_data_directory(name):
+            condition = "lost"
+        responding = {one: status for one in remaining.ids if (status := statuses.get(one)) is not None}
+        counted = frozenset(responding).difference(table.draining)
+        required = 1  # if the others are complete, only a chunk that has vanished unnoticed can need this member
+        if not others_are_complete:
+            required = _required_replicas(table, remaining, drained=drained)
+            if not table.slots:
+                counted &= remaining.voters
+        full = frozenset(one for one, status in responding.items() if status.full or status.storage_fault)
+        return Departure(name, condition, table, frozenset(responding), counted, full, required, others_are_complete)
 
     async def _retry_on_concurrent_change(self, work: Callable[[float], Awaitable[T]], timeout_s: float | None) -> T:
         """Call ``work`` with its deadline in event loop time, and retry if another membership change came first."""
@@ -392,42 +415,36 @@ def _describe_missing_quorum(remaining: Configuration, statuses: Mapping[str, No
     )
 
 
-def _describe_missing_replicas(
+def _required_replicas(table: Placement, remaining: Configuration, *, drained: bool) -> int:
+    """Return how many replicas of a chunk the remaining members need before one is removed (``drained``) or replaced.
+
+    The replicas of a dead member are unreadable already, so its replacement needs only enough of them to outlast the
+    failures that the remaining members tolerate.
+    """
+    if table.slots:
+        return table.replicas if drained else min(table.write_quorum, table.replicas - 1)
+    voters = len(remaining.voters)
+    return voters // 2 + 1 if drained else (voters - 1) // 2 + 1
+
+
+def _describe_incomplete_members(
     name: str, table: Placement, remaining: Configuration, statuses: Mapping[str, NodeStatus | None], index: int, *,
     drained: bool,
 ) -> str:  # fmt: skip
-    """Explain which replicas the remaining members lack before ``name`` can be removed (``drained``) or replaced, and
-    what to do; return "" if none. They must have the chunks referenced at the log index ``index``.
-
-    A dead member may have been a substitute in any slot, so a replacement also checks all slots. With a replication
-    factor of 2, one complete owner per slot is enough, because the dead member's own slots have only one left.
-    """
-    counted = remaining.ids if table.slots else remaining.voters
-    complete = {one for one in counted if has_assigned_chunks(statuses.get(one), table, index)}
-    if table.slots:
-        need = table.replicas if drained else min(table.write_quorum, table.replicas - 1)
-        short = sum(count < need for count in count_replicas_per_slot(table, complete))
-        lack = (
-            f"{short} of {len(table.slots)} placement slots are not fully replicated on {need} other members"
-            if short
-            else ""
-        )
-    else:
-        need = len(remaining.voters) // 2 + 1
-        lack = f"{need} of the remaining members must have every chunk" if len(complete) < need else ""
-    if not lack:
+    """Explain which of the remaining members lack chunks that were referenced at the log index ``index``. Return "" if
+    the complete ones hold the required replicas in every slot: a dead member may have been a substitute in any."""
+    owners = remaining.ids & set[str]().union(*table.slots) if table.slots else remaining.voters
+    complete = {one for one in owners if has_assigned_chunks(statuses.get(one), table, index)}
+    required = _required_replicas(table, remaining, drained=drained)
+    if all(count >= required for count in count_replicas_per_slot(table, complete) or [len(complete)]):
         return ""
-    lagging = [_describe_incomplete_member(one, statuses.get(one)) for one in sorted(counted - complete)]
-    sentences = ["; ".join([lack, *lagging, f"fully replicated: {_format_member_names(complete)}"])]
-    absent = sorted({one for owners in table.slots for one in owners if statuses.get(one) is None})
+    lagging = [_describe_incomplete_member(one, statuses.get(one)) for one in sorted(owners - complete)]
+    text = "; ".join([*lagging, f"fully replicated: {_format_member_names(complete)}"])
+    absent = sorted({one for slot in table.slots for one in slot if statuses.get(one) is None})
     if set(absent) - {name}:
         flags = " ".join(f"--without {one}" for one in absent if one == name or one in remaining.ids)
-        sentences.append(
-            f"Reassign the slots of members that are permanently lost: raftfs cluster place {flags}".strip()
-        )
-    if statuses.get(name) is None and any(status and status.missing_chunks for status in statuses.values()):
-        sentences.append(f"If only {name} had the missing chunks, start it, or pass --force to accept their loss")
-    return ". ".join([*sentences, "Try again when the others have caught up"])
+        text += f". Reassign the slots of members that are permanently lost: raftfs cluster place {flags}".rstrip()
+    return text
 
 
 def _describe_incomplete_member(name: str, status: NodeStatus | None) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
 
@@ -25,6 +26,15 @@ def set_learner(cluster: FakeCluster, name: str, uuid: str) -> None:
     """Record a member as a learner with this data directory."""
     record = MemberRecord(name, *addresses(name), uuid=uuid, voter=False)
     cluster.log.configuration = cluster.log.configuration.with_member(record)
+
+
+async def rejection(change: Callable[..., Awaitable[None]], name: str) -> str:
+    """Return the reason for which a member cannot be removed or replaced, once the check of all chunks has finished."""
+    while True:
+        with pytest.raises(Unavailable) as caught:
+            await change(name, timeout_s=0.3)
+        if "% done)" not in caught.value.detail:
+            return caught.value.detail
 
 
 async def test_learner_is_promoted_only_when_it_has_every_chunk(tmp_path: Path) -> None:
@@ -57,10 +67,12 @@ async def test_removal_is_rejected_while_the_other_members_lack_chunks(tmp_path:
             await cluster.put("/big", pieces(BIG), size=len(BIG))
         cluster.log.catch_up("n3")
         await cluster.backfill("n1")
-        with pytest.raises(Unavailable, match="n3 is checking its chunks; fully replicated: n1"):
-            await cluster.leader.members.remove("n2", timeout_s=0.3)
+        assert await rejection(cluster.leader.members.remove, "n2") == (
+            "n2 cannot be removed yet: without n2, 2 chunks of /big would have fewer than 2 replicas. Try again when "
+            "the other members have fetched what they lack. Members: n3 is checking its chunks; fully replicated: n1"
+        )
         await cluster.backfill("n3")
-        await cluster.leader.members.remove("n2", timeout_s=0.3)
+        await cluster.leader.members.remove("n2", timeout_s=30)
         assert cluster.log.configuration.voters == {"n1", "n3"}
 
 
@@ -75,12 +87,11 @@ async def test_learner_with_the_last_replica_of_a_chunk_is_not_removed_or_replac
         for change in (cluster.leader.members.remove, cluster.leader.members.replace):
             if change == cluster.leader.members.replace:
                 cluster.network.down.add("n4")
-            with pytest.raises(Unavailable, match="fully replicated: none"):
-                await change("n4", timeout_s=0.3)
+            assert "2 chunks of /big" in await rejection(change, "n4")
         cluster.network.down.clear()
         for name in ("n1", "n2", "n3"):
             await cluster.backfill(name)
-        await cluster.leader.members.remove("n4", timeout_s=0.3)
+        await cluster.leader.members.remove("n4", timeout_s=30)
         assert cluster.log.configuration.ids == {"n1", "n2", "n3"}
 
 

@@ -11,9 +11,9 @@ import pytest
 
 from raftfs import limits
 from raftfs.client.api.cluster import reasons_not_to_stop
-from raftfs.errors import Conflict, Unavailable
+from raftfs.errors import Conflict
 from raftfs.server.consensus import MemberRecord
-from tests.server.service.cluster.test_membership import addresses, set_learner
+from tests.server.service.cluster.test_membership import addresses, rejection, set_learner
 from tests.server.service.placed_chunks import data_in_half, set_placement, store_on
 from tests.support.three_services import FakeCluster, fake_cluster, until
 
@@ -36,14 +36,13 @@ async def test_member_is_removed_once_others_have_taken_over_its_slots(tmp_path:
         shown = {member.id: member.leaving for member in (await cluster.leader.cluster.status()).members}
         assert shown == {"n1": False, "n2": False, "n3": False, "n4": True}
         await _backfill(cluster, "n1", "n2", "n4")
-        with pytest.raises(
-            Unavailable, match=r"256 of 256 placement slots .* on 3 other .* fully replicated: n1, n2\."
-        ):
-            await members.remove("n4", timeout_s=0.3)
+        reason = await rejection(members.remove, "n4")
+        assert "without n4, 1 chunk of /f would have fewer than 3 replicas" in reason
+        assert reason.endswith("fully replicated: n1, n2")
         cluster.log.slow.clear()
         cluster.log.catch_up("n3")
         await _backfill(cluster, "n3")
-        await members.remove("n4", timeout_s=0.3)
+        await members.remove("n4")
         assert cluster.log.configuration.ids == {"n1", "n2", "n3"}
         assert cluster.leader.reader.placement().draining == ["n4"], "a removal does not change the table"
         assert all(digest in cluster.digests(name) for name in ("n1", "n2", "n3"))
@@ -85,10 +84,9 @@ async def test_dead_owner_is_replaced_once_enough_others_have_its_chunks(tmp_pat
         digest = await store_on(cluster, ["n2", "n3"], "/f", data_in_half(0))
         cluster.network.down.add("n3")
         await _backfill(cluster, "n2", "n4")
-        with pytest.raises(Unavailable, match=r"128 of 256 .* on 2 other .* fully replicated: n2, n4\."):
-            await members.replace("n3", timeout_s=0.3)
+        assert "1 chunk of /f would have fewer than 2 replicas" in await rejection(members.replace, "n3")
         await _backfill(cluster, "n1")
-        await members.replace("n3", timeout_s=0.3)
+        await members.replace("n3")
         assert cluster.log.configuration.get("n3") == MemberRecord("n3", *_addresses(cluster), voter=False)
         assert digest in cluster.digests("n1")
 
@@ -188,8 +186,8 @@ async def test_joining_member_with_lost_chunks_is_not_removed_until_others_fetch
         if stopped:
             cluster.network.down.add("n4")
             await _backfill(cluster, "n1", "n2", "n3")
-        with pytest.raises(Unavailable, match="If only n4 had .* --force" if stopped else "fully replicated: none"):
-            await cluster.leader.members.remove("n4", timeout_s=0.3)
+        expected = "If only n4 had the missing chunks" if stopped else "n4 holds the only replica of 1 chunk of /f"
+        assert expected in await rejection(cluster.leader.members.remove, "n4")
         cluster.network.down.clear()
         await _backfill(cluster, "n1", "n2", "n3")
         await cluster.leader.members.remove("n4")
@@ -243,12 +241,8 @@ async def test_dead_member_is_replaced_with_a_replication_factor_of_two(tmp_path
         digest = await store_on(cluster, ["n2", "n3"], "/on a substitute", data_in_half(0))
         cluster.network.down.add("n2")
         await _backfill(cluster, "n3")
-        with pytest.raises(
-            Unavailable, match=r"128 of 256 placement slots .* n1 is checking its chunks; fully replicated: n3\."
-        ):
-            await cluster.leader.members.replace("n2", timeout_s=0.3)
+        await cluster.leader.members.replace("n2")  # although n1 is not complete
         await _backfill(cluster, "n1")
-        await cluster.leader.members.replace("n2")
         assert "n2" not in cluster.log.configuration.voters
         assert digest in cluster.digests("n1")
 
@@ -258,8 +252,11 @@ async def test_forced_replacement_loses_chunks_that_only_the_dead_member_had(tmp
         await store_on(cluster, ["n3"], "/f", data_in_half(0))
         cluster.network.down.add("n3")
         await _backfill(cluster, "n1", "n2")
-        with pytest.raises(Unavailable, match=r"n1 lacks 1 chunk\b.* start it, or pass --force"):
-            await cluster.leader.members.replace("n3", timeout_s=0.3)
+        assert await rejection(cluster.leader.members.replace, "n3") == (
+            "n3 cannot be replaced yet: no reachable member has 1 chunk of /f. If only n3 had the missing chunks, "
+            "start it, or pass --force to accept their loss. Members: n1 lacks 1 chunk; n2 lacks 1 chunk; fully "
+            "replicated: none"
+        )
         await cluster.leader.members.replace("n3", force=True)
         await _backfill(cluster, "n1")
         assert (cluster.leader.backfill.is_complete, cluster.leader.backfill.lost_chunk_count) == (True, 1)
@@ -269,6 +266,37 @@ async def test_rejection_names_all_dead_owners_in_the_suggested_command(tmp_path
     async with fake_cluster(tmp_path, 5) as cluster:
         await set_placement(cluster, "n1 n2 n3", "n3 n4 n5")
         await _backfill(cluster, *cluster.names)
+        await store_on(cluster, ["n4", "n5"], "/f", data_in_half(1))
         cluster.network.down |= {"n4", "n5"}
-        with pytest.raises(Unavailable, match="raftfs cluster place --without n4 --without n5"):
-            await cluster.leader.members.replace("n4", timeout_s=0.3)
+        reason = await rejection(cluster.leader.members.replace, "n4")
+        assert reason.endswith("raftfs cluster place --without n4 --without n5")
+
+
+async def test_replacement_verifies_members_that_report_complete(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path) as cluster:
+        digests = [await store_on(cluster, cluster.names, f"/{n:02}", data_in_half(0, n)) for n in range(13)]
+        await _backfill(cluster, "n1", "n2")
+        cluster.network.down.add("n3")
+        for name in ("n1", "n2"):
+            for digest in digests[1:]:
+                cluster.chunk_file(name, digest).unlink()
+        reason = await rejection(cluster.leader.members.replace, "n3")
+        assert "no reachable member has 12 chunks of /01, /02, /03, " in reason
+        assert "/10 and 2 more. If only n3" in reason
+
+
+@pytest.mark.parametrize("is_older_release", [False, True])
+async def test_chunk_that_only_another_slots_owners_know_as_lost_does_not_block(
+    tmp_path: Path, is_older_release: bool
+) -> None:
+    async with fake_cluster(tmp_path, 4) as cluster:
+        await set_placement(cluster, "n2 n3", "n1 n4", copies=2)
+        digest = await store_on(cluster, ["n2", "n3"], "/f", data_in_half(0))
+        for name in ("n2", "n3"):
+            cluster.chunk_file(name, digest).unlink()
+        await _backfill(cluster, *cluster.names)
+        if is_older_release:
+            del cluster.network.handlers["n2", "chunk.lost"]
+        cluster.network.down.add("n3")
+        await cluster.leader.members.replace("n3")
+        assert "n3" not in cluster.log.configuration.voters

@@ -18,6 +18,8 @@ from raftfs.server.service.chunk_replication.write_quorum import WriteQuorum
 from raftfs.server.service.cluster.placement_control import PlacementChange
 from raftfs.server.service.placement.witness import stands_in_for
 from raftfs.server.state import CommitFile, Placement, Remove
+from tests.server.service.cluster.test_membership import rejection
+from tests.server.service.placed_chunks import data_in_half, store_on
 from tests.support.host_resources import MIB
 from tests.support.three_services import FakeCluster, fake_cluster
 
@@ -236,10 +238,6 @@ async def test_dead_data_node_is_replaced_although_the_witness_is_full(three: Fa
     only_on_witness = next(iter(three.digests("n3")))
     three.chunk_file("n2", only_on_witness).unlink()  # as if the witness had stood in for n2 before n1 died
     set_witness_room(three, 0)
-    await three.services["n2"].backfill.run_round()
-    with pytest.raises(errors.Unavailable, match="n2 lacks 1 chunk"):
-        await three.leader.members.replace("n1", timeout_s=0.1)
-    await three.backfill("n2")
     await three.leader.members.replace("n1")
     assert (three.log.configuration.voters, three.leader.reader.placement().witness) == ({"n2", "n3"}, "n3")
 
@@ -248,6 +246,43 @@ async def test_dead_data_node_is_replaced_although_the_witness_is_full(three: Fa
     set_witness_room(three, -HEADROOM_BYTES)
     await poll(three)
     assert await put_large(three, "/after") == ["n1", "n2"]
+
+
+async def test_corrupt_chunk_blocks_a_replacement_only_while_the_dead_node_may_have_it(three: FakeCluster) -> None:
+    await put_large(three, "/damaged")
+    (digest,) = three.digests("n1")
+    await put_large(three, "/intact")
+    await three.backfill("n3")
+    three.network.down.add("n2")
+    three.chunk_file("n1", digest).write_bytes(b"??")
+    with pytest.raises(errors.ChunkUnavailable):
+        await three.read("n1", "/damaged")
+    await three.backfill("n1")
+    reason = await rejection(three.leader.members.replace, "n2")
+    assert "no reachable member has 1 chunk of /damaged. If only n2" in reason
+    assert reason.endswith("n1 lacks 1 chunk; fully replicated: none")
+    three.network.emptied.add("n2")
+    await three.leader.members.replace("n2")
+    assert three.log.configuration.voters == {"n1", "n3"}
+
+
+@pytest.mark.parametrize("leader", ["n1", "n3"])
+async def test_dead_data_node_is_replaced_although_the_other_is_full(three: FakeCluster, leader: str) -> None:
+    await store_on(three, ["n2", "n3"], "/while n1 was full", data_in_half(0))
+    three.network.down.add("n2")
+    three.log.set_leader(leader)
+    three.spaces["n1"].reserve_bytes = 50 * MIB
+    three.volumes["n1"].free_bytes = 49 * MIB  # enough of the reserve is left to lead
+    three.spaces["n1"].measure()
+    await poll(three)
+    with pytest.raises(errors.StorageFull, match="n2 cannot be reached"):
+        three.leader.chunk_sender.require_free_space()
+    found = await report(three)
+    assert (found.stands_in_for, found.cannot_stand_in_for, found.outage_s) == ([], ["n1", "n2"], 0)
+    assert found.describe() == "the witness n3 cannot stand in for n1 and n2 at once, so large files are rejected"
+    await three.backfill("n1")
+    await three.leader.members.replace("n2")
+    assert three.log.configuration.voters == {"n1", "n3"}
 
 
 async def test_estimate_divides_the_free_space_by_the_write_rate_of_the_last_hour(three: FakeCluster) -> None:
