@@ -32,6 +32,7 @@ from raftfs.net.tokens import HOLD_PREFIX
 from raftfs.revisions import StoreRevision
 from raftfs.server.service import public_shares
 from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import Lease, Reader, Share, Snapshot, Token, commands
 from raftfs.server.state.access.tokens import grants_allow, may_revoke_as_owner
 from raftfs.server.state.commands import Command, Grant
@@ -237,8 +238,11 @@ def _path_may_have_existed(reader: Reader, path: str, revision: StoreRevision) -
 class AccessControl:
     """``tokens_version`` returns a number that changes after each commit that may have changed a token."""
 
-    def __init__(self, context: ServiceContext, tokens_version: Callable[[], int]) -> None:
+    def __init__(
+        self, context: ServiceContext, list_thread: DatabaseReaderThread, tokens_version: Callable[[], int]
+    ) -> None:
         self._reader, self._consensus, self._clock = context.reader, context.consensus, context.clock
+        self._list_thread = list_thread
         self._rates = RateLimiter(limits.TOKENS_MAX)
         self.token_uses: dict[int, int] = {}  # token id → time of its last use; see ``TokenUseTracker``
         # cache of tokens by digest, valid while ``tokens_version`` returns ``_cached_version``
@@ -295,8 +299,8 @@ class AccessControl:
             return caller
         if caller is not None and caller.has_role("reader", path):
             return caller
-        read, clocks = read._replace(path=path), self._consensus.clocks
-        share = public_shares.find_public_access(self._reader, read, clocks.time_ms())
+        read = read._replace(path=path)
+        share = await self._find_public_access(read)
         if caller is not None and caller.has_access_below(path):
             if share is not None and not public_shares.allows_listing(share, path):
                 return caller  # the share would hide the directories that lead to the caller's own paths
@@ -307,13 +311,24 @@ class AccessControl:
             except RaftfsError:
                 if needs_quorum:
                     raise
-            share = public_shares.find_public_access(self._reader, read, clocks.time_ms())
+            share = await self._find_public_access(read)
         if share is None:
             return caller
         grant = Grant("reader", share.path if public_shares.is_unrestricted(share) else path)
         if caller is None:
             return Caller("everybody", [grant], share=share, public_read=read)
         return msgspec.structs.replace(caller, grants=[*caller.grants, grant], share=share, public_read=read)
+
+    async def _find_public_access(self, read: public_shares.PublicRead) -> Share | None:
+        now_ms = self._consensus.clocks.time_ms()
+        if (
+            read.path == paths.ROOT
+            and read.listing_prefix is not None
+            and self._reader.public_shares(read.path, now_ms)
+        ):
+            # This examines every entry of the root, to find the buckets that block public access.
+            return await self._list_thread.call(lambda reader: public_shares.find_public_access(reader, read, now_ms))
+        return public_shares.find_public_access(self._reader, read, now_ms)
 
     async def acting_as_anonymous(
         self, read: public_shares.PublicRead, timeout_s: float

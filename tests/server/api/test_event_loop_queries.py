@@ -5,7 +5,9 @@ from __future__ import annotations
 import time
 from functools import partial
 
+from raftfs.buckets import BucketConfiguration, PublicAccessBlock
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.server.service.public_shares import PublicRead
 from raftfs.server.state import Envelope, encode
 from raftfs.server.state import commands as c
 from raftfs.server.state.lifecycle_records import LifecycleRule
@@ -60,3 +62,18 @@ async def test_work_on_the_event_loop_does_not_grow(cluster: InProcessCluster, a
     many = await count_instructions(cluster, api)
     growth = {target: many[target] - few[target] for target in TARGETS}
     assert {target: more for target, more in growth.items() if more > 3 * OBJECTS} == {}
+
+
+async def test_public_listing_of_the_root_examines_the_buckets_in_a_thread(cluster: InProcessCluster) -> None:
+    service = cluster.nodes["n1"].service
+    await service.proposer.propose(c.ShareCreate("root", "/"))
+    await service.proposer.propose(c.Transaction([], [c.MakeDirectory(f"/{number}") for number in range(500)]))
+    ticks = bytearray()
+    service.reader._db.set_progress_handler(partial(ticks.append, 0), 1)
+    find_caller = partial(service.access.caller_with_public_access, PublicRead("/", ""), None, 60, needs_quorum=True)
+    caller = await find_caller()
+    assert caller.share.name == "root"
+    assert len(ticks) < 500
+    blocked = BucketConfiguration(public_access_block=PublicAccessBlock(ignore_public_acls=True))
+    await service.proposer.propose(c.ConfigureBucket("/499", ["public_access_block"], blocked))
+    assert await find_caller() is None

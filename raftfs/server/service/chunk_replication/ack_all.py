@@ -15,16 +15,17 @@ from raftfs import errors, limits
 from raftfs.revisions import StoreRevision
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import Change, Reader, Result
 
 _FILE_CREATING_KINDS: Final = frozenset({"created", "modified", "copied", "restored"})  # change kinds that create files
 
 
 class AckAllWaiter:
-    def __init__(self, context: ServiceContext, replicas: Replicas) -> None:
+    def __init__(self, context: ServiceContext, list_thread: DatabaseReaderThread, replicas: Replicas) -> None:
         self._consensus, self._reader, self._replicas = context.consensus, context.reader, replicas
         self._me, self._workers = context.config.id, context.workers
-        self._thread = context.housekeeping
+        self._thread = list_thread
 
     def require_voters_reachable(self) -> None:
         """Raise Unavailable, with the outcome "not_applied", if a voter is unreachable."""
