@@ -19,7 +19,7 @@ SMALL_SIZE: Final = 70
 
 KNOWN_UNBOUNDED: Final = frozenset(
     {
-        "Forget behind forgotten files",
+        "Forget behind forgotten files without a policy",
         "Undelete a directory with many deleted names",
         "SetHistoryPolicy over a name that was reused",
         "Prune behind a name that was reused",
@@ -37,7 +37,9 @@ _GROWTH_MAX: Final = 1.2  # the steps of background work consist of other rows a
 _GROWTH_SLACK: Final = Cost(instructions=100, changed_rows=10)
 
 
-def measure_costs(path: Path, size: int, plant: Callable[[StateMachine], None] = lambda _machine: None) -> dict[str, Cost]:
+def measure_costs(
+    path: Path, size: int, plant: Callable[[StateMachine], None] = lambda _machine: None
+) -> dict[str, Cost]:
     """Return the cost of each probe, on a new database at ``path``. Raises Violation if a command has no probe."""
     with closing(MeteredStore(path, size)) as store:
         plant(store.machine)

@@ -187,7 +187,7 @@ def _probe_transactions(store: MeteredStore) -> None:
     store.probe(c.Transaction([], [amendment] * count), "of amendments", fails=True)
     copies: list[c.Operation] = [c.Copy("/small", f"/copy{number}") for number in range(count)]
     store.probe(c.Transaction([], copies), "of copies", fails=True)
-    store.probe(c.Transaction([], [put("/locked/hot")], version_ids=["id"]), "with an ID", fails=True)
+    store.probe(c.Transaction([], [put("/locked/hot")], version_ids=["id"]), "with an ID")
 
 
 def _probe_standby(store: MeteredStore) -> None:
@@ -211,12 +211,13 @@ def _probe_lifecycle(store: MeteredStore) -> None:
 
 
 def _probe_skipped_rows(store: MeteredStore) -> None:
-    """See ``check.KNOWN_UNBOUNDED``."""
-    for _ in range(store.size):
-        (written,) = store.add([put("/bucket/purged")])
-        store.add([c.Forget("/bucket/purged", [written.revision])])
-    (written,) = store.add([put("/bucket/purged")])
-    store.probe(c.Forget("/bucket/purged", [written.revision]), "behind forgotten files")
+    """Most of these are in ``check.KNOWN_UNBOUNDED``."""
+    for path, variant in (("/bucket/purged", "in a bucket"), ("/purged", "without a policy")):
+        for _ in range(store.size):
+            (written,) = store.add([put(path)])
+            store.add([c.Forget(path, [written.revision])])
+        (written,) = store.add([put(path)])
+        store.probe(c.Forget(path, [written.revision]), f"behind forgotten files {variant}")
     undelete = c.Undelete("/emptied", store.reader.revision(), "/emptied-2")
     store.probe(undelete, "a directory with many deleted names")
     store.add(one for _ in range(store.size) for one in (put("/reused/f"), c.Remove("/reused/f")))

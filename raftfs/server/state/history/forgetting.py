@@ -12,7 +12,7 @@ unchanged. Forgetting a file's last removal restores the file in the same way.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -29,15 +29,17 @@ from raftfs.server.state.history.authorship_pruning import keep_author
 from raftfs.server.state.queries.path_history import (
     NameBinding,
     PathHistory,
+    Removal,
     VersionSpan,
     is_file_or_marker,
     name_bindings,
 )
 from raftfs.server.state.queries.removed_names import find_removed_name
+from raftfs.server.state.queries.version_lookup import are_all_versions_kept
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.forgotten import add_forgotten_version, find_forgotten_entry
-from raftfs.server.state.storage.kept_versions import find_import_address
+from raftfs.server.state.storage.kept_versions import find_import_address, iter_kept_rows
 from raftfs.server.state.storage.locked_versions import origin_of
 from raftfs.server.state.storage.namespace import VERSION_COLUMNS, VersionRow
 from raftfs.server.state.storage.pruning_cursors import restart_revision
@@ -150,7 +152,7 @@ class VersionForgetter:
         self, path: str, resolved: ResolvedPath | None, requested: frozenset[int], past: PathHistory
     ) -> Result:
         """If the path's newest version or deletion is being forgotten, make the newest remaining one current."""
-        history = (one for one in past.iter_versions_and_deletions(path) if is_file_or_marker(one))
+        history = self._iter_files_and_markers(path, past)
         newest = next(history, None)
         unchanged = Result(Code.OK, self._meta.revision)
         if resolved is None or newest is None or newest.revision not in requested:
@@ -168,6 +170,18 @@ class VersionForgetter:
         self._tree.unlink_entry(resolved, revision)
         add_forgotten_version(self._db, path, revision, revision)
         return Result(Code.OK, revision, namespace.to_stat(path, present))
+
+    def _iter_files_and_markers(self, path: str, past: PathHistory) -> Iterator[VersionSpan | Removal]:
+        """Yield a path's history, newest first. The search skips any number of forgotten files, so a long one continues
+        in the kept rows if those are complete."""
+        rows_max = self._meta.rules.undelete_rows_max
+        is_all_kept = are_all_versions_kept(self._db, path)
+        for scanned, one in enumerate(past.iter_versions_and_deletions(path)):
+            if is_file_or_marker(one):
+                yield one
+            elif is_all_kept and scanned >= rows_max and isinstance(one, int) and one > 0:  # a resume point
+                yield from map(past.entry_of_kept_row, iter_kept_rows(self._db, path, one))
+                return
 
     def _reinstate_previous_version(self, path: str, resolved: ResolvedPath, old: VersionSpan) -> Result:
         """Make an old version current again, under a new inode, because the later ones are being forgotten."""

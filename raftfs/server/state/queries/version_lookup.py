@@ -20,9 +20,10 @@ from raftfs.server.state.queries.path_history import (
     history_position,
     is_file_or_marker,
 )
+from raftfs.server.state.queries.pending_keeping import has_jobs_around
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.history_policies import find_history_policy
-from raftfs.server.state.storage.kept_versions import KeptRow, find_kept_data, find_kept_id, has_keeping_jobs
+from raftfs.server.state.storage.kept_versions import KeptRow, find_kept_data, find_kept_id
 from raftfs.server.state.storage.locked_versions import origin_of, rows_of_data
 from raftfs.server.state.storage.version_ids import load_versioning, names_version
 
@@ -129,9 +130,10 @@ def _is_newer(entry: VersionSpan | Removal, kept: KeptRow) -> bool:
 
 
 def are_all_versions_kept(db: sqlite3.Connection, path: str) -> bool:
+    """Return True if the kept rows of a path are its complete noncurrent history."""
     directory, _ = paths.split(path)
     stored = find_history_policy(db, directory)
-    return stored is not None and stored.policy == HistoryPolicy() and not has_keeping_jobs(db)
+    return stored is not None and stored.policy == HistoryPolicy() and not has_jobs_around(db, path)
 
 
 def _group_by_id(

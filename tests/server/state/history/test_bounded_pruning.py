@@ -24,7 +24,7 @@ from raftfs.server.state import (
 from raftfs.server.state.storage.pruning_cursors import load_cursors
 from tests.server.state.driver import Driver, chunk, open_test_machine
 from tests.server.state.reference_model.retention import check_references
-from tests.server.state.versioning.support import DAY_MS, must, prune
+from tests.server.state.versioning.support import DAY_MS, must, prune, versioned_bucket
 
 STEP_ROWS = 5
 FILES = 40
@@ -120,3 +120,17 @@ def test_chunks_of_a_large_upload_are_released_in_steps(driver: Driver, expires:
     check_references(driver.reader)
     prune(driver)
     assert count(driver, "chunk") == 0
+
+
+def test_previous_version_returns_behind_many_forgotten_files(tmp_path: Path) -> None:
+    with Driver(tmp_path / "state.db", partial(open_test_machine, undelete_rows_max=STEP_ROWS)) as driver:
+        versioned_bucket(driver)
+        for data in (b"older", b"previous"):
+            driver.put("/b/f", data)
+        marker = must(driver, Remove("/b/f")).marker_id
+        for _ in range(FILES):
+            must(driver, Forget("/b/f", [driver.put("/b/f", b"forgotten").revision]))
+            assert driver.reader.stat("/b/f") is None
+        must(driver, Forget("/b/f", [], version_ids=[marker]))
+        assert driver.read("/b/f") == b"previous"
+        check_references(driver.reader)
