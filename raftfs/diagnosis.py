@@ -183,6 +183,7 @@ _STORAGE_FAULT: Final = ProblemTemplate(
     "check that directory: its file system must be mounted, writable and not frozen, and it must belong to the node's "
     "user; for too many open files, raise the node's limit. The node recovers by itself when the cause is gone",
 )
+_UNREADABLE_CHUNK: Final = ProblemTemplate("warning", "permissions", "follow the advice in the message above")
 _STATE_MISMATCH: Final = ProblemTemplate(
     "critical",
     "states",
@@ -855,6 +856,8 @@ def _find_node_problems(probe: MemberProbe) -> Iterator[HealthProblem]:
     if report is None:
         return
     yield from _find_disk_problems(probe, report)
+    if report.permission_problem:
+        yield _UNREADABLE_CHUNK.make_problem(probe.id, report.permission_problem)
     if report.fsync_ms is not None and report.fsync_ms > limits.DOCTOR_FSYNC_MS_MAX:
         took = f"fsync on its disk takes {report.fsync_ms:.0f} ms, which increases write latency"
         yield _SLOW_FSYNC.make_problem(probe.id, took)

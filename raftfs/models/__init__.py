@@ -829,6 +829,7 @@ class NodeReport(_Response):
     - ``fsync_ms``: the median latency of its recent fsync calls.
     - ``rollback_ms``: when the node last detected that it had been started from an older copy of its data directory;
       null if it never has.
+    - ``permission_problem``: why the node could not read a chunk that it has not read or replaced since.
     """
 
     id: str
@@ -843,6 +844,7 @@ class NodeReport(_Response):
     checks: list[Check]
     certificates: list[CertificateReport] = Field(default_factory=list)
     rollback_ms: int | None = None
+    permission_problem: str | None = None
 
 
 class ClusterStatus(_Response):

@@ -226,9 +226,9 @@ class MembershipManager:
         """Return a data node that is fit to lead if the cluster has a witness, or a member with a storage fault. None
         leaves the choice to Raft."""
         table = self._reader.placement()
-        if not table.witness and not any(self._cluster.peer_storage_faults.values()):
-            return None
         others = self._consensus.configuration.voters - {self._cluster.node_id}
+        if not table.witness and not any(map(self._cluster.peer_storage_faults.get, others)):
+            return None
         return next(iter(fit_data_nodes(table, others, await self._cluster.query_statuses())), None)
 
     async def run_round(self) -> None:

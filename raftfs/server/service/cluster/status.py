@@ -100,6 +100,7 @@ class ClusterView:
         self.undecided_chunks: Callable[[], tuple[bytes, ...]] = tuple
         self.describe_state_transfer: Callable[[], str | None] = lambda: None
         self.write_bytes_per_s: int | None = None
+        self.permission_problem: Callable[[], str | None] = lambda: None
         self.storage_fault: str | None = None
         self.has_healthy_data_node = False  # another one; known only while this node has a storage fault
         self.peer_storage_faults: dict[str, str | None] = {}
@@ -188,6 +189,7 @@ class ClusterView:
             checks=[models.Check(name=name, ok=ok, text=text) for name, ok, text in self.readiness_checks()],
             certificates=[models.CertificateReport(name=c.name, expires_ms=c.expires_ms) for c in self._certificates],
             rollback_ms=self._consensus.status().rollback_ms or None,
+            permission_problem=self.permission_problem(),
         )
 
     def owns_slots(self, member: str) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import math
 import random
 import threading
@@ -135,6 +136,14 @@ async def test_small_files_are_stored_although_packs_cannot_be_written(three: Fa
     assert await three.read("n1", "/first") == LARGE[:20_000]
     assert await three.read("n1", "/second") == LARGE[:10_000]
     assert LARGE[:10_000] in (packs / "1.pack").read_bytes()
+
+
+async def test_doctor_names_a_chunk_that_cannot_be_read(three: FakeCluster) -> None:
+    three.stores["n1"]._note_unreadable(bytes(32), PermissionError(errno.EACCES, "Permission denied"))
+    status = await three.leader.cluster.status()
+    found = find_problems(status, [MemberProbe("n1", "", status, "", 0, 0)])
+    [what] = [one.what for one in found if one.about == "permissions"]
+    assert "(Permission denied). This is not corruption" in what
 
 
 class VolumeWithoutInodes(FakeVolume):
