@@ -184,6 +184,9 @@ _STORAGE_FAULT: Final = ProblemTemplate(
     "user; for too many open files, raise the node's limit. The node recovers by itself when the cause is gone",
 )
 _UNREADABLE_CHUNK: Final = ProblemTemplate("warning", "permissions", "follow the advice in the message above")
+_UNREADABLE_CHUNKS: Final = ProblemTemplate(
+    "warning", "storage", "correct the permissions as described, and start the node again; the chunks are intact"
+)
 _STATE_MISMATCH: Final = ProblemTemplate(
     "critical",
     "states",
@@ -696,6 +699,8 @@ def _find_member_problems(best: ClusterStatus, probes: list[MemberProbe], goal: 
             yield _LOST_CHUNKS.make_problem(
                 member.id, f"is missing {plural(member.lost_chunks, 'chunk')} of which no member has an intact replica"
             )
+        if member.permission_problem:
+            yield _UNREADABLE_CHUNKS.make_problem(member.id, f"cannot read some chunks: {member.permission_problem}")
         if member.damaged_contents:
             yield _CORRUPT_FILES.make_problem(
                 member.id, f"has {plural(member.damaged_contents, 'corrupt small file')} that it could not repair"

@@ -315,6 +315,7 @@ class Member(_Response):
     - ``full``: true if the member's disk is full, so that it accepts no new data.
     - ``storage_fault``: why the member's writes of file data fail or stall, for a reason other than a full disk. For an
       unreachable member, it is what the member reported last.
+    - ``permission_problem``: the cause and the remedy, if the member lacks the permission to read one of its chunks.
     - ``leaving``: true while the member is draining. It receives no new chunks, and can be removed once the other
       members have all of its chunks.
     - ``erased_index``: a Raft log index. The data of all versions that were permanently deleted (``raftfs forget``) up
@@ -355,6 +356,7 @@ class Member(_Response):
     cannot_connect: dict[str, str] | None = None
     state_transfer: str | None = None
     storage_fault: str | None = None
+    permission_problem: str | None = None
 
 
 class MemberPlacement(_Response):

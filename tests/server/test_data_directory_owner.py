@@ -78,6 +78,8 @@ async def start_as_both_users(data_dir: Path) -> None:
             with pytest.raises(ChunkUnavailable, match=remedy):
                 await node.service.replicas.get(CHUNK)
             assert not node.service.replicas.recent_corruptions
+            (status,) = (await node.service.cluster.status()).members
+            assert f"{path} cannot be accessed" in status.permission_problem
     assert path.read_bytes() == b"data"
 
 

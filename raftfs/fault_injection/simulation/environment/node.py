@@ -71,6 +71,7 @@ class EmptyChunkStore(SimChunkStore):
         self.clock = float  # unused, because there are no chunks
         self.evicted = EvictedReplicas(root, None)
         self.directories = DirectoryWatch(root, ())
+        self._permission_problems = {}
         self.garbage = GarbageQueue(self.clock, slots_to_compare=())
 
     def put(self, digest: bytes, data: Data, *, verified: bool = False) -> bool:

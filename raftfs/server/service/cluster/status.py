@@ -68,6 +68,7 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     headroom_bytes: int = 0  # the space besides the reserve that it keeps free of chunks if it is the witness
     storage_fault: str | None = None  # why it cannot write chunks or packs; see WriteHealth
     state_transfer: str | None = None  # its progress in fetching a state snapshot
+    permission_problem: str | None = None  # see ChunkStore.permission_problem
 
     @property
     def can_store_data(self) -> bool:
@@ -79,6 +80,7 @@ _decoder = msgspec.msgpack.Decoder(NodeStatus)
 _MEMBER_MODEL_FIELDS: Final = (
     "applied_index", "missing_chunks", "missing_bytes", "lost_chunks", "complete_index", "rejoining", "free_bytes",
     "total_bytes", "full", "term", "clock_ahead_ms", "damaged_contents", "cannot_connect", "state_transfer",
+    "permission_problem",
 )  # fmt: skip
 """The fields of ``NodeStatus`` that are copied to ``models.Member`` under the same names."""
 
@@ -97,6 +99,7 @@ class ClusterView:
         self._catch_up_index: int | None = None  # what the cluster had committed when this node last became ready
         self.traffic, self._revision_holds, self.erasure = TrafficCounters(), context.holds, ErasureStatus()
         self.count_corrupt_contents: Callable[[], int] = lambda: 0
+        self.describe_permission_problem: Callable[[], str | None] = lambda: None
         self.undecided_chunks: Callable[[], tuple[bytes, ...]] = tuple
         self.describe_state_transfer: Callable[[], str | None] = lambda: None
         self.write_bytes_per_s: int | None = None
@@ -258,6 +261,7 @@ class ClusterView:
             reserve_low=self._space.is_reserve_low, reserve_critical=self._space.is_reserve_critical,
             reserve_bytes=self._space.reserve_bytes, write_bytes_per_s=self.write_bytes_per_s,
             headroom_bytes=self._space.headroom_bytes, storage_fault=self.storage_fault,
+            permission_problem=self.describe_permission_problem(),
         )  # fmt: skip
 
     async def _on_status_request(self, peer: str, payload: memoryview) -> bytes:

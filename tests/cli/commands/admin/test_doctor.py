@@ -257,6 +257,7 @@ def test_healthy_members_have_no_findings() -> None:
         ({"n2__missing_chunks": 4}, {}, "chunks", "n2", "warning"),
         ({"n2__lost_chunks": 1}, {}, "lost", "n2", "critical"),
         ({"n2__damaged_contents": 1}, {}, "damaged", "n2", "critical"),
+        ({"n2__permission_problem": "it belongs to root"}, {}, "storage", "n2", "warning"),
         ({"slots_short": 3}, {}, "slots", "cluster", "warning"),
         ({"n2__role": "learner"}, {}, "learner", "n2", "warning"),
         ({"n3__rejoining": "the log"}, {}, "rejoining", "n3", "warning"),
