@@ -164,6 +164,7 @@ EXEMPT_CONSTANTS = {
         "RECLAIM_FREE_PARTS", "RECLAIM_STEP_BYTES", "RECLAIM_STEP_ROWS",
         "STATE_TRANSACTION_BYTES", "STATE_TRANSACTION_ROWS",
     },
+    "storage/version_changes": {"_BACKGROUND"},  # never changes
     "storage/time_index": {"_MINUTE_MS"},  # never changes
     "files/snapshot_schedule": {"_DAY_S", "_LAST_DATE_S"},  # never change
     "object_lock/versions": {"_DAY_MS"},  # never changes
@@ -173,6 +174,7 @@ EXEMPT_CONSTANTS = {
     # Results do not depend on packs.
     "storage/pack_writer": {"PACKED_BYTES_MIN", "PACK_BYTES_MAX", "UNREPAIRED_CONTENTS_MAX"},
     "storage/packs": {"_ALIGNMENT", "_LENGTH_BITS", "_OFFSET_BITS", "_FILES_OPEN_MAX", "_READ_BYTES", "NO_PACK"},
+    "queries/changed_paths": {"PAGE_ENTRIES_DEFAULT"},
     "queries/key_history": {"PAGE_HISTORIES_MAX"},
     "files/version_id_source": {"_BUCKETS_CACHED_MAX"},
     "queries/moved_versions": {"_LOOKUPS_MAX"},
