@@ -312,10 +312,11 @@ class Scrub:
         """Replace the corrupt or diverged local state with a state snapshot from another member, or else correct it in
         place. The node then restarts, which ends this service."""
         _log.error("%s: this member serves no reads until its database is repaired", error.detail)
+        self._consensus.invalidate_state(f"{error.detail}; waiting for a state snapshot from another member")
+        await self._save_progress()  # a start reads few pages, so after a crash this pass must find the corruption
         corruptions = self._pass.damages
         corruptions.append((error.detail, None))
         self._pass.found += 1
-        self._consensus.invalidate_state(f"{error.detail}; waiting for a state snapshot from another member")
         if self._is_only_voter and not await self._try_correct_flipped_bits(error):
             return self._consensus.fail(error)
         source = self._me if self._is_only_voter else await self._fetch_or_correct_state(error)

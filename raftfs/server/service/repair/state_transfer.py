@@ -97,7 +97,8 @@ class StateSnapshotFetcher:
         if self._source_member:  # it is complete, and the caller is about to request the restart
             return False
         is_idle = self._clock.monotonic() - self._last_progress_s > limits.SNAPSHOT_RESUME_S_MAX
-        return is_idle or self._consensus.applied_index > self._download.info.index
+        is_overtaken = not self._replaces_corrupt_state and self._consensus.applied_index >= self._download.info.index
+        return is_idle or is_overtaken
 
     async def fetch_replacement_state(self, sources: Callable[[], Awaitable[list[str]]]) -> str:
         """Fetch a snapshot from the leader to replace the corrupt local state, keeping the intact log. Return the

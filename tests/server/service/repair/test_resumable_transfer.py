@@ -156,13 +156,12 @@ async def test_transfer_starts_over_if_it_cannot_resume(three: FakeCluster, obst
     assert snapshots_requested(three) == {"n1": 1, "n3": 1}
 
 
-async def test_download_is_deleted_once_the_log_has_overtaken_it(three: FakeCluster) -> None:
+async def test_download_is_deleted_once_the_log_has_reached_it(three: FakeCluster) -> None:
     await interrupt_at_last_piece(three)
     fetcher = three.services["n2"].snapshot_fetcher
     await fetcher.run_round()
     assert (three.folder / "n2" / "snapshot").exists()
-    three.log.slow.clear()
-    await three.put("/later", b"2")
+    three.log.catch_up("n2")
     await fetcher.run_round()
     assert not (three.folder / "n2" / "snapshot").exists()
     assert fetcher.describe_progress() is None

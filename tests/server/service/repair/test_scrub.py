@@ -6,11 +6,13 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
+from concurrent.futures import Future
 from pathlib import Path
 
 import pytest
 
 from raftfs import limits
+from raftfs.errors import CorruptData
 from raftfs.models import Damage
 from raftfs.server.chunks import ChunkStore
 from raftfs.server.service.repair.scrub import Scrub
@@ -152,3 +154,13 @@ async def test_scrub_reports_a_rate_limit_that_is_too_low_for_its_period(
         await until(lambda: scrub.report().behind_schedule)
         assert "the scrub cannot finish within its period of 30 days" in caplog.text
         assert "Set scrub_mb_per_s to at least" in caplog.text
+
+
+async def test_restart_during_a_database_repair_leads_to_an_immediate_scrub(three: FakeCluster) -> None:
+    three.network.block("n1", "snapshot.open")
+    corruption = Future[CorruptData]()
+    corruption.set_result(CorruptData("page 100000 is corrupt"))
+    three.services["n2"].repair_state_when_corrupt(corruption)
+    await until(lambda: three.network.requests["n1", "snapshot.open"] > 0)
+    restarted = await three.restart("n2")
+    assert restarted.scrub.report().running
