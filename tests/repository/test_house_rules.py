@@ -165,6 +165,7 @@ EXEMPT_CONSTANTS = {
         "STATE_TRANSACTION_BYTES", "STATE_TRANSACTION_ROWS",
     },
     "storage/version_changes": {"_BACKGROUND"},  # never changes
+    "storage/released_chunks": {"UNNEEDED_CHUNKS_MAX"},
     "storage/time_index": {"_MINUTE_MS"},  # never changes
     "files/snapshot_schedule": {"_DAY_S", "_LAST_DATE_S"},  # never change
     "object_lock/versions": {"_DAY_MS"},  # never changes
