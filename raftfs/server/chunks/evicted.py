@@ -89,7 +89,7 @@ class EvictedReplicas:
                 Path(file.path).unlink(missing_ok=True)
                 deleted += 1
                 shortfall_bytes -= file.size
-        while shortfall_bytes > 0 and (oldest := heapq.nsmallest(limits.TRIMMED_SORTED_MAX, self._list_files())):
+        while shortfall_bytes > 0 and (oldest := heapq.nsmallest(limits.TRIMMED_SORTED_CHUNKS_MAX, self._list_files())):
             for file in oldest:
                 if shortfall_bytes <= 0:
                     break

@@ -221,7 +221,7 @@ def bulk_handlers_target(store: type[ChunkStore] = ChunkStore) -> Iterator[Check
         service.replicas.store.put(hash_chunk(STORED_CHUNK), STORED_CHUNK)
         kinds = [  # the seeds refer to these by index
             "chunk.get", "chunk.put", "chunk.have", "snapshot.read", "chunk.puts", "chunk.add", "chunk.part",
-            "chunk.end", "chunk.confirm", "chunk.reclaim",
+            "chunk.end", "chunk.confirm", "chunk.reclaim", "chunk.gets", "chunk.lost",
         ]  # fmt: skip
 
         async def run(data: bytes) -> None:

@@ -128,8 +128,8 @@ class BackfillTransfers:
     def _store_batch(self, chunks: Mapping[bytes, bytes]) -> None:
         """Verify and store chunks, with a bounded number of open files."""
         items = list(chunks.items())
-        for start in range(0, len(items), limits.BACKFILL_SYNCED_TOGETHER):
-            self._store.put_many(dict(items[start : start + limits.BACKFILL_SYNCED_TOGETHER]))
+        for start in range(0, len(items), limits.BACKFILL_SYNCED_CHUNKS):
+            self._store.put_many(dict(items[start : start + limits.BACKFILL_SYNCED_CHUNKS]))
 
     async def _fetch_single(self, ref: ChunkRef, sources: Sequence[str], outcome: PageOutcome) -> None:
         await self._throttle.acquire(ref.length)

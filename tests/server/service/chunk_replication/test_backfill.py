@@ -241,3 +241,17 @@ async def test_running_node_compares_only_the_directory_that_another_program_cha
     await cluster.backfill("n3")
     assert (store.listings, store.has(digests[0])) == (1, True)
     assert cluster.services["n3"].replicas.counters.repaired == 1
+
+
+async def test_placement_report_sums_the_chunks_again_only_after_a_change(cluster: FakeCluster) -> None:
+    statements: list[str] = []
+    await cluster.leader.context.housekeeping.call(lambda reader: reader._db.set_trace_callback(statements.append))
+    await add_chunks(cluster, "n1", 1)
+    used = []
+    for path in (None, None, "/g"):
+        if path is not None:
+            await add_chunks(cluster, "n1", 1, path)
+        cluster.clock.advance(3600)
+        used.append((await cluster.leader.placement_control.report()).used_bytes)
+    assert used == [CHUNK_LENGTH, CHUNK_LENGTH, 2 * CHUNK_LENGTH]
+    assert sum("SUM(length)" in statement for statement in statements) == 2
