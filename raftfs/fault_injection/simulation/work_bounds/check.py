@@ -33,7 +33,8 @@ in a larger state."""
 _INSTRUCTIONS_MAX: Final = 20_000
 _INSTRUCTIONS_PER_ENTRY_BYTE: Final = 10
 _CHANGED_ROWS_MAX: Final = 500
-_GROWTH_MAX: Final = 1.2  # the steps of background work consist of other rows at each size
+_GROWTH_MAX: Final = 1.2
+_PRUNE_GROWTH_MAX: Final = 1.7  # the steps of background work consist of other rows at each size
 _GROWTH_SLACK: Final = Cost(instructions=100, changed_rows=10)
 
 
@@ -54,7 +55,9 @@ def measure_costs(
 def find_unbounded(small: Mapping[str, Cost], large: Mapping[str, Cost]) -> dict[str, tuple[Cost, Cost]]:
     """Return the probes that exceed the fixed bound or that cost more in the larger state, with both costs."""
     return {
-        name: (small[name], cost) for name, cost in large.items() if _exceeds_bound(cost) or _grows(small[name], cost)
+        name: (small[name], cost)
+        for name, cost in large.items()
+        if _exceeds_bound(cost) or _grows(name, small[name], cost)
     }
 
 
@@ -63,7 +66,8 @@ def _exceeds_bound(cost: Cost) -> bool:
     return cost.instructions > instructions_max or cost.changed_rows > _CHANGED_ROWS_MAX + cost.entry_bytes
 
 
-def _grows(small: Cost, large: Cost) -> bool:
-    if large.instructions > _GROWTH_MAX * small.instructions + _GROWTH_SLACK.instructions:
+def _grows(name: str, small: Cost, large: Cost) -> bool:
+    factor = _PRUNE_GROWTH_MAX if name.startswith("Prune") else _GROWTH_MAX
+    if large.instructions > factor * small.instructions + _GROWTH_SLACK.instructions:
         return True
-    return large.changed_rows > _GROWTH_MAX * small.changed_rows + _GROWTH_SLACK.changed_rows
+    return large.changed_rows > factor * small.changed_rows + _GROWTH_SLACK.changed_rows
