@@ -2,7 +2,7 @@
 
 The checksums are computed from data that has just matched the chunk's digest, and stored in an extended attribute of
 the chunk's file. A match proves a block intact. Anything else proves nothing, and the caller falls back to the digest.
-The attribute is therefore only a cache: it is never synced, and failing to store it is harmless.
+The attribute is therefore only a cache: it is never synced, and checksums that cannot be stored stay in memory.
 """
 
 from __future__ import annotations
@@ -11,12 +11,14 @@ import errno
 import os
 import struct
 import sys
+import threading
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
 import google_crc32c
 
+from raftfs.limits import BLOCK_CHECKSUMS_CACHED_CHUNKS_MAX
 from raftfs.net.file_parts import Descriptor
 
 BLOCK_BYTES: Final = 64 * 1024
@@ -25,15 +27,36 @@ ATTRIBUTE: Final = "user.raftfs.crc32c"
 _CHECKSUM: Final = struct.Struct("<I")
 
 
+class ChecksumCache:
+    """The checksums of the chunks most recently added. Without them, each block of a slow download would cost a read
+    of its whole chunk. Thread-safe."""
+
+    def __init__(self) -> None:
+        self._checksums: dict[bytes, bytes] = {}
+        self._lock = threading.Lock()
+
+    def get(self, digest: bytes) -> bytes | None:
+        return self._checksums.get(digest)
+
+    def add(self, digest: bytes, data: bytes) -> None:
+        """The caller must have verified ``data`` against ``digest``."""
+        checksums = _compute_block_checksums(digest, 0, data)
+        with self._lock:
+            self._checksums[digest] = checksums
+            if len(self._checksums) > BLOCK_CHECKSUMS_CACHED_CHUNKS_MAX:
+                del self._checksums[next(iter(self._checksums))]
+
+
 def read_verified_range(
-    path: str, digest: bytes, start: int, stop: int, read_at: Callable[[int, int, int], bytes]
+    path: str, digest: bytes, start: int, stop: int, read_at: Callable[[int, int, int], bytes], cached: bytes | None
 ) -> bytes | None:
-    """Return the non-empty range [start, stop) of a chunk's file, or None unless its blocks match their checksums."""
+    """Return the non-empty range [start, stop) of a chunk's file, or None unless its blocks match their checksums:
+    the ``cached`` ones, or else those of the file."""
     first, end = start // BLOCK_BYTES, -(-stop // BLOCK_BYTES)
     offset = first * BLOCK_BYTES
     try:
         file = Descriptor(os.open(path, os.O_RDONLY))
-        stored = _read_checksum_xattr(file.fd)[first * _CHECKSUM.size : end * _CHECKSUM.size]
+        stored = (cached or _read_checksum_xattr(file.fd))[first * _CHECKSUM.size : end * _CHECKSUM.size]
         data = read_at(file.fd, (end - first) * BLOCK_BYTES, offset)
     except OSError:
         return None
@@ -42,11 +65,16 @@ def read_verified_range(
     return data[start - offset : stop - offset]
 
 
-def store(file: str | int, digest: bytes, data: bytes | memoryview) -> None:
-    """Try to store the checksums of a whole chunk. The caller must have verified ``data`` against ``digest``."""
-    if sys.platform == "linux" and len(data) > BLOCK_BYTES:
+def store(file: str | int, digest: bytes, data: bytes | memoryview) -> bool:
+    """Try to store the checksums of a whole chunk, and return False if that failed. The caller must have verified
+    ``data`` against ``digest``."""
+    if len(data) <= BLOCK_BYTES:
+        return True  # the digest serves as the checksum of a single block
+    if sys.platform == "linux":
         with suppress(OSError):
             os.setxattr(file, ATTRIBUTE, _compute_block_checksums(digest, 0, data))
+            return True
+    return False
 
 
 def _compute_block_checksums(digest: bytes, offset: int, data: bytes | memoryview) -> bytes:

@@ -128,7 +128,7 @@ class Replicas(CorruptChunkTracker):
 
     async def read_local_into_buffer(self, ref: ChunkRef) -> memoryview | None:
         """Read and verify a full-size local chunk into a reusable buffer. On None, fall back to ``get``."""
-        return await self._workers.run(self.store.read_into, ref.digest, None)
+        return await self._workers.run(self.store.read_into, ref.digest)
 
     async def open_local_range(self, ref: ChunkRef, start: int, stop: int) -> FilePart | None:
         """Return bytes [start, stop) of a chunk as a range of its local file; None unless it is already verified."""

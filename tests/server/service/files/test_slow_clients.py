@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 
 from raftfs import limits
+from raftfs.disk.space import Space
 from raftfs.net.spool import ALL_SPOOLS
-from raftfs.server.chunks import hash_chunk
+from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.service import ReadOptions
 from raftfs.server.service.authorization import ALL_PERMISSIONS, Caller
 from tests.support.three_services import FakeCluster, pieces, until
@@ -103,3 +104,15 @@ async def test_stalled_downloads_hold_no_memory_and_continue_in_verified_blocks(
             assert b"".join([first, *rest]) == DATA[7:]
             assert max(map(len, rest)) <= limits.WRITE_SLICE_BYTES
     assert file.read_bytes() == DATA[:CHUNK]
+
+
+def test_blocks_are_verified_on_their_own_even_if_their_checksums_cannot_be_stored(tmp_path: Path) -> None:
+    space = Space(tmp_path, reserve_bytes=0)
+    store = ChunkStore(tmp_path / "chunks", space=space)
+    store.put(digest := hash_chunk(DATA[:CHUNK]), DATA[:CHUNK])
+    space.note_write_out_of_space(tmp_path)
+    store.get_for_ranges(digest)
+    assert store.read_range(digest, 100_000, 200_000) == DATA[100_000:200_000]
+    (file,) = (tmp_path / "chunks").rglob(digest.hex())
+    file.write_bytes(bytes(CHUNK))
+    assert store.read_range(digest, 100_000, 200_000) is None
