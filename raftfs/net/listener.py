@@ -181,6 +181,40 @@ class TlsListener:
         log.log(level, "%s port: rejected a connection from %s: %s", self._name, address, reason)
 
 
+class BacklogDrainer:
+    """Accepts further queued connections of a plain-text server. uvloop accepts only one in each iteration of the event
+    loop, so on a busy server a new client would wait for seconds behind a crowd that has arrived before it."""
+
+    def __init__(self, server: asyncio.Server, factory: Callable[[], asyncio.BaseProtocol]) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._factory = factory
+        self._sockets = [socket.socket(fileno=os.dup(sock.fileno())) for sock in server.sockets]
+        self._starting: set[asyncio.Task[None]] = set()
+        for sock in self._sockets:
+            sock.setblocking(False)
+
+    def accept_queued_connections(self) -> None:
+        for sock in self._sockets:
+            with contextlib.suppress(OSError):  # none is left, or the server will report the error
+                while len(self._starting) < _ACCEPT_BATCH_MAX:
+                    task = self._loop.create_task(self._start_connection(sock.accept()[0]))
+                    self._starting.add(task)
+                    task.add_done_callback(self._starting.discard)
+
+    async def _start_connection(self, conn: socket.socket) -> None:
+        try:
+            conn.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            await self._loop.connect_accepted_socket(self._factory, conn)
+        except OSError:
+            conn.close()
+
+    async def close(self) -> None:
+        while self._sockets:
+            self._sockets.pop().close()
+        if self._starting:
+            await asyncio.wait(self._starting)
+
+
 async def stop_listening(listener: asyncio.Server | TlsListener) -> None:
     """Close a listener without leaking a connection that it has just accepted. asyncio sets up each connection in a
     new task, which abandons the socket if the listener is closed before the task starts."""
