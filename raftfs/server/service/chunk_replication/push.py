@@ -77,6 +77,7 @@ class ChunkPusher:
         self.on_under_replicated: Callable[[bytes, int], None] = lambda digest, length: None
         # Given the members that reported a full disk, returns an error if waiting for the others is pointless.
         self.get_witness_error: Callable[[Set[str]], StorageFull | None] = lambda full: None
+        self.get_unreachable: Callable[[], Set[str]] = frozenset  # members that have been silent for several seconds
         self._in_flight = defaultdict[str, dict[asyncio.Task[None], ChunksByDigest]](dict)  # keyed by peer
         self._transport.set_handler("chunk.coming", self._on_in_flight_query)
 
@@ -141,7 +142,7 @@ class ChunkPusher:
                 self.health.adapt_silence_timeout(loop.time() - started_s)
             if quorum.is_reached():
                 return
-            if put.full and (error := self.get_witness_error(put.full)):
+            if put.full and (error := self._error_if_waiting_is_pointless(put)):
                 raise error
             in_flight = set[str]()
             for task, (member, _) in put.tasks.items():
@@ -155,6 +156,19 @@ class ChunkPusher:
             with suppress(TimeoutError):
                 async with asyncio.timeout(self.health.silence_timeout_s if quorum.allows_substitutes else None):
                     await put.changed.wait()
+
+    def _error_if_waiting_is_pointless(self, put: _PushState) -> StorageFull | None:
+        """Return an error if the members that are neither full nor down cannot form the quorum."""
+        if error := self.get_witness_error(put.full):
+            return error
+        unreachable = self.get_unreachable() - put.full
+        if not unreachable or put.quorum.is_reachable_without({*put.full, *unreachable}):
+            return None
+        return StorageFull(
+            f"too many members are out of disk space: {', '.join(sorted(put.full))}, and "
+            f"{', '.join(sorted(unreachable))} cannot be reached. {FULL_DISK_ADVICE}",
+            outcome="not_applied",
+        )
 
     def _start_transfer(self, put: _PushState, member: str, chunks: ChunksByDigest) -> None:
         work = self._put_locally(put, chunks) if member == self._me else self._put_on_peer(put, member, chunks)

@@ -175,12 +175,12 @@ class FullDiskPolicy:
         critical = (peers | {me} if self._space.is_reserve_critical else peers) & voters
         return set() if len(voters - critical - self._peers_without_log()) > len(voters) // 2 else critical
 
-    def _unreachable_peers(self) -> set[str]:
+    def unreachable_peers(self) -> set[str]:
         return {name for name, times in self._missed_polls.items() if times >= limits.SPACE_SILENCES_MAX}
 
     def _peers_without_log(self) -> set[str]:
         """Return the peers that cannot store new log entries for a reason other than a full disk."""
-        return self._unreachable_peers() | self._peers_needing_snapshot
+        return self.unreachable_peers() | self._peers_needing_snapshot
 
     def disk_full_write_error(self, *, chunks: bool = True) -> RaftfsError | None:
         """Return the error (not applied) with which this leader rejects a write now, or None. ``chunks``: the write
@@ -192,7 +192,7 @@ class FullDiskPolicy:
         full = self._full_members() & voters
         if not full:
             return None
-        unreachable, table, majority = self._unreachable_peers(), self._reader.placement(), len(voters) // 2 + 1
+        unreachable, table, majority = self.unreachable_peers(), self._reader.placement(), len(voters) // 2 + 1
         may_use_reserve = bool(table.slots) or len(voters - full) >= majority
         for_log = voters.difference(self._low_reserve_members() if may_use_reserve else full, self._peers_without_log())
         for_chunks = voters.difference(full, unreachable, table.draining)
@@ -213,7 +213,7 @@ class FullDiskPolicy:
     def witness_full_error(self, found_full: Set[str] = frozenset()) -> StorageFull | None:
         """Return an error (not applied) if new chunks need the witness and it has no space for them. ``found_full``:
         the members that have just rejected a chunk, which the last poll may not show."""
-        table, unreachable = self._reader.placement(), self._unreachable_peers()
+        table, unreachable = self._reader.placement(), self.unreachable_peers()
         if not (self._is_witness_full or table.witness in found_full):
             return None
         unavailable = unreachable | self._full_members() | found_full

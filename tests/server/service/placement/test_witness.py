@@ -276,7 +276,9 @@ async def test_dead_data_node_is_replaced_although_the_other_is_full(three: Fake
     three.spaces["n1"].measure()
     await poll(three)
     with pytest.raises(errors.StorageFull, match="n2 cannot be reached"):
-        three.leader.chunk_sender.require_free_space()
+        await three.put("/one chunk", bytes(LARGE_BYTES))
+    with pytest.raises(errors.StorageFull, match="n2 cannot be reached"):
+        await three.leader.replicas.pusher.put({hash_chunk(b"part"): b"part"}, retry=lambda: True, timeout_s=30)
     found = await report(three)
     assert (found.stands_in_for, found.cannot_stand_in_for, found.outage_s) == ([], ["n1", "n2"], 0)
     assert found.describe() == "the witness n3 cannot stand in for n1 and n2 at once, so large files are rejected"
