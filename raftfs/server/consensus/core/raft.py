@@ -201,6 +201,7 @@ class Raft:
         self._is_transferring = False
         for peer in self._progress:
             self._record_peer_log_position(peer)
+        self._align_heartbeats()
         # Followers learn the commit index with the next entries, or in a message of its own if none follow soon.
         self._replicate_all(_COMMIT_PIGGYBACK_WAIT_S if applied_index == self.state.last_index else float("inf"))
         self.rejoin.tick(applied_index)
@@ -226,6 +227,17 @@ class Raft:
         """The time at which a non-leader must call ``tick`` even if no message arrives."""
         due_s = min(self.rejoin.next_deadline_s, self.reads.next_deadline_s)
         return min(due_s, self.elections.next_deadline_s) if self.state.is_participating else due_s
+
+    @property
+    def next_heartbeat_s(self) -> float:
+        """The time at which a leader must send its next heartbeat; infinite if it has no followers."""
+        last_sent_s = min((progress.sent_at_s for progress in self._progress.values()), default=float("inf"))
+        return last_sent_s + self._heartbeat_s
+
+    @property
+    def has_announced_commit_index(self) -> bool:
+        """Whether a leader has sent its commit index to every follower."""
+        return all(progress.commit_sent >= self.state.commit_index for progress in self._progress.values())
 
     def propose(self, data: bytes) -> tuple[int, int] | None:
         """Append and send an entry with a batch of commands. Return its (index, term), or None if this node is not the
@@ -438,6 +450,14 @@ class Raft:
         if self.state.is_leader:
             for peer, progress in self._progress.items():
                 self._replicate(peer, progress, commit_wait_s)
+
+    def _align_heartbeats(self) -> None:
+        """When one heartbeat is due, also send those that are half due, so that an idle leader wakes only once."""
+        now_s = self._clock()
+        if self.state.is_leader and now_s >= self.next_heartbeat_s - 0.1 * self._heartbeat_s:
+            for progress in self._progress.values():
+                if now_s - progress.sent_at_s >= self._heartbeat_s / 2:
+                    progress.sent_at_s = float("-inf")
 
     def _replicate(self, peer: str, progress: FollowerProgress, commit_wait_s: float = float("inf")) -> None:
         """Send a follower the entries that it lacks, within the in-flight limits. Send an empty append if a heartbeat
