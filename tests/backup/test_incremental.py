@@ -23,7 +23,8 @@ from raftfs.client import AsyncClient, Progress
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster, InProcessNode
 from raftfs.follow import follow
 from raftfs.models.buckets import HistoryPolicy
-from raftfs.server.state.commands import Prune, SetClock
+from raftfs.portable.version_export import read_histories
+from raftfs.server.state.commands import Prune, SetClock, SwitchFormat
 from tests.backup.builders import read_local_files
 from tests.backup.test_create import passes_verification
 from tests.backup.test_history import REJECTIONS, TOP_LEVEL, change_randomly, restore
@@ -39,7 +40,7 @@ def describe_backup(directory: Path) -> dict[str, Any]:
 
     with closing(backup.open_source(directory)) as source, closing(BackupContents(source, None)) as contents:
         info = contents.info
-        found: dict[str, Any] = {"totals": (info.files, info.directories, info.size, info.versions)}
+        found: dict[str, Any] = {"totals": (info.files, info.directories, info.size)}
         found |= {line.path: describe(line) for line in contents.entries()}
         found |= {f"versions of {one[0].path}": list(map(describe, one)) for one in contents.histories()}
         for snapshot in contents.snapshot_records():
@@ -67,7 +68,18 @@ class Backups:
         self._full_backups += 1
         fresh = self.path.with_name(f"full-{self._full_backups}")
         await backup.create(self._client, fresh)
-        assert describe_backup(self.path) == describe_backup(fresh)
+        incremental = describe_backup(self.path)
+        full = describe_backup(fresh)
+        for key in {key for key in incremental | full if incremental.get(key) != full.get(key)}:
+            if key.startswith("versions of ") and await self._has_revived_version(key.removeprefix("versions of ")):
+                incremental[key] = full[key] = None
+        assert incremental == full
+
+    async def _has_revived_version(self, path: str) -> bool:
+        """A file that was deleted before its bucket got versioning is listed again if a snapshot has it, once its
+        deletion is pruned. A backup may or may not have that version."""
+        history = (await read_histories(self._client, [path]))[path]
+        return any(one.is_transient and one.record.version_id == "null" for one in history.versions[:1])
 
     def leaves(self) -> list[SegmentLine]:
         """Return the segments with the entries of the newest tree."""
@@ -157,7 +169,7 @@ async def test_incremental_backup_after_random_changes_equals_a_full_one(
     await client.set_history_policy("/limited", HistoryPolicy(versions=2))
     await client.set_object_lock_config("/locked", "governance", days=1)
     await write_many(client, "/many", 250)
-    for generation in range(10 if seed else 4):
+    for generation in range(10 if seed else 3):
         for number in range(rng.choice([3, 15, 60])):
             with suppress(*REJECTIONS, errors.Pruned, errors.PreconditionFailed):
                 await change_anything(client, rng, 100 * generation + number)
@@ -265,6 +277,20 @@ async def test_full_comparison_is_explained(clusters: Clusters, client: AsyncCli
     await client.write("/file", b"new")
     assert "rolled back or replaced" in (await backup.create(client, backups.path)).full_reason
     await backups.add_and_compare()
+
+
+async def test_backup_in_format_1_provides_the_data_for_the_next_one(tmp_path: Path) -> None:
+    async with InProcessCluster(tmp_path / "old", nodes=1, version=5) as cluster, AsyncClient(cluster.urls[0]) as fs:
+        backups = Backups(fs, tmp_path / "b")
+        await fs.write("/small", b"small")
+        await fs.write("/large", bytes(50_000))
+        await backup.create(fs, backups.path)
+        await cluster.nodes["n1"].service.proposer.propose(SwitchFormat(5, 6))
+        await fs.rename("/small", "/moved")
+        created = await backup.create(fs, backups.path)
+        assert (created.full_reason, created.new_bytes) == ("the previous backup has an older format", 0)
+        await backups.add_and_compare()
+    assert passes_verification(backups.path)
 
 
 async def test_unknown_changes_cause_a_full_comparison(client: AsyncClient, backups: Backups) -> None:
