@@ -54,7 +54,9 @@ def measure(run: Run) -> None:
     for _ in run.rounds(1):
         for number, (column, start) in enumerate(systems.items()):
             with start(run.subdirectory(str(number))) as system:
+                started_s = time.monotonic()
                 _measure_system(run, column, system)
+                print(f"  {column} took {time.monotonic() - started_s:.0f} s", flush=True)
 
 
 @contextmanager
