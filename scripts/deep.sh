@@ -11,7 +11,8 @@ bin=$PWD/.venv/bin
 searches() {  # all tests marked `deep` that need neither network namespaces nor FUSE
     RAFTFS_TEST_DAMAGE=360 RAFTFS_TEST_SEED=0 "$bin/python" -m pytest -m deep --hypothesis-profile search \
         --numprocesses 3 --dist worksteal --ignore tests/deploy --ignore tests/system/nemesis --ignore tests/system/powercut \
-        --ignore tests/follow/test_nemesis.py --ignore tests/system/interfaces --ignore tests/docs/test_documents.py
+        --ignore tests/follow/test_nemesis.py --ignore tests/system/interfaces --ignore tests/system/aging \
+        --ignore tests/docs/test_documents.py
 }
 
 manual() { scripts/clients.sh && "$bin/python" -m pytest -m deep tests/docs/test_documents.py; } # every example, in order
@@ -55,6 +56,11 @@ interfaces() { # the model checker across all interfaces, and the bugs of an ear
     "$bin/python" -m tests.system.interfaces --minutes 60 && "$bin/python" -m pytest -m deep tests/system/interfaces
 }
 
+aging() { # a simulated year, and leaks that its verdict must find
+    [ -c /dev/fuse ] || modprobe fuse
+    "$bin/python" -m tests.system.aging --days 365 && "$bin/python" -m pytest -m deep tests/system/aging
+}
+
 syncs() { "$bin/python" -m tests.client.synchronization.two_way.model --minutes 20; }
 
 machines() { "$bin/python" -m tests.deploy; }
@@ -83,7 +89,7 @@ pythons() { # Python 3.14 comes from a newer release of Debian, if this machine 
 scripts/packages.sh && scripts/clients.sh --sign-in || exit 2
 export RAFTFS_TEST_ALL=1 # tests that this machine cannot run fail instead of being skipped
 failed=()
-for part in "${@:-searches manual general api nemesis planted sites providers recovery power mounts interfaces syncs machines kubernetes packages data versions pythons}"; do
+for part in "${@:-searches manual general api nemesis planted sites providers recovery power mounts interfaces aging syncs machines kubernetes packages data versions pythons}"; do
     for name in $part; do
         echo "=== $name"
         "$name" || failed+=("$name")

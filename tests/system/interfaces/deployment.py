@@ -57,7 +57,7 @@ def deploy() -> Iterator[Deployment]:
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="interfaces-")))
         stack.enter_context(_state_home(folder / "state"))
-        command_server = stack.enter_context(_start_command_server())
+        command_server = stack.enter_context(start_command_server())
         cluster = LocalCluster(3, folder / "cluster", reserve_bytes=SMALL_RESERVE_BYTES, **FAST_HOUSEKEEPING)
         stack.enter_context(cluster)
         fs = stack.enter_context(cluster.client(deadline_s=PATIENT_S))
@@ -74,8 +74,8 @@ def deploy() -> Iterator[Deployment]:
             mounts.append(mount.directory)
         http = stack.enter_context(urllib3.PoolManager(retries=False, timeout=2 * PATIENT_S, maxsize=4))
         for clients in (patient, impatient):
-            _wait_ready(http, f"{clients.s3.meta.endpoint_url}/readyz")
-            _wait_ready(http, f"{clients.webdav_url}/?readyz")
+            wait_ready(http, f"{clients.s3.meta.endpoint_url}/readyz")
+            wait_ready(http, f"{clients.webdav_url}/?readyz")
         yield Deployment(cluster, patient, impatient, http, mounts, command_server, folder)
 
 
@@ -92,7 +92,7 @@ def _state_home(folder: Path) -> Iterator[None]:
             os.environ["XDG_STATE_HOME"] = before
 
 
-def _start_command_server() -> Any:
+def start_command_server() -> Any:
     command = [sys.executable, "-P", str(Path(__file__).with_name("command_server.py"))]
     pipe = subprocess.PIPE
     return background_process(command, stdin=pipe, stdout=pipe, text=True, env=raftfs_environment())
@@ -119,7 +119,7 @@ def _start_clients(stack: ExitStack, cluster: LocalCluster, secret: str, port: i
     return Clients(timeout_s, fs, s3, f"http://{addresses['webdav']}")
 
 
-def _wait_ready(http: urllib3.PoolManager, url: str) -> None:
+def wait_ready(http: urllib3.PoolManager, url: str) -> None:
     def is_ready() -> bool:
         try:
             return http.request("GET", url).status == 200

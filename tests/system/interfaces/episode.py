@@ -21,10 +21,10 @@ _HANG_S = 3 * PATIENT_S
 
 class Episode:
     def __init__(self, deployment: Deployment) -> None:
-        bucket = f"episode-{secrets.token_hex(6)}"
+        self.bucket = f"episode-{secrets.token_hex(6)}"
         self._deployment = deployment
-        self._patient = Interfaces(deployment, deployment.patient, bucket)
-        self._impatient = Interfaces(deployment, deployment.impatient, bucket)
+        self._patient = Interfaces(deployment, deployment.patient, self.bucket)
+        self._impatient = Interfaces(deployment, deployment.impatient, self.bucket)
         self._fs = deployment.patient.fs
         self.model = Model()
         self.steps: list[Step] = []
@@ -34,7 +34,7 @@ class Episode:
 
     def run(self, steps: Iterable[Step]) -> Difference | None:
         """Run the steps that are possible, up to the first difference."""
-        self._deployment.patient.s3.create_bucket(Bucket=self._patient.s3.bucket)
+        self._deployment.patient.s3.create_bucket(Bucket=self.bucket)
         self._add_checkpoint(0)
         try:
             self._run_steps(steps)
@@ -45,8 +45,9 @@ class Episode:
             difference.__cause__ = error
             return difference
         finally:
-            for snapshot in self._fs.snapshot_list():  # from ``restore``; their number is limited
-                self._fs.snapshot_delete(snapshot.name)
+            for snapshot in self._fs.snapshot_list():
+                if snapshot.name.startswith("before-restore-"):  # their number is limited
+                    self._fs.snapshot_delete(snapshot.name)
         return None
 
     def _run_steps(self, steps: Iterable[Step]) -> None:
