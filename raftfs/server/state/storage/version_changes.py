@@ -7,7 +7,7 @@ a rollback does not name a later row with the same number.
 *Background* changes are listed only for backups, because a standby makes them itself: versions that are kept by a job
 or that expire, locks that end, and corrected times. The root stands for all paths.
 
-The feed reaches back as far as the events, because a reader that has missed events compares everything anyway.
+The feed reaches back at least as far as the events, as a reader that has missed events compares everything.
 """
 
 from __future__ import annotations
@@ -21,7 +21,6 @@ from raftfs.server.state import commands
 from raftfs.server.state.storage.schema import StateMeta
 
 _START: Final = "0-0"
-_PRUNED_ROWS_MAX: Final = 4  # for each new row
 _BACKGROUND: Final = -1  # in place of the revision, which only replicators need
 
 
@@ -53,16 +52,16 @@ def record_version_change(db: sqlite3.Connection, meta: StateMeta, path: str, *,
     row = (_BACKGROUND if background else meta.revision, meta.clock_ms, path)
     number = db.execute("INSERT INTO version_change VALUES (NULL, ?, ?, ?)", row).lastrowid
     db.execute("DELETE FROM version_change WHERE number <= ? - ?", (number, meta.rules.events_max))
-    _prune_changes_before_events(db)
+    _prune_oldest_change(db)
 
 
-def _prune_changes_before_events(db: sqlite3.Connection) -> None:
-    """Keep the newest of the old rows: the cursor of a replicator that is up to date may still name it."""
+def _prune_oldest_change(db: sqlite3.Connection) -> None:
+    """Delete the oldest row if even the next one precedes all events. The newest of such rows stays, because the cursor
+    of a reader that is up to date may still name it."""
     db.execute(
-        "DELETE FROM version_change WHERE number < (SELECT max(number)"
-        " FROM (SELECT number, time_ms FROM version_change ORDER BY number LIMIT ?)"
-        " WHERE time_ms < (SELECT time_ms FROM event ORDER BY revision LIMIT 1))",
-        (_PRUNED_ROWS_MAX + 1,),
+        "DELETE FROM version_change WHERE number = (SELECT min(number) FROM version_change)"
+        " AND (SELECT time_ms FROM version_change ORDER BY number LIMIT 1 OFFSET 1)"
+        " < (SELECT time_ms FROM event ORDER BY revision LIMIT 1)"
     )
 
 
