@@ -165,8 +165,8 @@ class AiohttpExchange:
         await stream.prepare(self._request)
         if self._request.transport is None:
             raise ConnectionResetError("the client disconnected")
-        with closing(SendPace(self._request.transport)) as pace:
-            async for part in iter_response_slices(response, first):
+        with closing(SendPace(self._request.transport, stream.content_length)) as pace:
+            async for part in iter_response_slices(response, first, pace.slice_bytes):
                 try:
                     async with asyncio.timeout(RESPONSE_IDLE_S_MAX):
                         with pace:

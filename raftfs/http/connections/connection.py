@@ -406,15 +406,15 @@ class HttpConnection(asyncio.Protocol):
             if self._writable is not None:
                 await self._drain()
             return len(first)
-        length = response.headers.get("Content-Length")
+        length = int(response.headers["Content-Length"]) if "Content-Length" in response.headers else None
         chunked = length is None
-        head = encode_response_head(response, length=None if length is None else int(length))
+        head = encode_response_head(response, length=length)
         transport.write(head)
-        with closing(SendPace(transport)) as pace:
+        with closing(SendPace(transport, length)) as pace:
             if not chunked and self.peer.supports_zero_copy:
                 return len(head) + await self._send_zero_copy(response.body, first, pace)
             sent = len(head)
-            async for part in iter_response_slices(response, first):
+            async for part in iter_response_slices(response, first, pace.slice_bytes):
                 sent += len(part)
                 self._require_transport().write(b"%x\r\n%s\r\n" % (len(part), part) if chunked else part)
                 await self._drain(pace)

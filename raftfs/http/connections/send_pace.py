@@ -11,19 +11,23 @@ import socket
 import sys
 from contextlib import suppress
 
-from raftfs.limits import CHUNK_BYTES, SLOW_CLIENT_BLOCK_BYTES, UNSENT_BYTES_MAX
+from raftfs.limits import CHUNK_BYTES, SLOW_CLIENT_BLOCK_BYTES, UNSENT_BYTES_MAX, WRITE_SLICE_BYTES
 from raftfs.net.client_pace import ClientPace
 
 
 class SendPace(ClientPace):
-    """The pace of one response on ``transport``. ``close`` it at the end."""
+    """The pace of one response of ``size`` bytes, if known. ``close`` it at the end."""
 
-    def __init__(self, transport: asyncio.Transport) -> None:
+    def __init__(self, transport: asyncio.Transport, size: int | None) -> None:
         super().__init__()
         self._transport = transport
         self._fast_bytes = 0  # accepted since the client was last found slow
         self._is_limited = False
-        self._limit_buffers(True)
+        self._limit_buffers(size is None or size > WRITE_SLICE_BYTES)
+
+    def slice_bytes(self) -> int:
+        """Return how much to write at once. The buffers of a TLS connection grow to that size, and never shrink."""
+        return SLOW_CLIENT_BLOCK_BYTES if self._is_limited else WRITE_SLICE_BYTES
 
     def record(self, size: int) -> None:
         super().record(size)

@@ -49,7 +49,7 @@ async def test_stalled_uploads_hold_no_memory_and_produce_the_usual_chunks(three
     assert memory.used == 0
 
 
-@pytest.mark.parametrize("size", [1_000_000, len(DATA)])
+@pytest.mark.parametrize("size", [1_000_000, pytest.param(len(DATA), marks=pytest.mark.deep)])
 async def test_slow_upload_succeeds_without_a_temporary_directory(
     three: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, size: int
 ) -> None:
