@@ -20,6 +20,7 @@ SECTIONS = {
         "APPEND_BYTES_MAX": "Size of one append",
         "COMPOSE_PARTS_MAX": "Parts of a composed file",
         "COPY_ENTRIES_MAX": "Files and directories in one server-side copy",
+        "SCANNED_NAMES_MAX": "Current and past names in a directory tree that one request restores from a revision",
     },
     "Requests": {
         "TRANSACTION_OPERATIONS_MAX": "Operations in a transaction",

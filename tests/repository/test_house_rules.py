@@ -180,6 +180,7 @@ EXEMPT_CONSTANTS = {
     "files/version_id_source": {"_BUCKETS_CACHED_MAX"},
     "queries/moved_versions": {"_LOOKUPS_MAX"},
     "queries/path_history": {"PAGE_SCAN_ENTRIES_MAX", "_ROWS_PER_QUERY"},
+    "queries/history_gaps": {"HISTORY_GAP_ROWS_MIN", "HISTORY_GAPS_MAX"},
     "storage/pieces": {"CHUNK_BYTES"},
     "queries/deleted_entries": {"PAGE_SCAN_ENTRIES_MAX"},
     "storage/repacking": {

@@ -5,16 +5,18 @@ from __future__ import annotations
 import builtins
 import dataclasses
 from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, cast
 from urllib.parse import quote
 
 from raftfs import limits, paths
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import ListingMixin
+from raftfs.client.api.stepwise_undelete import find_deleted_directory, undelete_stepwise
 from raftfs.client.http.encoding import condition_headers, quote_path
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import adding_hints_to_errors, read_response
 from raftfs.client.time_parsing import Moment
-from raftfs.errors import ObjectLocked
+from raftfs.errors import ObjectLocked, QuotaExceeded, TooLarge
 from raftfs.models import (
     Entry,
     ForgetRequest,
@@ -34,6 +36,9 @@ from raftfs.models import (
 from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
 from raftfs.revisions import FileRevision, StoreRevision
+
+if TYPE_CHECKING:
+    from raftfs.client.async_client import AsyncClient
 
 
 class HistoryMixin(ListingMixin):
@@ -114,6 +119,8 @@ class HistoryMixin(ListingMixin):
         - ``replace``: replace an existing ``target``.
         - ``parents``: create missing parent directories of ``target``.
 
+        A directory whose history has millions of names is restored entry by entry beside ``target``, and then renamed.
+
         Raises NotFound, Pruned if the version is no longer retained, AlreadyExists, IsADirectory, NotADirectory.
         """
         body = build_model(
@@ -127,7 +134,15 @@ class HistoryMixin(ListingMixin):
         with adding_hints_to_errors(
             no_directory="pass parents=True to create it", already_exists="pass replace=True to replace it"
         ):
-            return await self._fetch_json(json_request("POST", "/v1/undelete", body, timeout), Entry)
+            try:
+                return await self._fetch_json(json_request("POST", "/v1/undelete", body, timeout), Entry)
+            except QuotaExceeded:
+                raise
+            except TooLarge:
+                client = cast("AsyncClient", self)
+                if (found := await find_deleted_directory(client, body, timeout)) is None:
+                    raise
+            return await undelete_stepwise(client, body, found, timeout)
 
     async def forget(
         self,

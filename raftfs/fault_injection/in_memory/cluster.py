@@ -3,7 +3,7 @@ machines and chunk stores are real; the in-memory log of :mod:`raftfs.fault_inje
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack
 from pathlib import Path
 from types import TracebackType
@@ -22,6 +22,7 @@ from raftfs.server.service.cluster.membership import initial_configuration
 from raftfs.server.service.context import SystemClock
 from raftfs.server.service.service import Service
 from raftfs.server.state import Reader, StateMachine
+from raftfs.server.state.rules import RULES, Rules
 from raftfs.testing.ports import free_ports
 
 
@@ -75,7 +76,7 @@ class InProcessCluster:
     def __init__(
         self, path: Path, *, nodes: int = 3, deadline_s: float = 5.0, auth: AuthConfig | None = None,
         verify: str = "always", cluster_id: str = "test", version: int = FORMAT_VERSION,
-        backup_recipients: Sequence[str] = (),
+        backup_recipients: Sequence[str] = (), formats: Mapping[int, Rules] = RULES,
     ) -> None:  # fmt: skip
         ids, ports = [f"n{i + 1}" for i in range(nodes)], free_ports(2 * nodes)
         members = [
@@ -83,6 +84,7 @@ class InProcessCluster:
             for i, name in enumerate(ids)
         ]
         self.network, self._version = FakeNetwork(ids), version
+        self._formats = formats
         self._machines: dict[str, StateMachine] = {}
         self.log = FakeLog(self.network, self._machines, ids[0], initial_configuration(members))
         self.nodes: dict[str, InProcessNode] = {}
@@ -107,7 +109,8 @@ class InProcessCluster:
     async def __aenter__(self) -> Self:
         for config in self._configs:
             config.data_dir.mkdir(parents=True, exist_ok=True)
-            machine = self._machines[config.id] = StateMachine(config.data_dir / "state.db", version=self._version)
+            machine = StateMachine(config.data_dir / "state.db", version=self._version, formats=self._formats)
+            self._machines[config.id] = machine
             self.nodes[config.id] = InProcessNode(config, self.log, machine)
         for node in self.nodes.values():
             await node.start()

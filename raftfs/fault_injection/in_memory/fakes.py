@@ -251,7 +251,7 @@ class FakeConsensus:
         self.rejoin_reason: str | None = None
         self.clocks = ClusterClock(RaftState(me, frozenset()), clock.monotonic, clock.wall_ms)
 
-    async def propose(self, command: bytes, *, timeout_s: float) -> Result:
+    async def propose(self, command: bytes, *, timeout_s: float, weight: int = 0) -> Result:
         # Do not await before the append: commands must enter the log in call order.
         if not self.is_leader:
             raise NotLeader(f"{self._me} is not the leader", outcome="not_applied")
@@ -260,7 +260,7 @@ class FakeConsensus:
         await asyncio.sleep(0)
         return result
 
-    def propose_nowait(self, command: bytes, *, timeout_s: float) -> asyncio.Future[Result]:
+    def propose_nowait(self, command: bytes, *, timeout_s: float, weight: int = 0) -> asyncio.Future[Result]:
         return asyncio.ensure_future(self.propose(command, timeout_s=timeout_s))
 
     async def run_between_entries(self, work: Callable[[StateMachine], T]) -> T:

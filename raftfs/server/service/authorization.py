@@ -321,12 +321,7 @@ class AccessControl:
 
     async def _find_public_access(self, read: public_shares.PublicRead) -> Share | None:
         now_ms = self._consensus.clocks.time_ms()
-        if (
-            read.path == paths.ROOT
-            and read.listing_prefix is not None
-            and self._reader.public_shares(read.path, now_ms)
-        ):
-            # This examines every entry of the root, to find the buckets that block public access.
+        if read.lists_root and self._reader.public_shares(read.path, now_ms):
             return await self._list_thread.call(lambda reader: public_shares.find_public_access(reader, read, now_ms))
         return public_shares.find_public_access(self._reader, read, now_ms)
 
@@ -353,7 +348,14 @@ class AccessControl:
         """Raise Unauthorized unless the current caller's token or membership is valid after a read barrier. For
         requests that neither pass ``ReadGate`` nor propose a command. Also raises Unavailable and DeadlineExceeded."""
         await self._consensus.barrier(timeout_s=timeout_s)
+        await self.require_root_still_public()
         self.require_valid_credentials(self._reader)
+
+    async def require_root_still_public(self) -> None:
+        """Raise Unauthorized if the caller lists the root through a public share that a bucket now suspends."""
+        caller = _caller.get()
+        if caller is not None and caller.public_read is not None and caller.public_read.lists_root:
+            await self._list_thread.call(lambda reader: self.require_valid_credentials(reader, caller))
 
     async def _find_or_retry_after_barrier(self, find: Callable[[], T | None], timeout_s: float, what: str) -> T | None:
         """Return the result of ``find``. If it is None, apply all committed entries and try once more. Raise
@@ -391,7 +393,8 @@ class AccessControl:
 
     def require_valid_credentials(self, reader: Reader, caller: Caller | None = None) -> None:
         """Raise Unauthorized if the caller's token, share or membership is no longer valid in the state of ``reader``.
-        ``caller`` defaults to the current caller; a watch passes the caller that opened it."""
+        ``caller`` defaults to the current caller; a watch passes the caller that opened it. On the event loop, this
+        leaves the buckets of a public root to ``require_root_still_public``."""
         caller = caller or _caller.get()
         if caller is None:
             return
@@ -405,8 +408,12 @@ class AccessControl:
         if caller.public_read is None:
             if not reader.is_share_valid(share, now_ms):
                 raise Unauthorized(f"the share of {share.path} was revoked, or has expired")
-        elif not public_shares.is_still_public(reader, share, caller.public_read, now_ms):
-            raise Unauthorized(f"{caller.public_read.path} is not publicly readable")
+            return
+        read = caller.public_read
+        if read.lists_root and reader is self._reader:
+            read = read._replace(listing_prefix=None)
+        if not public_shares.is_still_public(reader, share, read, now_ms):
+            raise Unauthorized(f"{read.path} is not publicly readable")
 
     def authorize(self, command: Command) -> int:
         """Raise Forbidden unless the current caller may execute the command. Return the caller's token id."""

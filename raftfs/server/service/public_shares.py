@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
+from raftfs import paths
 from raftfs.compatibility.formats import Since
 from raftfs.models.bucket_policy import matches
 from raftfs.server.state import Reader, Share, Stat
@@ -31,6 +32,11 @@ class PublicRead(NamedTuple):
     path: str
     listing_prefix: str | None
     scope: Scope = Scope.EVERYTHING
+
+    @property
+    def lists_root(self) -> bool:
+        """Checking such a read examines every entry of the root, to find the buckets that block public access."""
+        return self.path == paths.ROOT and self.listing_prefix is not None
 
 
 def allows_reading(share: Share, path: str) -> bool:

@@ -168,7 +168,12 @@ FIELD_FORMATS: Final[Mapping[type[Command], Mapping[str, int]]] = {
     ShareCreate: {"lists": Since.POLICIES},
     TokenRevoke: {"shares": Since.OWNERS},
     TruncateContent: {"queued": Since.BOUNDED_STEPS},
-    Forget: {"as_replicator": Since.OWNERS, "bypass_governance": Since.OBJECT_LOCK, "version_ids": Since.VERSION_IDS},
+    Forget: {
+        "as_replicator": Since.OWNERS,
+        "bypass_governance": Since.OBJECT_LOCK,
+        "version_ids": Since.VERSION_IDS,
+        "gaps": Since.BOUNDED_STEPS,
+    },
 }
 """For each command, maps the fields that were added later to the format that added them."""
 
@@ -357,15 +362,17 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
             number INTEGER PRIMARY KEY, revision INTEGER NOT NULL, time_ms INTEGER NOT NULL, path TEXT NOT NULL)""",
         # See ``StandbyMarkerChange.progress``.
         "CREATE TABLE replication_progress (id INTEGER PRIMARY KEY CHECK (id = 1), data BLOB NOT NULL)",
-        # See ``versioning.keeping_jobs``.
+        # See ``versioning.keeping_jobs``. search is MessagePack.
         """CREATE TABLE keeping_job (
             id INTEGER PRIMARY KEY, path TEXT NOT NULL UNIQUE, first INTEGER NOT NULL, after TEXT NOT NULL,
-            before INTEGER)""",
+            before INTEGER, seek INTEGER, search BLOB)""",
         "CREATE INDEX keeping_job_by_first ON keeping_job (first)",
         # See ``storage.pruning_cursors`` and ``history.index_pruning``. The first two are MessagePack.
         "ALTER TABLE pruning ADD COLUMN age_row BLOB",
         "ALTER TABLE pruning ADD COLUMN count_row BLOB",
         "ALTER TABLE pruning ADD COLUMN last_marker INTEGER",
+        # See ``storage.ended_locks``. It is MessagePack.
+        "ALTER TABLE pruning ADD COLUMN lock_row BLOB",
         # See ``storage.clock_rewinds``. after is MessagePack.
         """CREATE TABLE clock_rewind (
             id INTEGER PRIMARY KEY CHECK (id = 1), time_ms INTEGER NOT NULL, revision INTEGER NOT NULL,

@@ -87,17 +87,20 @@ def _suspends(block: PublicAccessBlock, share: Share) -> bool:
     return block.restrict_public_buckets and _is_part_of_policy(share)
 
 
-def is_share_suspended(db: sqlite3.Connection, share: Share, path: str, lists: bool = False) -> bool:
-    """Return True if a public share has no effect at ``path``. ``lists``: the read includes the path's subtree."""
+def is_share_suspended(
+    db: sqlite3.Connection, share: Share, path: str, lists: bool = False, *, entries_max: int = -1
+) -> bool:
+    """Return True if a public share has no effect at ``path``. ``lists``: the read includes the path's subtree. For the
+    root, that examines its entries, or the first ``entries_max``; False must then not be used to allow a read."""
     if _is_acl(share) and _cluster_ignores_acls(db):
         return True
     if path != paths.ROOT or not lists:
         return _suspends(_load_restrictions(db, path).block, share)
     # A listing or an archive of the root would expose every bucket.
     records = db.execute(
-        "SELECT v.metadata FROM dirent d CROSS JOIN version v ON v.inode = d.inode"
-        " WHERE d.parent = ? AND v.content IS NULL AND v.metadata IS NOT NULL",
-        (ROOT_INODE,),
+        "SELECT v.metadata FROM (SELECT inode FROM dirent WHERE parent = ? ORDER BY name LIMIT ?) d"
+        " CROSS JOIN version v ON v.inode = d.inode WHERE v.content IS NULL AND v.metadata IS NOT NULL",
+        (ROOT_INODE, entries_max),
     ).fetchall()
     return any(_suspends(_decode_restrictions(record).block, share) for (record,) in records)
 

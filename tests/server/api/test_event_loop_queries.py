@@ -5,8 +5,12 @@ from __future__ import annotations
 import time
 from functools import partial
 
+import pytest
+
 from raftfs.buckets import BucketConfiguration, PublicAccessBlock
+from raftfs.errors import Unauthorized
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
+from raftfs.server.service import ReadOptions
 from raftfs.server.service.public_shares import PublicRead
 from raftfs.server.state import Envelope, encode
 from raftfs.server.state import commands as c
@@ -73,7 +77,11 @@ async def test_public_listing_of_the_root_examines_the_buckets_in_a_thread(clust
     find_caller = partial(service.access.caller_with_public_access, PublicRead("/", ""), None, 60, needs_quorum=True)
     caller = await find_caller()
     assert caller.share.name == "root"
-    assert len(ticks) < 500
+    with service.access.acting_as(caller):
+        await service.files.stat("/", ReadOptions())
+    assert len(ticks) < 1500
     blocked = BucketConfiguration(public_access_block=PublicAccessBlock(ignore_public_acls=True))
     await service.proposer.propose(c.ConfigureBucket("/499", ["public_access_block"], blocked))
     assert await find_caller() is None
+    with service.access.acting_as(caller), pytest.raises(Unauthorized, match="/ is not publicly readable"):
+        await service.files.stat("/", ReadOptions())

@@ -11,7 +11,6 @@ import pytest
 import raftfs.server
 from raftfs.fault_injection.overrides import override
 from raftfs.fault_injection.simulation.work_bounds.check import (
-    KNOWN_UNBOUNDED,
     SMALL_SIZE,
     find_unbounded,
     measure_costs,
@@ -36,11 +35,7 @@ def small(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Cost]:
 @pytest.mark.parametrize("size", [2 * SMALL_SIZE, pytest.param(10 * SMALL_SIZE, marks=pytest.mark.deep)])
 def test_work_does_not_grow_with_the_state(small: dict[str, Cost], tmp_path: Path, size: int) -> None:
     large = measure_costs(tmp_path / "state.db", size)
-    unbounded = find_unbounded(small, large)
-    assert {name: costs for name, costs in unbounded.items() if name not in KNOWN_UNBOUNDED} == {}
-    for name in KNOWN_UNBOUNDED:
-        assert large[name].instructions > small[name].instructions, f"{name} is bounded now: update the list"
-        assert large[name].changed_rows <= small[name].changed_rows + 10, name
+    assert find_unbounded(small, large) == {}
 
 
 @pytest.mark.deep
@@ -49,7 +44,7 @@ def test_planted_scan_is_found(small: dict[str, Cost], tmp_path: Path) -> None:
         override(machine._tree._uploads, _rows_per_command=lambda: 2**62)
 
     large = measure_costs(tmp_path / "state.db", 2 * SMALL_SIZE, expire_all_uploads_at_once)
-    assert find_unbounded(small, large).keys() - KNOWN_UNBOUNDED == {"UploadAbort", "UploadExpire"}
+    assert find_unbounded(small, large).keys() == {"UploadAbort", "UploadExpire"}
 
 
 def queries_on_event_loop(path: Path) -> Iterator[str]:

@@ -148,9 +148,9 @@ class EvictionScenarios:
         service = self._leader().service
         consensus = service.context.consensus
 
-        async def propose_late(command: bytes, *, timeout_s: float) -> Any:
+        async def propose_late(command: bytes, *, timeout_s: float, weight: int) -> Any:
             await asyncio.sleep(5 * service.context.config.chunk_grace_s)
-            return await consensus.propose(command, timeout_s=timeout_s)
+            return await consensus.propose(command, timeout_s=timeout_s, weight=weight)
 
         override(service.proposer, _consensus=OverridingProxy(consensus, propose=propose_late))
         await self._write_file()

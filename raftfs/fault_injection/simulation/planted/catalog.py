@@ -193,8 +193,8 @@ class IgnoresProposalTerm(ProposalQueue):
 class NeverExpiresProposals(ProposalQueue):
     """Planted bug: proposals never time out, nor fail when their entry is overwritten (consensus.md, rule 7)."""
 
-    async def submit(self, command: bytes, wake: Callable[[], None], *, timeout_s: float) -> Any:
-        return await super().submit(command, wake, timeout_s=3e8)
+    async def submit(self, command: bytes, wake: Callable[[], None], *, timeout_s: float, weight: int = 0) -> Any:
+        return await super().submit(command, wake, timeout_s=3e8, weight=weight)
 
     def on_applied(self, index: int, term: int, results: Sequence[Any]) -> None:
         self._in_log[index] = [(mine, batch) for mine, batch in self._in_log.pop(index, ()) if mine == term]
@@ -207,9 +207,9 @@ class NeverExpiresProposals(ProposalQueue):
 class ReportsUnknownAsNotApplied(ProposalQueue):
     """Planted bug: a proposal that times out is reported as not applied, although its outcome is unknown."""
 
-    async def submit(self, command: bytes, wake: Callable[[], None], *, timeout_s: float) -> Any:
+    async def submit(self, command: bytes, wake: Callable[[], None], *, timeout_s: float, weight: int = 0) -> Any:
         try:
-            return await super().submit(command, wake, timeout_s=timeout_s)
+            return await super().submit(command, wake, timeout_s=timeout_s, weight=weight)
         except UnknownOutcome as error:
             wrong: RaftfsError = Unavailable(error.detail, outcome="not_applied")
             raise wrong from error

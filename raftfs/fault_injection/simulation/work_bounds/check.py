@@ -17,19 +17,6 @@ from raftfs.server.state import Command, StateMachine
 SMALL_SIZE: Final = 70
 """The smallest state in which every probe reaches its limits, and fills its buffers for reading ahead."""
 
-KNOWN_UNBOUNDED: Final = frozenset(
-    {
-        "Forget behind forgotten files without a policy",
-        "Undelete a directory with many deleted names",
-        "SetHistoryPolicy over a name that was reused",
-        "Prune behind a name that was reused",
-        "ImportShare of the root that was suspended",
-        "is_share_suspended for the root",
-    }
-)
-"""The probes that skip rows in proportion to one name or directory; see docs/design/state.md. They change no more rows
-in a larger state."""
-
 _INSTRUCTIONS_MAX: Final = 20_000
 _INSTRUCTIONS_PER_ENTRY_BYTE: Final = 10
 _CHANGED_ROWS_MAX: Final = 500

@@ -23,6 +23,7 @@ from raftfs.server.state import commands as c
 from raftfs.server.state.lifecycle.table import lifecycle_version
 from raftfs.server.state.lifecycle_records import PassTotals
 from raftfs.server.state.lock_records import Retention
+from raftfs.server.state.queries.history_gaps import find_history_gaps
 from raftfs.server.state.standby_markers import Lag, StandbyMarkerChange
 
 
@@ -38,9 +39,12 @@ def probe_commands(store: MeteredStore) -> None:
     _probe_transactions(store)
     _probe_standby(store)
     _probe_lifecycle(store)
+    _probe_forgotten_files(store)
     _probe_skipped_rows(store)
+    _probe_reused_names(store)
     _probe_directories(store)
     _probe_background_work(store)
+    _probe_locks_ahead_of_their_dates(store)
 
 
 def _content(store: MeteredStore, path: str) -> int:
@@ -128,6 +132,10 @@ def _probe_uploads(store: MeteredStore) -> None:
     store.probe(c.UploadChunk(large, size, chunk(0)))
     store.probe(c.UploadCopy(large, size + CHUNK_BYTES, [c.ContentRange(large, 0, CHUNK_BYTES)]))
     store.probe(c.UploadCopy(large, size + 2 * CHUNK_BYTES, [c.ContentRange(large, 0, size)]), "all", fails=True)
+    pieces = upload(store, store.size)
+    for variant, offset in (("all", 0), ("the last", size - 20 * CHUNK_BYTES)):
+        merged = c.ChunkRef(hash_chunk(variant.encode()), size - offset + 1)
+        store.probe(c.UploadChunk(pieces, offset, merged), f"that merges {variant} pieces", fails=not offset)
     store.probe(c.UploadAbort(large))
     store.probe(c.CommitFile("/uploaded", size, upload=upload(store, store.size)), "from an upload")
     store.probe(c.Append("/uploaded", CHUNK_BYTES, upload=upload(store, 1)), "from an upload")
@@ -210,23 +218,67 @@ def _probe_lifecycle(store: MeteredStore) -> None:
         store.probe(c.Expire(directory, version, files, [path], PassTotals()), directory)
 
 
-def _probe_skipped_rows(store: MeteredStore) -> None:
-    """Most of these are in ``check.KNOWN_UNBOUNDED``."""
+def _probe_forgotten_files(store: MeteredStore) -> None:
     for path, variant in (("/bucket/purged", "in a bucket"), ("/purged", "without a policy")):
+        store.add([put(path), c.Remove(path)])
         for _ in range(store.size):
             (written,) = store.add([put(path)])
-            store.add([c.Forget(path, [written.revision])])
+            store.add([_with_gaps(store, c.Forget(path, [written.revision]))])
         (written,) = store.add([put(path)])
-        store.probe(c.Forget(path, [written.revision]), f"behind forgotten files {variant}")
+        forget = c.Forget(path, [written.revision])
+        if path == "/purged":
+            store.probe(forget, "behind forgotten files without their gaps", fails=True)
+        store.probe(_with_gaps(store, forget), f"behind forgotten files {variant}")
+        assert store.reader.stat(path) is None
+
+
+def _with_gaps(store: MeteredStore, command: c.Forget) -> c.Forget:
+    return replace(command, gaps=store.reader.run_query(find_history_gaps, command))
+
+
+def _probe_skipped_rows(store: MeteredStore) -> None:
     undelete = c.Undelete("/emptied", store.reader.revision(), "/emptied-2")
-    store.probe(undelete, "a directory with many deleted names")
-    store.add(one for _ in range(store.size) for one in (put("/reused/f"), c.Remove("/reused/f")))
-    store.probe(c.SetHistoryPolicy("/reused", c.HistoryPolicy()), "over a name that was reused")
+    store.probe(undelete, "a directory with many deleted names", fails=True)
     share = c.ImportShare("root", "/", None, None, "", 1, None, None, True, None, True, None)
     store.probe(share, "of the root that was suspended", fails=True)
-    store.add([c.SetHistoryPolicy("/reused", None), c.Remove("/reused")])
-    while store.rows("SELECT 1 FROM keeping_job WHERE path = '/reused'"):
-        store.probe(c.Prune(), "behind a name that was reused")
+
+
+def _probe_reused_names(store: MeteredStore) -> None:
+    """A file's name is reused in ``/reused``, and a directory's in ``/recreated``."""
+    store.add(one for _ in range(store.size) for one in (put("/reused/f"), c.Remove("/reused/f")))
+    for number in range(store.size):
+        store.add([put(f"/recreated/d/{number % 3}"), c.Remove("/recreated/d", recursive=True)])
+    while store.rows("SELECT 1 FROM keeping_job"):
+        store.add([c.Prune()])
+    for top in ("/reused", "/recreated"):
+        store.probe(c.SetHistoryPolicy(top, c.HistoryPolicy()), f"over {top}")
+        while store.rows("SELECT 1 FROM keeping_job"):
+            store.probe(c.Prune(), f"in {top}")
+        assert store.reader.kept_usage(top)[0] == store.size
+    store.add([put("/recreated/d/new")])
+    store.probe(put("/recreated/d/new"), "in a recreated directory")
+    store.probe(c.Remove("/recreated/d", recursive=True), "a recreated directory")
+    store.add(c.SetHistoryPolicy(top, None) for top in ("/reused", "/recreated"))
+
+
+def _probe_locks_ahead_of_their_dates(store: MeteredStore) -> None:
+    """The locks end by steady time, and then the clock is set back to before their dates."""
+    start_ms = store.now_ms
+    retention = Retention("governance", start_ms + 5000)
+    store.add([c.MakeDirectory("/dated"), c.SetLockConfiguration("/dated")])
+    for number in range(store.size):
+        (written,) = store.add([put(f"/dated/{number}")], pause_ms=0)
+        store.add([c.SetRetention(f"/dated/{number}", written.revision, retention)], pause_ms=0)
+    store.add([put("/later")], pause_ms=6000)
+    store.now_ms = start_ms
+    store.add([c.SetClock(start_ms)])
+    store.prune("with locks that wait for their dates")
+    query = "SELECT 1 FROM locked_version WHERE path GLOB '/dated/*'"
+    assert len(store.rows(query)) == store.size
+    for _ in range(100):  # until their dates have passed, or the cursor returns to them
+        if store.rows(query):
+            store.prune("with locks that have reached their dates", after_ms=DAY_MS // 24)
+    assert not store.rows(query)
 
 
 def _probe_directories(store: MeteredStore) -> None:

@@ -29,6 +29,9 @@ _LOW_LIMITS: Final = replace(
     undelete_rows_max=20,
     searched_rows_max=30,
     rewind_rows_max=50,
+    scanned_names_max=60,
+    merged_chunks_max=30,
+    lock_scan_rows_max=20,
     copy_entries_max=30,
     keeping_rows_per_command=6,
     keeping_rows_per_prune=12,
@@ -66,7 +69,7 @@ class MeteredStore:
         self.size = size
         formats = {**RULES, FORMAT_VERSION: _LOW_LIMITS}
         self.machine = StateMachine(path, version=FORMAT_VERSION, formats=formats, verify_reads=False)
-        self.reader = Reader(path)
+        self.reader = Reader(path, formats)
         self.now_ms = EPOCH_MS
         self.costs: dict[str, Cost] = {}
         self.probed_commands: set[type] = set()

@@ -11,6 +11,7 @@ from raftfs.fault_injection.simulation.work_bounds.metered_store import MeteredS
 from raftfs.revisions import StoreRevision
 from raftfs.server.state import Person, Reader
 from raftfs.server.state.access.token_use import load_token_uses
+from raftfs.server.state.chunks.uploads import load_last_upload_chunks
 from raftfs.server.state.files.backup_reports import load_backup_reports
 from raftfs.server.state.lifecycle.table import list_due_passes, load_lifecycle, longest_overdue_ms
 from raftfs.server.state.public_access import are_public_versions_suspended, is_share_suspended
@@ -31,9 +32,6 @@ def probe_queries(store: MeteredStore) -> None:
     store.query("share", lambda reader: reader.share(name="000001"))
     share = store.reader.share(name="000001")
     store.query("is_share_suspended", lambda reader: reader.run_query(is_share_suspended, share, "/wide", True))
-    store.query(
-        "is_share_suspended for the root", lambda reader: reader.run_query(is_share_suspended, share, "/", True)
-    )
     person = Person("sso", "000001")
     store.query("personal_tokens", lambda reader: reader.personal_tokens(person, store.now_ms, is_session=True))
 
@@ -61,6 +59,7 @@ def _file_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
         (Reader.upload, upload.id),
         (Reader.find_upload, "large"),
         (Reader.upload_chunks, upload.id, middle, middle + 1),
+        (load_last_upload_chunks, upload.id, 0, upload.offset, 30),
         (Reader.events, revision - 1),
         (Reader.timeline_id_at, revision),
         (Reader.require_revision_on_timeline, revision, None),

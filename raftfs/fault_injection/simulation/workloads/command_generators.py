@@ -26,6 +26,7 @@ from raftfs.server.state.lease_claims import Claim
 from raftfs.server.state.lifecycle.table import lifecycle_version
 from raftfs.server.state.lifecycle_records import LifecycleRule, PassTotals
 from raftfs.server.state.lock_records import DefaultRetention, ObjectLock, Retention, RetentionMode
+from raftfs.server.state.queries.history_gaps import find_history_gaps
 from raftfs.server.state.standby_markers import (
     DirectoryTimestamps,
     EntryTimestamps,
@@ -410,7 +411,9 @@ def _forget(s: CommandSource) -> c.Forget:
     if s.is_new_option_set():
         path = s.file_with_versions()
         ids = [s.version_id(path) for _ in range(s.pick(1, 1, 3))]
-        return c.Forget(path, [], bypass_governance=s.pick(False, True), version_ids=ids)
+        command = c.Forget(path, [], bypass_governance=s.pick(False, True), version_ids=ids)
+        gaps = s.reader.run_query(find_history_gaps, command)
+        return replace(command, gaps=gaps or [(0, 0)])  # most histories are too short for more than an empty gap
     revisions = s.history(path := s.file())
     chosen = s.pick(revisions, revisions[:1], revisions[:2], [s.pick(*revisions)])
     return c.Forget(path, chosen, s.if_match(path), not s.often(), s.pick(False, True))

@@ -57,6 +57,7 @@ from raftfs.server.state import (
 )
 from raftfs.server.state.commands import TagVersion
 from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX
+from raftfs.server.state.queries.history_gaps import find_history_gaps
 from raftfs.server.state.rules import min_format_for_settings
 
 
@@ -172,7 +173,10 @@ class HistoryRoutes(RouteGroup):
             bypass_governance=bool(body.bypass_governance),
             version_ids=body.version_ids or [],
         )
-        result = await self.service.proposer.write(command, write)
+        self.service.proposer.require_leader()
+        self.service.access.authorize(command)
+        gaps = await self.service.list_thread.call(lambda reader: reader.run_query(find_history_gaps, command))
+        result = await self.service.proposer.write(replace(command, gaps=gaps), write)
         versions = [done for done in result.operations if done.inode]
         removals = [done for done in result.operations if not done.inode]
         forgotten = {

@@ -25,12 +25,13 @@ _EXPIRY_INTERVAL_S: Final = 0.01  # minimum time between two scans for expired p
 
 class _Proposal(msgspec.Struct, eq=False):
     """A command that awaits its result. ``since_s`` is its arrival time and ``ends_s`` its deadline, both on the event
-    loop's clock. ``proposed`` is True once the command is in the log."""
+    loop's clock. ``proposed`` is True once the command is in the log. ``weight``: see ``ProposalQueue.submit``."""
 
     command: bytes
     future: asyncio.Future[Any]
     since_s: float
     ends_s: float
+    weight: int = 0
     proposed: bool = False
 
 
@@ -60,12 +61,15 @@ class ProposalQueue:
         """Whether any proposal has not been appended to the log yet."""
         return bool(self._waiting)
 
-    async def submit(self, command: bytes, wake: Callable[[], None], *, timeout_s: float) -> Any:
+    async def submit(self, command: bytes, wake: Callable[[], None], *, timeout_s: float, weight: int = 0) -> Any:
         """Queue a command, call ``wake`` (which must trigger ``append_queued_to_log``), and return the result once
-        applied. Raises Overloaded, NotLeader or Unavailable if the command was not applied, or UnknownOutcome."""
-        return await self.begin(command, wake, timeout_s=timeout_s)
+        applied. Raises Overloaded, NotLeader or Unavailable if the command was not applied, or UnknownOutcome.
+        ``weight``: how long it may take to apply. An entry's weights add up to at most BATCH_WEIGHT_POINTS_MAX."""
+        return await self.begin(command, wake, timeout_s=timeout_s, weight=weight)
 
-    def begin(self, command: bytes, wake: Callable[[], None], *, timeout_s: float) -> asyncio.Future[Any]:
+    def begin(
+        self, command: bytes, wake: Callable[[], None], *, timeout_s: float, weight: int = 0
+    ) -> asyncio.Future[Any]:
         """Like ``submit``, but return a future for the result, so that the caller needs no task. Raises Overloaded."""
         if (loop := self._loop) is None:
             loop = self._loop = asyncio.get_running_loop()  # cached: each call costs a getpid system call
@@ -78,7 +82,7 @@ class ProposalQueue:
             detail = "too many writes are queued; try again later"
             raise Overloaded(detail, outcome="not_applied", retry_after_s=limits.BACKLOG_S_MIN)
         future, ends_s = loop.create_future(), now_s + timeout_s
-        self._waiting.append(_Proposal(command, future, now_s, ends_s))
+        self._waiting.append(_Proposal(command, future, now_s, ends_s, weight))
         self._waiting_bytes += len(command)
         if ends_s < self._timer_due_s:
             self._set_deadline_timer(ends_s)
@@ -154,12 +158,16 @@ class ProposalQueue:
         """Dequeue the proposals for one entry. The batch is empty if all waiting proposals have expired."""
         batch: list[_Proposal] = []
         size = 0
+        weight = 0
         while self._waiting and len(batch) < limits.BATCH_COMMANDS_MAX and size < limits.ENTRY_BYTES_MAX:
+            if batch and weight + self._waiting[0].weight > limits.BATCH_WEIGHT_POINTS_MAX:
+                break
             proposal = self._waiting.popleft()
             self._waiting_bytes -= len(proposal.command)
             if not proposal.future.done():  # its deadline may have passed
                 batch.append(proposal)
                 size += len(proposal.command)
+                weight += proposal.weight
         return batch
 
     def on_applied(self, index: int, term: int, results: Sequence[Any]) -> None:

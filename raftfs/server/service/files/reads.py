@@ -53,7 +53,9 @@ class ReadGate:
             )
         if read.consistency == "linearizable":
             await self._consensus.barrier(timeout_s=self.timeout_s(read))
+            await self._access.require_root_still_public()
             return None
+        await self._access.require_root_still_public()
         age_s = self._consensus.staleness_s()
         if read.consistency == "bounded" and (age_s is None or age_s > read.max_staleness_s):
             known = "has not caught up yet" if age_s is None else f"was last known to be up to date {age_s:.1f} s ago"

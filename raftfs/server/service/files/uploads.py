@@ -43,6 +43,7 @@ from raftfs.server.service.files.upload_memory import ChunkReservation, Received
 from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer, raise_if_rejected, request_fingerprint, under_lease
+from raftfs.server.state.chunks.uploads import load_last_upload_chunks
 from raftfs.server.state.commands import (
     Append,
     Code,
@@ -287,7 +288,7 @@ class UploadService:
         offset, sha256 = self._hashes.get(existing.id, (0, hashlib.sha256()))
         sha256 = sha256.copy()
         while offset < existing.offset:
-            pieces = self._reader.upload_chunks(existing.id, offset - limits.CHUNK_BYTES + 1, offset + 1)
+            pieces = self._reader.run_query(load_last_upload_chunks, existing.id, 0, offset + 1, 1)
             if not pieces:
                 raise errors.UploadNotFound("the upload was aborted, or has expired", outcome="not_applied")
             start, ref = pieces[-1]
@@ -299,7 +300,9 @@ class UploadService:
     def _chunks_after_last_boundary(self, upload: UploadState | None) -> list[ChunkAtOffset]:
         if upload is None:
             return []
-        return self._reader.upload_chunks(upload.id, upload.offset - upload.offset % limits.CHUNK_BYTES)
+        boundary = upload.offset - upload.offset % limits.CHUNK_BYTES
+        limit = limits.MERGED_CHUNKS_MAX  # any earlier pieces stay chunks of their own
+        return self._reader.run_query(load_last_upload_chunks, upload.id, boundary, upload.offset, limit)
 
     def _find_idempotent_result(
         self, command: CommitCommand, size: int | None, sha256: bytes | None, write: WriteOptions

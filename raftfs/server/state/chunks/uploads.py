@@ -75,6 +75,18 @@ def load_upload_chunks(
     return [(at, ChunkRef(digest, length)) for at, digest, length in rows]
 
 
+def load_last_upload_chunks(
+    db: sqlite3.Connection, upload_id: int, offset: int, stop: int, limit: int
+) -> list[tuple[int, ChunkRef]]:
+    """Return the last ``limit`` items of ``load_upload_chunks``."""
+    rows = db.execute(
+        "SELECT offset, digest, length FROM content_chunk WHERE content = ? AND offset >= ? AND offset < ?"
+        " ORDER BY offset DESC LIMIT ?",
+        (upload_id, offset, stop, limit),
+    ).fetchall()
+    return [(at, ChunkRef(digest, length)) for at, digest, length in reversed(rows)]
+
+
 def require_upload(db: sqlite3.Connection, upload_id: int) -> UploadState:
     upload = load_upload(db, upload_id)
     if upload is None:
@@ -126,12 +138,21 @@ class Uploads:
         if end > maximum:
             raise Rejected(Code.INVALID, f"a file can have at most {maximum} bytes", upload)
         if grows:
+            self._require_few_chunks_from(upload, offset)
             drop_content_chunk_refs(self._db, upload.id, start=offset)
         self._db.execute(
             "INSERT INTO content_chunk VALUES (?, ?, ?, ?)", (upload.id, offset, chunk.digest, chunk.length)
         )
         self.add_chunk_reference(chunk)
         return self._set_size_and_extend_expiry(upload, end)
+
+    def _require_few_chunks_from(self, upload: UploadState, offset: int) -> None:
+        """The leader never merges more chunks than this allows."""
+        if self._meta.format < Since.BOUNDED_STEPS:
+            return
+        maximum = self._meta.rules.merged_chunks_max
+        if len(load_last_upload_chunks(self._db, upload.id, offset, upload.offset, maximum + 1)) > maximum:
+            raise Rejected(Code.INVALID, f"a chunk can replace at most {maximum} others: merge fewer at once", upload)
 
     def _set_size_and_extend_expiry(self, upload: UploadState, end: int) -> Result:
         self._db.execute(

@@ -151,7 +151,10 @@ class RenameAndCopyHandler:
         do = "copy" if at is None else "restore"
         rejection = f"cannot {do} more than {maximum} entries at once: {do} the subdirectories one by one"
         while waiting:
-            found = self._list_entries_to_copy(waiting.pop(), at)
+            inode = waiting.pop()
+            if at is not None:
+                self._tree.count_scanned_names_or_reject(inode)
+            found = self._list_entries_to_copy(inode, at)
             self._tree.count_copied_entries_or_reject(len(found), rejection)
             waiting += [version.inode for _, version in found if version.is_directory]
             sizes = [version.size for _, version in found if not version.is_directory]

@@ -80,6 +80,7 @@ class FileTree:
         self.quotas = quotas
         self._uploads = uploads
         self.copied_entries = 0  # files, directories and pieces that the current command has copied
+        self.scanned_names = 0  # names that the current command has read to list directories at past revisions
         self.searched_rows = 0  # history entries that the current transaction has searched for old versions
         self.revision_before_command = 0  # reads never see the revisions between this and the command's last one
         self.transaction: Transaction | None = None  # while its operations are being applied
@@ -448,6 +449,19 @@ class FileTree:
         self.copied_entries += number
         if self.copied_entries > self.meta.rules.copy_entries_max:
             raise Rejected(Code.INVALID, rejection)
+
+    def count_scanned_names_or_reject(self, directory: int) -> None:
+        """Call this before listing a directory at a past revision, which also reads its names of all other times."""
+        if self.meta.format < Since.BOUNDED_STEPS:
+            return
+        maximum = self.meta.rules.scanned_names_max
+        self.scanned_names += namespace.count_names_ever(self.db, directory, maximum - self.scanned_names + 1)
+        if self.scanned_names > maximum:
+            raise Rejected(
+                Code.TOO_MANY_NAMES,
+                f"cannot restore a directory at once if its history has more than {maximum} names: restore its "
+                "entries one by one, as `raftfs undelete` does",
+            )
 
     def count_searched_rows(self, number: int) -> None:
         self.searched_rows += number

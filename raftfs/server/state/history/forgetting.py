@@ -13,11 +13,13 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
 from typing import NamedTuple
 
 import msgspec
 
 from raftfs import paths
+from raftfs.compatibility.formats import Since
 from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import AppliedOperation, Code, Forget, Result
 from raftfs.server.state.erasure.batches import enqueue_version_for_erasure
@@ -98,7 +100,7 @@ class VersionForgetter:
             and past.ends_in_deletion(path, binding, newer)
         ]
         before = self._meta.revision
-        result = self._restore_previous(path, resolved, requested, past)
+        result = self._restore_previous(command, resolved, requested, past)
         if self._meta.revision != before and bindings and bindings[0].until == INTEGER_MAX:
             bindings[0] = bindings[0]._replace(until=self._meta.revision, ended_ms=self._meta.clock_ms)
         done = {end: AppliedOperation(Code.OK, False, 0, 0, end) for end in removals}
@@ -149,10 +151,11 @@ class VersionForgetter:
         return found, True
 
     def _restore_previous(
-        self, path: str, resolved: ResolvedPath | None, requested: frozenset[int], past: PathHistory
+        self, command: Forget, resolved: ResolvedPath | None, requested: frozenset[int], past: PathHistory
     ) -> Result:
         """If the path's newest version or deletion is being forgotten, make the newest remaining one current."""
-        history = self._iter_files_and_markers(path, past)
+        path = command.path
+        history = self._iter_files_and_markers(path, past, command.gaps)
         newest = next(history, None)
         unchanged = Result(Code.OK, self._meta.revision)
         if resolved is None or newest is None or newest.revision not in requested:
@@ -171,17 +174,30 @@ class VersionForgetter:
         add_forgotten_version(self._db, path, revision, revision)
         return Result(Code.OK, revision, namespace.to_stat(path, present))
 
-    def _iter_files_and_markers(self, path: str, past: PathHistory) -> Iterator[VersionSpan | Removal]:
-        """Yield a path's history, newest first. The search skips any number of forgotten files, so a long one continues
-        in the kept rows if those are complete."""
-        rows_max = self._meta.rules.undelete_rows_max
+    def _iter_files_and_markers(
+        self, path: str, past: PathHistory, gaps: Sequence[tuple[int, int]]
+    ) -> Iterator[VersionSpan | Removal]:
+        """Yield a path's history, newest first. Any number of forgotten files can lie in between, so the search skips
+        the ``gaps``, or continues in the kept rows if those are complete."""
+        if self._meta.format < Since.BOUNDED_STEPS:
+            yield from filter(is_file_or_marker, past.iter_versions_and_deletions(path))
+            return
+        rules = self._meta.rules
+        for bound in chain.from_iterable(gaps):
+            check_range("bound of a gap", bound, 0, self._meta.revision)
         is_all_kept = are_all_versions_kept(self._db, path)
-        for scanned, one in enumerate(past.iter_versions_and_deletions(path)):
+        for scanned, one in enumerate(past.iter_resumable(path, gaps=gaps)):
             if is_file_or_marker(one):
                 yield one
-            elif is_all_kept and scanned >= rows_max and isinstance(one, int) and one > 0:  # a resume point
+            elif is_all_kept and scanned >= rules.undelete_rows_max and isinstance(one, int):  # a resume point
                 yield from map(past.entry_of_kept_row, iter_kept_rows(self._db, path, one))
                 return
+            elif scanned >= rules.searched_rows_max:
+                raise Rejected(
+                    Code.INVALID,
+                    f"the history of {path} is too long to search for its previous version: try again, with fewer "
+                    "versions at once",
+                )
 
     def _reinstate_previous_version(self, path: str, resolved: ResolvedPath, old: VersionSpan) -> Result:
         """Make an old version current again, under a new inode, because the later ones are being forgotten."""

@@ -33,13 +33,14 @@ from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.clock_rewinds import load_clock_rewind
 from raftfs.server.state.storage.contents import ContentRefCounts
+from raftfs.server.state.storage.ended_locks import do_locks_need_pruning, take_ended_rows
 from raftfs.server.state.storage.forgotten import (
     delete_obsolete_forgotten_rows,
     has_forgotten_rows,
     has_obsolete_forgotten_rows,
     pop_pending_deletion,
 )
-from raftfs.server.state.storage.locked_versions import delete_locked_row, do_locks_need_pruning, find_ended_rows
+from raftfs.server.state.storage.locked_versions import delete_locked_row
 from raftfs.server.state.storage.namespace import PRUNED_INODE
 from raftfs.server.state.storage.pruning_cursors import (
     PastRow,
@@ -176,7 +177,10 @@ class _PruneStep:
 
     def release_ended_locks(self, meta: StateMeta) -> None:
         if self._version >= Since.OBJECT_LOCK:
-            for row in find_ended_rows(self._db, meta.clock_ms, meta.steady_ms, self._remaining_row_budget):
+            rows, has_cursor_moved = take_ended_rows(self._db, meta, self._remaining_row_budget)
+            if has_cursor_moved and not rows:
+                self.rows_done = max(self.rows_done, 1)
+            for row in rows:
                 delete_locked_row(self._db, self._contents, row)
                 record_version_change(self._db, meta, row.path, background=True)
                 self.rows_done += 1

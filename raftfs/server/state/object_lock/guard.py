@@ -310,6 +310,7 @@ class ObjectLockGuard:
             if at is None:
                 children = namespace.children(self._db, version.inode, "", maximum + 1)
             else:
+                self._tree.count_scanned_names_or_reject(version.inode)
                 children = namespace.list_children_at(self._db, version.inode, "", maximum + 1, at)
             if is_counted:
                 self._tree.count_copied_entries_or_reject(cost * len(children), rejection)

@@ -7,7 +7,7 @@ component is looked up once per *binding* of its parent: a range of revisions in
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import cached_property
 from itertools import chain
 from typing import NamedTuple, TypeGuard
@@ -40,7 +40,7 @@ from raftfs.server.state.storage.locked_versions import (
     rows_of_revision,
 )
 from raftfs.server.state.storage.namespace import PRUNED_INODE, VERSION_COLUMNS, VersionRow
-from raftfs.server.state.storage.revision_spans import last_revision_before_command
+from raftfs.server.state.storage.revision_spans import last_revision_before_command, last_revision_of_command
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 from raftfs.server.state.storage.version_ids import load_marker_id, supports_version_ids
 
@@ -123,22 +123,36 @@ def name_bindings(db: sqlite3.Connection, path: str, *, all_pruned: bool = False
     Also yield None for each directory visited on the way, so that the caller can bound the work. ``all_pruned``: also
     yield the bindings of pruned ancestors, during which the path's inode is unknown.
     """
+    for binding, is_ancestor in walk_bindings(db, path):
+        is_wanted = not is_ancestor or (all_pruned and binding.inode == PRUNED_INODE)
+        yield binding if is_wanted else None
+
+
+def walk_bindings(db: sqlite3.Connection, path: str, seek: int = INTEGER_MAX) -> Iterator[tuple[NameBinding, bool]]:
+    """Yield the bindings of a path that started before the revision ``seek``, newest first, and on the way those of its
+    ancestors (marked True). None ends later than the one before it. Newer bindings are not read."""
     names = paths.components(path)
-    levels = [_bindings_within_parent(db, names[0], NameBinding(ROOT_INODE, 0, INTEGER_MAX, None))]
+    root = NameBinding(ROOT_INODE, 0, INTEGER_MAX, None)
+    if not names:
+        yield root, False
+        return
+    levels = [_bindings_within_parent(db, names[0], root, seek)]
     while levels:
         binding = next(levels[-1], None)
         if binding is None:
             levels.pop()
-        elif len(levels) == len(names) or (all_pruned and binding.inode == PRUNED_INODE):
-            yield binding
-        else:
-            yield None
-            levels.append(_bindings_within_parent(db, names[len(levels)], binding))
+            continue
+        is_ancestor = len(levels) < len(names)
+        yield binding, is_ancestor
+        if is_ancestor:
+            levels.append(_bindings_within_parent(db, names[len(levels)], binding, seek))
 
 
-def _bindings_within_parent(db: sqlite3.Connection, name: str, directory: NameBinding) -> Iterator[NameBinding]:
+def _bindings_within_parent(
+    db: sqlite3.Connection, name: str, directory: NameBinding, seek: int
+) -> Iterator[NameBinding]:
     """Yield the bindings of a name during one binding of its parent directory, newest first."""
-    before = directory.until
+    before = min(directory.until, seek)
     while True:
         raise_if_read_cancelled()
         rows = db.execute(
@@ -212,7 +226,37 @@ class PathHistory:
         Interspersed integers are resume points: everything that follows is older than that revision, so a caller that
         has scanned enough can start the next page there. 0 is not a valid resume point.
         """
-        entries = self._iter_unpruned(path, before)
+        return self._merge_retained(path, before, self._iter_unpruned(path, before), with_kept=with_kept)
+
+    def iter_resumable(
+        self, path: str, before: int | None = None, seek: int = INTEGER_MAX, gaps: Sequence[tuple[int, int]] = ()
+    ) -> Iterator[VersionSpan | Removal | int]:
+        """Like ``iter_versions_and_deletions``, for commands that must bound their work. Whatever is passed over yields
+        a resume point, and what follows a point is at or below it.
+
+        ``seek``: one more than the last point of an earlier search, whose rows are then not read again. ``gaps``:
+        pairs of points, newest first, between which nothing is yielded but kept and locked versions.
+        """
+        return self._merge_retained(path, before, self.iter_unpruned_resumable(path, before, seek, gaps))
+
+    def iter_unpruned_resumable(
+        self, path: str, before: int | None = None, seek: int = INTEGER_MAX, gaps: Sequence[tuple[int, int]] = ()
+    ) -> Iterator[VersionSpan | Removal | int]:
+        """Like ``iter_resumable``, without kept and locked versions."""
+        entries = self._iter_unpruned(path, before, seek)
+        waiting = [*reversed(gaps)]
+        while (one := next(entries, None)) is not None:
+            yield one
+            if not isinstance(one, int):
+                continue
+            while waiting and one < waiting[-1][0]:
+                _, lower = waiting.pop()
+                if lower < one:
+                    entries = self._iter_unpruned(path, min(before or INTEGER_MAX, lower + 1), lower + 1)
+
+    def _merge_retained(
+        self, path: str, before: int | None, entries: Iterator[VersionSpan | Removal | int], *, with_kept: bool = True
+    ) -> Iterator[VersionSpan | Removal | int]:
         if self.has_locked_versions:
             entries = self._merge_locked(path, before or INTEGER_MAX, entries)
         if self.has_kept_versions and with_kept:
@@ -298,30 +342,50 @@ class PathHistory:
         )
         return VersionSpan(row.version, row.since, row.until, row.ended_ms, is_removed, at)
 
-    def _iter_unpruned(self, path: str, before: int | None) -> Iterator[VersionSpan | Removal | int]:
+    def _iter_unpruned(
+        self, path: str, before: int | None, seek: int | None = None
+    ) -> Iterator[VersionSpan | Removal | int]:
+        """With ``seek``, the resume points are those of ``iter_resumable``. Older formats count the others."""
         has_forgotten = self._has_forgotten and has_forgotten_entries(self._db, path)
 
         def forgotten(revision: int) -> HiddenHistoryEntry | None:
             return find_forgotten_entry(self._db, path, revision) if has_forgotten else None
 
         limit, newer = before or INTEGER_MAX, None  # newer: the revision at which the next binding started
-        root = iter([NameBinding(ROOT_INODE, 0, INTEGER_MAX, None)])
-        for binding in name_bindings(self._db, path) if path != paths.ROOT else root:
-            if binding is None:
-                yield 0
+        for binding, is_ancestor in walk_bindings(self._db, path, seek or INTEGER_MAX):
+            if seek is not None:
+                yield binding.until
+            else:
+                yield 0 if is_ancestor else min(binding.until, limit)
+            if is_ancestor:
                 continue
-            yield min(binding.until, limit)
+            if newer is None and seek not in (None, INTEGER_MAX):
+                newer = self._find_start_in_same_command(path, binding.until)
             if binding.until < limit and not forgotten(binding.until) and self.ends_in_deletion(path, binding, newer):
                 yield self._removal(path, binding.until, binding.ended_ms)
             is_removed = binding.until not in (newer, INTEGER_MAX)
             for span in self._versions_during_binding(binding, limit, is_removed=is_removed):
                 hidden = forgotten(span.revision)
                 if hidden is not None and span.since < hidden.until:
+                    if seek is not None:
+                        yield span.since
                     continue
                 since = hidden.since if hidden is not None and span.since == hidden.reinstated_at else span.since
                 if since < limit:
                     yield span._replace(since=since)
             newer = binding.since
+
+    def _find_start_in_same_command(self, path: str, end: int) -> int | None:
+        """Return the revision at which a path got its next inode, if the command that ended a binding gave it one."""
+        if end == INTEGER_MAX:
+            return None
+        start = None
+        for binding, is_ancestor in walk_bindings(self._db, path, last_revision_of_command(self._db, end) + 1):
+            if binding.until <= end:
+                break
+            if not is_ancestor:
+                start = binding.since
+        return start
 
     def ends_in_deletion(self, path: str, binding: NameBinding, newer: int | None) -> bool:
         """Return True if the path lost its inode through a file deletion, and a read could have seen it missing

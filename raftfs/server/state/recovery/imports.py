@@ -12,6 +12,7 @@ from typing import Any
 
 import msgspec
 
+from raftfs import paths
 from raftfs.server.state.access.bindings import BindingCommandHandler, encode_binding_numbers, find_binding
 from raftfs.server.state.access.shares import ShareCommandHandler
 from raftfs.server.state.access.tokens import (
@@ -235,14 +236,21 @@ class ConfigurationImporter:
             lists=command.lists,
             policy=command.policy,
         )
-        if command.is_suspended and not is_share_suspended(self._db, share, share.path, lists=True):
-            raise Rejected(
-                Code.PRECONDITION_FAILED,
-                "it was suspended by a public access block or by ignore_public_acls, which this cluster lacks",
-            )
+        if command.is_suspended:
+            self._require_suspended(share)
         share_id = ShareCommandHandler(self._db, self._meta).store(share, inode)
         store_imported_owner(self._db, "share", share_id, command.owner)
         return Result(Code.OK, self._meta.revision)
+
+    def _require_suspended(self, share: Share) -> None:
+        """An import must not make public what its source did not."""
+        entries_max = self._meta.rules.scanned_names_max
+        if is_share_suspended(self._db, share, share.path, lists=True, entries_max=entries_max):
+            return
+        detail = "it was suspended by a public access block or by ignore_public_acls, which this cluster lacks"
+        if share.path == paths.ROOT:
+            detail += f" (in the first {entries_max} entries of /). If you still need the share, create it again"
+        raise Rejected(Code.PRECONDITION_FAILED, detail)
 
     def _find_shared_version(self, command: ImportShare) -> tuple[int | None, int | None]:
         """Return this cluster's inode and revision of the contents to which a share is limited, if it is."""

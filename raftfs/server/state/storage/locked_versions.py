@@ -19,14 +19,12 @@ from raftfs import paths
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Stat
 from raftfs.server.state.lock_records import LockConfiguration, ObjectLock, Retention, RetentionMode
-from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.cancellation import raise_if_read_cancelled
 from raftfs.server.state.storage.contents import ContentRefCounts
 from raftfs.server.state.storage.kept_versions import KeptRow, find_import_address
 from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.revision_spans import last_revision_before_command
-from raftfs.server.state.storage.steady_time import is_tick_due, load_steady_ms
 from raftfs.server.state.storage.version_ids import prune_marker_ids, supports_version_ids
 
 BELOW_SQL: Final = "path > rtrim(:top, '/') || '/' AND path < rtrim(:top, '/') || '0'"  # "0" follows "/"
@@ -203,16 +201,3 @@ def release_marker_id(db: sqlite3.Connection, removed_at: int | None) -> None:
     if removed_at is not None and supports_version_ids(db):
         (oldest,) = db.execute("SELECT oldest FROM pruning").fetchone()
         prune_marker_ids(db, removed_at - 1, min(removed_at, oldest))
-
-
-def find_ended_rows(db: sqlite3.Connection, now_ms: int, steady_ms: int, limit: int) -> list[LockedRow]:
-    has_ended = "NOT legal_hold AND steady_end_ms <= :steady AND retain_until_ms <= :now"
-    clauses = f"{has_ended} ORDER BY steady_end_ms, id LIMIT :limit"
-    return select_locked_rows(db, clauses, now=now_ms, steady=steady_ms, limit=limit)
-
-
-def do_locks_need_pruning(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
-    """Return True if a lock has ended, or if the locks need a command that advances steady time."""
-    return has_locked_versions(db) and (
-        is_tick_due(db, now_ms, rules) or bool(find_ended_rows(db, now_ms, load_steady_ms(db, now_ms, rules), 1))
-    )

@@ -245,6 +245,16 @@ def children(db: sqlite3.Connection, parent: int, after: str, limit: int) -> lis
     return [(row[0], _to_version_row(row[1:])) for row in rows]
 
 
+def count_names_ever(db: sqlite3.Connection, parent: int, limit: int) -> int:
+    """Return the number of a directory's current and past entries, which ``list_children_at`` may all have to read.
+    Counting stops at ``limit``."""
+    query = (
+        "SELECT count(*) FROM (SELECT 1 FROM dirent WHERE parent = :parent UNION ALL"
+        " SELECT 1 FROM dirent_past WHERE parent = :parent LIMIT :limit)"
+    )
+    return int(db.execute(query, {"parent": parent, "limit": limit}).fetchone()[0])
+
+
 def list_children_at(
     db: sqlite3.Connection, parent: int, after: str, limit: int, revision: int, *, placeholders: bool = False
 ) -> list[tuple[str, VersionRow]]:

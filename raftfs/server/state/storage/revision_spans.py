@@ -34,6 +34,11 @@ def first_revision_of_command(db: sqlite3.Connection, revision: int) -> int:
     return row[0] if row is not None and revision <= row[1] else revision
 
 
+def last_revision_of_command(db: sqlite3.Connection, revision: int) -> int:
+    around = _enclosing_span(db, revision)
+    return revision if around is None else around[1]
+
+
 def prune_revision_spans(db: sqlite3.Connection, limit: int) -> int:
     """Delete up to ``limit`` spans whose revisions are no longer readable, and return the number deleted."""
     return db.execute(

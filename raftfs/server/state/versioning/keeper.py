@@ -7,8 +7,7 @@ transaction leaves behind is kept.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator
-from itertools import islice
+from typing import NamedTuple
 
 import msgspec
 
@@ -30,6 +29,7 @@ from raftfs.server.state.storage.kept_versions import (
 )
 from raftfs.server.state.storage.locked_versions import delete_positioned_row, origin_of, rows_of_data
 from raftfs.server.state.storage.namespace import VersionRow
+from raftfs.server.state.storage.schema import INTEGER_MAX
 from raftfs.server.state.storage.settings import load_settings
 from raftfs.server.state.storage.version_changes import record_version_change
 from raftfs.server.state.storage.withheld_versions import (
@@ -37,6 +37,21 @@ from raftfs.server.state.storage.withheld_versions import (
     find_due_withheld_rows,
     insert_withheld_row,
 )
+
+
+class HistoryCursor(NamedTuple):
+    """Where the search of a path's history continues; see ``PathHistory.iter_resumable``."""
+
+    before: int = INTEGER_MAX
+    seek: int = INTEGER_MAX
+
+
+class EndedEntries(NamedTuple):
+    """A part of a path's history. ``passed_rows``: the others that were read. ``following``: None at the end."""
+
+    entries: list[VersionSpan | Removal]
+    passed_rows: int
+    following: HistoryCursor | None
 
 
 def are_kept_versions_due(db: sqlite3.Connection, now_ms: int) -> bool:
@@ -53,18 +68,27 @@ class VersionKeeper:
         self._policies = tree.history_policies
 
     def keep_ended(
-        self, history: PathHistory, path: str, first: int, limit: int, before: int | None = None
-    ) -> tuple[int, int | None]:
+        self,
+        history: PathHistory,
+        path: str,
+        first: int,
+        limit: int,
+        cursor: HistoryCursor | None = None,
+        *,
+        may_pause: bool = False,
+    ) -> EndedEntries:
         """Keep the versions and markers of a path that ended at or after the revision ``first``. With 0, also apply
         the policy to those that are kept already.
 
-        Examine up to ``limit`` of them, starting below the revision ``before``. Return the number examined, and the
-        next ``before`` (None at the end).
+        Examine up to ``limit`` of them, starting at ``cursor``, and return them. ``may_pause``: the caller continues
+        later, so the search may also stop among rows that it passes over.
         """
         policy = self._policies.nearest(path)
         versioning = self._tree.version_ids.versioning(path)
         current = self._settle_current(path, versioning)
-        entries = list(islice(_iter_ended(history, path, first, before), limit))
+        passed_max = limit * self._meta.rules.keeping_passed_rows if may_pause else INTEGER_MAX
+        found = _find_ended(history, path, first, cursor or HistoryCursor(), limit, passed_max)
+        entries = found.entries
         for entry in entries:
             if entry.is_kept:
                 self._reschedule(find_kept_data(self._db, path, _origin(entry)))
@@ -72,7 +96,7 @@ class VersionKeeper:
                 self._keep(path, entry, current, versioning, is_backlog=first == 0)
         if entries and policy is not None and policy.versions is not None:
             self._delete_excess(path, policy.versions, 2 * limit)
-        return len(entries), history_position(entries[-1]) if len(entries) == limit else None
+        return found
 
     def drop_row_of_current(self, path: str) -> None:
         """Delete the row of a version that has become current again."""
@@ -265,24 +289,39 @@ class VersionKeeper:
         delete_positioned_row(self._db, self._tree.contents, row)
 
 
-def _iter_ended(history: PathHistory, path: str, first: int, before: int | None) -> Iterator[VersionSpan | Removal]:
-    """Yield the noncurrent file versions and the deletions of a path, newest first, back to the revision ``first``."""
-    for entry in history.iter_versions_and_deletions(path, before):
+def _find_ended(
+    history: PathHistory, path: str, first: int, start: HistoryCursor, limit: int, passed_max: int
+) -> EndedEntries:
+    """Return up to ``limit`` noncurrent file versions and deletions of a path, newest first, back to the revision
+    ``first``. Also stop after passing about ``passed_max`` rows."""
+    entries: list[VersionSpan | Removal] = []
+    before, seek = start
+    passed = 0
+    for entry in history.iter_resumable(path, before, seek):
         if isinstance(entry, int):
-            if 0 < entry < first:
+            if entry < first:
                 # A locked version that was reinstated has its old position, however recently it ended.
-                locked = history.find_locked_version_before(path, entry)
+                locked = history.find_locked_version_before(path, min(entry, start.before))
                 if locked is not None and locked.until is not None and locked.until >= first:
-                    yield locked
-                return
+                    entries.append(locked)
+                break
+            passed += entry != INTEGER_MAX
+            seek = min(seek, entry + 1)
+            before = min(before, seek)
+            if passed >= passed_max and seek < start.seek:
+                return EndedEntries(entries, passed, HistoryCursor(before, seek))
             continue
         end = entry.revision if isinstance(entry, Removal) else entry.until
         if end is None:
             continue
         if end < first:
-            return
+            break
         if isinstance(entry, Removal) or entry.is_file:
-            yield entry
+            entries.append(entry)
+            before = min(before, history_position(entry))
+            if len(entries) == limit:
+                return EndedEntries(entries, passed, HistoryCursor(before, seek))
+    return EndedEntries(entries, passed, None)
 
 
 def _origin(entry: VersionSpan | Removal) -> int:

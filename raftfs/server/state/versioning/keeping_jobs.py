@@ -10,23 +10,28 @@ from __future__ import annotations
 import sqlite3
 from typing import NamedTuple
 
+import msgspec
+
 from raftfs import paths
-from raftfs.server.state.queries.key_history import iter_all_keys
 from raftfs.server.state.queries.path_history import PathHistory
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 from raftfs.server.state.storage.version_changes import record_version_change
-from raftfs.server.state.versioning.keeper import VersionKeeper
+from raftfs.server.state.versioning.keeper import HistoryCursor, VersionKeeper
+from raftfs.server.state.versioning.key_search import KeySearch, continue_key_search
 
 
 class KeepingJob(NamedTuple):
     """Keeps what ended below the directory ``path`` from the revision ``first`` on. The keys up to ``after`` are done,
-    except, if ``before`` is set, the versions of that key below this revision."""
+    except, if ``before`` is set, the versions of that key below this revision. ``seek``: see ``HistoryCursor``.
+    ``search``: the encoded state of an unfinished search for the next key."""
 
     id: int
     path: str
     first: int
     after: str = ""
     before: int | None = None
+    seek: int | None = None
+    search: bytes | None = None
 
 
 class KeepingJobs:
@@ -41,7 +46,7 @@ class KeepingJobs:
         if earliest is not None:
             first = min(first, earliest)
             self._db.execute("DELETE FROM keeping_job WHERE path = ?", (path,))
-        added = self._db.execute("INSERT INTO keeping_job VALUES (NULL, ?, ?, '', NULL)", (path, first))
+        added = self._db.execute("INSERT INTO keeping_job VALUES (NULL, ?, ?, '', NULL, NULL, NULL)", (path, first))
         assert added.lastrowid is not None
         return self._run(KeepingJob(added.lastrowid, path, first), budget) if budget > 0 else 0
 
@@ -62,23 +67,34 @@ class KeepingJobs:
 
     def _run(self, job: KeepingJob, budget: int) -> int:
         history = PathHistory(self._db, self._meta.revision)
-        keys = iter_all_keys(history, self._db, job.path, "", job.after)
-        key, before = job.after, job.before
+        passed_per_row = self._meta.rules.keeping_passed_rows  # rows that are only read cost less
+        key = job.after
+        cursor = None if job.before is None else HistoryCursor(job.before, job.seek or INTEGER_MAX)
+        search = None if job.search is None else msgspec.msgpack.decode(job.search, type=KeySearch)
         done = 0
         while done < budget:
             done += 1
-            if before is None:
-                found = next(keys, None)
-                if found is None:
+            if cursor is None:
+                search = search or KeySearch(len(key))
+                rows_max = (budget - done + 1) * passed_per_row
+                rows = continue_key_search(self._db, search, job.path, key, job.first, rows_max)
+                done += rows // passed_per_row
+                if not search.is_finished:
+                    continue
+                if search.found is None:
                     self._db.execute("DELETE FROM keeping_job WHERE id = ?", (job.id,))
                     return done
-                key, stub = found
-                if stub.is_directory:
-                    continue
+                key = search.found
+                search = None
             path = paths.join(job.path, key)
-            examined, before = self._keeper.keep_ended(history, path, job.first, budget - done + 1, before)
-            done += examined
-            if examined:
+            step = self._keeper.keep_ended(history, path, job.first, max(1, budget - done + 1), cursor, may_pause=True)
+            cursor = step.following
+            done += len(step.entries) + step.passed_rows // passed_per_row
+            if step.entries:
                 record_version_change(self._db, self._meta, path, background=True)
-        self._db.execute("UPDATE keeping_job SET after = ?, before = ? WHERE id = ?", (key, before, job.id))
+        before, seek = cursor or (None, None)
+        self._db.execute(
+            "UPDATE keeping_job SET after = ?, before = ?, seek = ?, search = ? WHERE id = ?",
+            (key, before, seek, None if search is None else msgspec.msgpack.encode(search), job.id),
+        )
         return done

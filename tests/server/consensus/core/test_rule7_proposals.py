@@ -15,6 +15,7 @@ from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.core.proposals import ProposalQueue
 from raftfs.server.consensus.interfaces import MemberComponents
 from raftfs.server.consensus.log.entries import decode_batch
+from raftfs.server.service.command_weights import HEAVY, MODERATE
 from tests.server.consensus.harness.guarded_cluster import GuardedFactory
 from tests.server.consensus.harness.members import running_members
 from tests.server.consensus.harness.plain_cluster import PySyncObjFactory
@@ -247,6 +248,25 @@ async def test_raftfs_resolves_both_proposals_when_a_log_index_is_reused() -> No
     assert first.done()
     with pytest.raises((Unavailable, UnknownOutcome)):
         await first
+
+
+async def test_raftfs_keeps_heavy_commands_in_separate_entries() -> None:
+    entries: list[bytes] = []
+
+    def append(data: bytes) -> tuple[int, int]:
+        entries.append(b"".join(decode_batch(data)))
+        return len(entries), 1
+
+    proposals = ProposalQueue(append)
+    weights = {"H": HEAVY, "m": MODERATE, ".": 0}
+    writes = [
+        proposals.begin(kind.encode(), lambda: None, timeout_s=30, weight=weights[kind]) for kind in ".H.H." + "m" * 17
+    ]
+    while proposals.has_queued_proposals:
+        proposals.append_queued_to_log(0)
+    assert entries == [b".H.", b"H.", b"m" * 16, b"m"]
+    proposals.close()
+    await asyncio.gather(*writes, return_exceptions=True)
 
 
 async def test_raftfs_batches_commands_while_entries_are_in_flight() -> None:
