@@ -247,7 +247,7 @@ class RaftTimes(ConfigModel):
     increase automatically, by up to a factor of five."""
 
     heartbeat_ms: Annotated[int, Field(ge=5, le=5_000)] = 50
-    """Interval between the leader's heartbeats."""
+    """Interval between the leader's heartbeats. An idle leader doubles it, up to a quarter of the minimum timeout."""
     election_timeout_ms_min: Annotated[int, Field(ge=20, le=60_000)] = 400
     """Minimum election timeout. A follower starts an election if it receives no heartbeat for a random time between the
     minimum and the maximum."""

@@ -67,6 +67,12 @@ class RaftContext(NamedTuple):
         return self.adaptive_timeout.load_adjusted_timeout_s(self.times.election_timeout_ms_max / 1000)
 
     @property
+    def idle_heartbeat_s(self) -> float:
+        """The interval between the heartbeats of an idle leader: doubled, if four still fit in an election timeout."""
+        interval_ms = min(2 * self.times.heartbeat_ms, self.times.election_timeout_ms_min / 4)
+        return max(interval_ms, self.times.heartbeat_ms) / 1000
+
+    @property
     def retry_interval_s(self) -> float:
         """Seconds after which a request to another member is repeated if there is no response."""
         return _RETRY_AFTER_HEARTBEATS * self.times.heartbeat_ms / 1000

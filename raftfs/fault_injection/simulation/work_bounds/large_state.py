@@ -78,7 +78,9 @@ def _add_histories(store: MeteredStore, names: list[str]) -> None:
     store.add(one for name in names for one in (put(f"/emptied/{name}"), c.Remove(f"/emptied/{name}")))
     written = store.add(put(f"/forgotten/{name}") for name in names)
     store.add(c.Append(f"/forgotten/{name}", 1, b"y") for name in names)
-    store.add(c.Forget(f"/forgotten/{name}", [one.revision + store.size]) for name, one in zip(names, written, strict=True))
+    store.add(
+        c.Forget(f"/forgotten/{name}", [one.revision + store.size]) for name, one in zip(names, written, strict=True)
+    )
 
 
 def _add_buckets(store: MeteredStore, names: list[str]) -> None:

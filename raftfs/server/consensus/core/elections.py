@@ -28,6 +28,7 @@ class ElectionTimer:
 
     def __init__(self, context: RaftContext, start_election: Callable[[], None]) -> None:
         self._state, self._times, self._emit, self._clock, self._rng, self._adaptive_timeout = context
+        self._idle_heartbeat_s = context.idle_heartbeat_s
         self._start_election = start_election
         self.may_vote = True  # whether this member grants votes and pre-votes
         self.may_campaign = True  # whether it requests them
@@ -51,7 +52,7 @@ class ElectionTimer:
         """Record an append from ``peer``, the leader of ``term``, and adapt the timeout to how late it arrived."""
         state, now_s = self._state, self._clock()
         if (peer, term) == (state.leader_id, state.term):
-            self._adaptive_timeout.record_delay(now_s - state.leader_heard_s - self._times.heartbeat_ms / 1000)
+            self._adaptive_timeout.record_delay(now_s - state.leader_heard_s - self._idle_heartbeat_s)
         state.leader_heard_s = now_s
 
     def record_contact(self, peer: str) -> None:

@@ -47,6 +47,7 @@ from raftfs.server.consensus.recovery.rollback_detection import RollbackDetector
 log = logging.getLogger(__name__)
 
 _SNAPSHOT_NOTICE_INTERVAL_S: Final = 1.0  # minimum time between SnapshotRequired messages to a follower
+_IDLE_AFTER_S: Final = 2.0  # without a new entry
 _COMMIT_PIGGYBACK_WAIT_S: Final = 0.01  # how long a new commit index waits for entries to be sent with
 
 
@@ -101,7 +102,9 @@ class Raft:
         self.state = RaftState(me, base.voters - {me})
         self.context = context = RaftContext(self.state, times, emit, clock, rng, AdaptiveTimeout(clock))
         self.journal, self._emit, self._clock = journal, emit, clock
-        self._heartbeat_s = times.heartbeat_ms / 1000
+        self._heartbeat_s = times.heartbeat_ms / 1000  # the current interval, see ``_schedule_heartbeats``
+        self._log_position = (0, 0, 0)  # term, last index and commit index, as of the last tick
+        self._log_changed_s = clock()
         self._base_configuration, self._base_index, self._require_uuids = base, base_index, require_uuids
         # The newest configuration, committed or not, determines majorities.
         self.configuration, self.configuration_index = base, base_index
@@ -201,7 +204,8 @@ class Raft:
         self._is_transferring = False
         for peer in self._progress:
             self._record_peer_log_position(peer)
-        self._align_heartbeats()
+        if self.state.is_leader:
+            self._schedule_heartbeats()
         # Followers learn the commit index with the next entries, or in a message of its own if none follow soon.
         self._replicate_all(_COMMIT_PIGGYBACK_WAIT_S if applied_index == self.state.last_index else float("inf"))
         self.rejoin.tick(applied_index)
@@ -451,10 +455,19 @@ class Raft:
             for peer, progress in self._progress.items():
                 self._replicate(peer, progress, commit_wait_s)
 
-    def _align_heartbeats(self) -> None:
-        """When one heartbeat is due, also send those that are half due, so that an idle leader wakes only once."""
-        now_s = self._clock()
-        if self.state.is_leader and now_s >= self.next_heartbeat_s - 0.1 * self._heartbeat_s:
+    def _schedule_heartbeats(self) -> None:
+        """Make an idle leader wake rarely: lengthen the interval while the log is unchanged, and when one heartbeat is
+        due, also send those that are half due."""
+        state, now_s = self.state, self._clock()
+        position = (state.term, state.last_index, state.commit_index)
+        if position != self._log_position:
+            self._log_position = position
+            self._log_changed_s = now_s
+        if now_s - self._log_changed_s >= _IDLE_AFTER_S:
+            self._heartbeat_s = self.context.idle_heartbeat_s
+        else:
+            self._heartbeat_s = self.context.times.heartbeat_ms / 1000
+        if now_s >= self.next_heartbeat_s - 0.1 * self._heartbeat_s:
             for progress in self._progress.values():
                 if now_s - progress.sent_at_s >= self._heartbeat_s / 2:
                     progress.sent_at_s = float("-inf")

@@ -33,14 +33,16 @@ _HOLDS_REFRESH_S: Final = 1.0  # how often a long pruning run queries the member
 async def run_periodically(period_s: float, work: Callable[[], Awaitable[object]], name: str) -> None:
     """Call ``work`` once per period, forever; immediately if the last call overran. Log errors and continue."""
     loop = asyncio.get_running_loop()
+    due_s = loop.time()
     while True:
-        due_s = loop.time() + period_s
+        due_s += period_s  # without drift, tasks with the same period keep sharing one wake-up of an idle node
         try:
             await work()
         except RaftfsError as error:
             _log.info("%s: %s", name, error.detail)
         except Exception:
             _log.exception("background task '%s' failed and will be retried", name)
+        due_s = max(due_s, loop.time())
         await asyncio.sleep(due_s - loop.time())
 
 
