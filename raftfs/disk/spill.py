@@ -2,6 +2,7 @@
 
 All requests of a process share one file, so each needs no descriptor of its own. The file has no name, is never synced,
 and disappears with its last block. Each block has a checksum in memory, because it is hashed or sent only later.
+One slow client can keep the file alive for days, so unused blocks are overwritten: their data may have to be erased.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from collections import deque
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from queue import SimpleQueue
 from typing import Final
 
 from raftfs.limits import SLOW_CLIENT_BLOCK_BYTES, SPILL_FILE_BYTES_MAX, SPILL_FREE_BYTES_MIN, SPILL_THREADS
@@ -36,15 +38,19 @@ class _BlockFile:
     def __init__(self, directory: str) -> None:
         with tempfile.TemporaryFile(buffering=0, dir=directory) as file:
             self.fd = os.dup(file.fileno())
-        self.free_offsets = deque[int]()
+        # Finalizers run at any point of any thread, so they must take no lock. This queue's ``put`` needs none.
+        self.released_offsets = SimpleQueue[int | None]()
+        self._free_offsets = deque[int]()
         self._size = 0
-        weakref.finalize(self, _close_in_thread, self.fd).atexit = False
+        arguments = (self.fd, self.released_offsets, self._free_offsets)
+        threading.Thread(target=_wipe_released_blocks, args=arguments, name="raftfs-spill-wipe", daemon=True).start()
+        weakref.finalize(self, self.released_offsets.put, None).atexit = False
 
     def allocate(self) -> int:
         """Return the offset of an unused block. Raises OSError."""
         with _lock:
-            if self.free_offsets:
-                return self.free_offsets.pop()
+            if self._free_offsets:
+                return self._free_offsets.pop()
             if self._size >= SPILL_FILE_BYTES_MAX:
                 raise OSError(errno.EFBIG, f"the file has reached its limit of {SPILL_FILE_BYTES_MAX >> 30} GiB")
             space = os.fstatvfs(self.fd)
@@ -54,10 +60,14 @@ class _BlockFile:
             return self._size - SLOW_CLIENT_BLOCK_BYTES
 
 
-def _close_in_thread(fd: int) -> None:
-    """Closing frees the file's space, which takes too long for an event loop."""
-    with suppress(RuntimeError):  # the process is exiting
-        SPILL_POOL.submit(os.close, fd)
+def _wipe_released_blocks(fd: int, released_offsets: SimpleQueue[int | None], free_offsets: deque[int]) -> None:
+    """Overwrite each released block, and only then allow its reuse. At None, close the file, which frees its space."""
+    zeros = bytes(SLOW_CLIENT_BLOCK_BYTES)
+    while (offset := released_offsets.get()) is not None:
+        with suppress(OSError):  # the block's next write reports a failing disk
+            os.pwrite(fd, zeros, offset)
+        free_offsets.append(offset)
+    os.close(fd)
 
 
 class SpilledBlock:
@@ -72,7 +82,7 @@ class SpilledBlock:
         self._checksum = checksum
 
     def __del__(self) -> None:
-        self._file.free_offsets.append(self._offset)
+        self._file.released_offsets.put(self._offset)
 
     def read(self) -> bytes:
         """Raises OSError, also if the bytes have changed."""

@@ -14,6 +14,7 @@ from raftfs.errors import Unavailable
 from raftfs.limits import FAST_CLIENT_BYTES, SLOW_CLIENT_BLOCK_BYTES
 from raftfs.net.client_pace import ClientPace
 from raftfs.net.spool import Spool
+from tests.support.three_services import until
 
 DATA = random.Random(1).randbytes(6_000_000)
 
@@ -56,6 +57,22 @@ async def test_corrupt_temporary_file_is_detected(tmp_path: Path, monkeypatch: p
         assert await spool.read(0, 10) == DATA[:10]
         with pytest.raises(Unavailable, match="checksum"):
             await spool.read_all()
+
+
+async def test_finished_transfer_leaves_no_data_in_a_file_that_is_still_in_use(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    kept, secret = DATA[:SLOW_CLIENT_BLOCK_BYTES], DATA[-SLOW_CLIENT_BLOCK_BYTES:]
+    with closing(Spool()) as lasting, closing(Spool()) as finished:
+        for spool, data in ((lasting, kept), (finished, secret)):
+            spool.append(data)
+            await spill(spool)
+        (file,) = (link for link in Path("/proc/self/fd").iterdir() if link.resolve().parent == tmp_path)
+        assert file.read_bytes() == kept + secret
+        finished.close()
+        await until(lambda: file.read_bytes() == kept + bytes(len(secret)))
+        assert await lasting.read_all() == kept
 
 
 async def test_client_is_slow_while_it_stalls_and_fast_once_it_has_caught_up() -> None:
