@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Literal, TypeAlias
 
-from raftfs.limits import HELD_REVISIONS_MAX, LIST_HOLD_S
+from raftfs.limits import HELD_REVISIONS_MAX, LIST_HOLD_S, LIST_HOLDS_MAX
 
 DownloadKind: TypeAlias = Literal["archive", "file"]
 
@@ -43,7 +43,7 @@ class RevisionHolds:
         self._expire_listing_holds()
         if is_last:
             self._listings.pop(revision, None)
-        elif revision in self._listings or len(self._listings) < HELD_REVISIONS_MAX:
+        elif revision in self._listings or len(self._listings) < LIST_HOLDS_MAX:
             self._listings[revision] = asyncio.get_running_loop().time() + LIST_HOLD_S
 
     def revisions(self) -> tuple[int, ...]:

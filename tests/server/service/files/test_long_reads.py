@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 import threading
-from contextlib import aclosing
+from contextlib import ExitStack, aclosing
 from pathlib import Path
 
 import pytest
@@ -103,6 +103,19 @@ async def test_revision_hold_survives_an_election_and_expires_when_its_node_is_d
         await prune(three)
         with pytest.raises(errors.Pruned):
             await three.read("n2", "/f", then)
+
+
+@pytest.mark.parametrize("downloads", [70, pytest.param(1000, marks=pytest.mark.deep)])
+async def test_many_downloads_each_protect_their_own_revision(three: FakeCluster, downloads: int) -> None:
+    with ExitStack() as holds:
+        for number in range(downloads):
+            last, _ = await three.put("/f", b"%d" % number)
+            holds.enter_context(three.services["n2"].files.holds.hold_for_download(last.revision, "archive"))
+        await three.put("/f", b"new")
+        await prune(three)
+        assert await three.read("n2", "/f", ReadOptions(revision=last.revision)) == b"%d" % (downloads - 1)
+    await prune(three)
+    assert not three.leader.reader.read_hold_snapshot_names()
 
 
 @pytest.mark.deep
