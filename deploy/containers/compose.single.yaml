@@ -17,6 +17,7 @@ services:
       - "127.0.0.1:7410:7410" # S3
     volumes:
       - data:/var/lib/raftfs
+      - /var/tmp # for the data of slow clients
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]

@@ -7,7 +7,7 @@ x-server: &server
   build:
     context: ../..
     dockerfile: deploy/containers/Containerfile
-  read_only: true
+  read_only: true # so each server gets an anonymous volume at /var/tmp, for the data of slow clients
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   stop_grace_period: 30s
@@ -28,6 +28,7 @@ services:
       RAFTFS_HEALTH_URL: https://localhost:7401/livez
     volumes:
       - n1:/var/lib/raftfs
+      - /var/tmp
       - ./n1.toml:/etc/raftfs/node.toml:ro
       - ./certs/ca.crt:/etc/raftfs/tls/ca.crt:ro
       - ./certs/n1.crt:/etc/raftfs/tls/node.crt:ro
@@ -40,6 +41,7 @@ services:
       RAFTFS_HEALTH_URL: https://localhost:7401/livez
     volumes:
       - n2:/var/lib/raftfs
+      - /var/tmp
       - ./n2.toml:/etc/raftfs/node.toml:ro
       - ./certs/ca.crt:/etc/raftfs/tls/ca.crt:ro
       - ./certs/n2.crt:/etc/raftfs/tls/node.crt:ro
@@ -52,6 +54,7 @@ services:
       RAFTFS_HEALTH_URL: https://localhost:7401/livez
     volumes:
       - n3:/var/lib/raftfs
+      - /var/tmp
       - ./n3.toml:/etc/raftfs/node.toml:ro
       - ./certs/ca.crt:/etc/raftfs/tls/ca.crt:ro
       - ./certs/n3.crt:/etc/raftfs/tls/node.crt:ro
@@ -66,6 +69,7 @@ services:
     ports:
       - "127.0.0.1:7400:7400"
     volumes:
+      - /var/tmp
       - ./frontend.toml:/etc/raftfs/frontend.toml:ro
       - ./certs/ca.crt:/etc/raftfs/tls/ca.crt:ro
       - ./certs/frontend.crt:/etc/raftfs/tls/frontend.crt:ro
@@ -108,6 +112,7 @@ services:
     ports:
       - "127.0.0.1:7410:7410"
     volumes:
+      - /var/tmp
       - ./s3.token:/etc/raftfs/s3.token:ro
       - ./certs/ca.crt:/etc/raftfs/tls/ca.crt:ro
       - ./certs/s3.crt:/etc/raftfs/tls/s3.crt:ro

@@ -138,6 +138,12 @@ def test_no_container_runs_as_root() -> None:
     assert all(service["cap_drop"] == ["ALL"] and service["read_only"] for service in COMPOSE["services"].values())
 
 
+def test_every_server_has_a_temporary_directory_on_disk() -> None:
+    single = yaml.safe_load((CONTAINERS_DIR / "compose.single.yaml").read_text())
+    services = COMPOSE["services"] | single["services"]
+    assert [name for name, service in services.items() if "/var/tmp" not in service["volumes"]] == ["apply"]
+
+
 def health_check_passes(url: str) -> bool:
     [words] = re.findall(r"^HEALTHCHECK .*\\\n\s+CMD (\[.+\])$", CONTAINERFILE, re.M)
     command = json.loads(words)

@@ -159,6 +159,9 @@ class ComposeProject:
             value = re.sub(r"\$\{(\w+).*\}", lambda found: self.variables[found[1]], text)
             options.append(f"--setenv={key}={value}")
         for volume in ("./hosts:/etc/hosts:ro", *service["volumes"]):
+            if ":" not in volume:  # an anonymous volume
+                options.append(f"--tmpfs={volume}:mode=1777")
+                continue
             source, target, *read_only = volume.split(":")
             path, inside = self._folder / source, self._image.root / target[1:]
             if read_only:
