@@ -26,10 +26,12 @@ _SPOT_CHECKS: Final = 10  # objects that are read back after a write workload
 
 
 class Session:
-    """Runs workloads against one store, and remembers the objects that it holds."""
+    """Runs workloads against one store, and remembers the objects that it holds. A round of ``put_medium`` ends
+    early after ``medium_puts_max`` objects."""
 
-    def __init__(self, store: Store, options: argparse.Namespace) -> None:
+    def __init__(self, store: Store, options: argparse.Namespace, medium_puts_max: int | None = None) -> None:
         self._store, self._options = store, options
+        self._medium_puts_max = medium_puts_max
         self._factory = ObjectFactory(options.large_mib * MIB)
         self._small: list[StoredObject] = []
         self._medium: list[StoredObject] = []
@@ -82,7 +84,7 @@ class Session:
         return sample
 
     async def put_medium(self) -> Sample:
-        return await self._put_new("medium", _MEDIUM_BYTES, self._medium)
+        return await self._put_new("medium", _MEDIUM_BYTES, self._medium, count_max=self._medium_puts_max)
 
     async def get_medium(self) -> Sample:
         return await self._measure(self._get, _shuffled_cycle(self._medium))
@@ -122,13 +124,15 @@ class Session:
     async def _get(self, stored: StoredObject) -> None:
         self._factory.verify(stored, await self._store.get(stored.key))
 
-    async def _put_new(self, directory: str, size: int, written: list[StoredObject], clients: int = 0) -> Sample:
+    async def _put_new(
+        self, directory: str, size: int, written: list[StoredObject], clients: int = 0, count_max: int | None = None
+    ) -> Sample:
         async def put(size: int) -> None:
             stored = self._factory.new(directory, size)
             await self._put(stored)
             written.append(stored)
 
-        sample = await self._measure(put, itertools.repeat(size), clients=clients)
+        sample = await self._measure(put, itertools.islice(itertools.repeat(size), count_max), clients=clients)
         for stored in written[-_SPOT_CHECKS:]:
             await self._get(stored)
         return sample

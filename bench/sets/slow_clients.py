@@ -1,7 +1,7 @@
 """The throughput of fast clients alone and beside many slow ones, the failures of those, and the servers' memory.
 
-Half of the slow clients upload and half download, at 10 KB/s each. Their larger files would take a quarter of an hour,
-so they complete at full speed after ``--slow-seconds``. Every download and a sample of the uploads is verified.
+Half of the slow clients upload and half download, at 10 KB/s each. Their larger files would take minutes, so they
+complete at full speed after ``--slow-seconds``. Every download and a sample of the uploads is verified.
 """
 
 from __future__ import annotations
@@ -30,9 +30,13 @@ from raftfs.testing import LocalCluster
 
 T = TypeVar("T")
 
-_SIZES: Final = (200_000, 900_000, 2_000_000, 3_000_000, 5_000_000, 9_000_000)
-_DOWNLOADED_FILES: Final = 60
-_VERIFIED_UPLOADS: Final = 36
+# Servers treat bodies differently above 1 MiB and above 4 MiB. Few uploads are that long, because every node stores
+# them. Even the shortest lasts 40 s, so that it is still running during the measurements.
+_UPLOAD_SIZES: Final = (4_400_000, 1_100_000, 1_100_000, 900_000, *[400_000] * 16)
+_DOWNLOAD_SIZES: Final = (5_000_000, 2_000_000, 1_100_000, 900_000)
+_DOWNLOADED_FILES: Final = 12
+_VERIFIED_UPLOADS: Final = 100
+_MEDIUM_PUTS_MAX: Final = 512
 _SETTLING_S: Final = 5.0  # between the arrival of the slow clients and the first measurement
 _FAST_WORKLOADS: Final = (
     Session.put_small, Session.get_small, Session.put_medium, Session.get_medium, Session.put_large, Session.get_large,
@@ -86,9 +90,11 @@ def _processes_of(cluster: LocalCluster, entry: str) -> dict[str, list[int]]:
 
 def _measure_system(run: Run, column: str, system: _System) -> None:
     options, store = run.options, system.store
-    session, factory = Session(store, options), ObjectFactory(max(_SIZES))
-    sizes = itertools.cycle(_SIZES)
+    session = Session(store, options, _MEDIUM_PUTS_MAX)
+    factory = ObjectFactory(max(*_UPLOAD_SIZES, *_DOWNLOAD_SIZES))
+    sizes = itertools.cycle(_DOWNLOAD_SIZES)
     downloads = [factory.new("slow", next(sizes)) for _ in range(_DOWNLOADED_FILES)]
+    sizes = itertools.cycle(_UPLOAD_SIZES)
     uploads = [factory.new("slow", next(sizes)) for _ in range(options.slow_clients // 2)]
     _run(store, _prepare(session, store, factory, downloads))
     plans = _plan_transfers(system.signer, factory, uploads, downloads)
