@@ -16,6 +16,7 @@ class MemoryBudget:
     def __init__(self, bytes_max: int, stall_s: float = UPLOAD_QUEUE_STALL_S) -> None:
         self._semaphore, self._bytes_max, self._stall_s = WeightedSemaphore(bytes_max), bytes_max, stall_s
         self._granted_s = 0.0  # event loop time of the last reservation
+        self._spilled_turn = WeightedSemaphore(1)
 
     @property
     def free_bytes(self) -> int:
@@ -27,6 +28,12 @@ class MemoryBudget:
             return False
         self._granted_s = asyncio.get_running_loop().time()
         return True
+
+    async def try_acquire_for_spilled(self, size: int) -> bool:
+        """Like ``try_acquire``, for a body that is complete on disk. Hundreds of those may end at once, so they join
+        the queue one by one, and a fast client waits behind at most one."""
+        async with self._spilled_turn.hold(1):
+            return await self.try_acquire(size)
 
     def release(self, size: int) -> None:
         self._semaphore.release(size)
@@ -55,9 +62,10 @@ class Reservation:
     def __exit__(self, *_: object) -> None:
         self.release()
 
-    async def try_acquire(self, size: int) -> bool:
+    async def try_acquire(self, size: int, *, is_spilled: bool = False) -> bool:
         """Return True if the reservation is held afterwards. One that is already held keeps its size."""
-        if not self._size and await self._budget.try_acquire(size):
+        try_acquire = self._budget.try_acquire_for_spilled if is_spilled else self._budget.try_acquire
+        if not self._size and await try_acquire(size):
             self._size = size
         return self._size > 0
 

@@ -48,9 +48,15 @@ class LinkMonitor:
         def moved_s() -> float:
             return self.last_activity_s(members())
 
+        with self.track_wait(moved_s):
+            yield moved_s
+
+    @contextmanager
+    def track_wait(self, moved_s: Callable[[], float]) -> Iterator[None]:
+        """Like ``track_transfer_wait``. ``moved_s``, a new object for each wait, returns the time of last progress."""
         self._waits[moved_s] = self._now()
         try:
-            yield moved_s
+            yield
         finally:
             del self._waits[moved_s]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from itertools import islice
 from typing import Final
 
@@ -16,7 +16,9 @@ from raftfs.net.client_pace import ClientPace
 from raftfs.net.file_parts import FilePart, LocalPart, MemoryPart
 from raftfs.net.semaphore import WeightedSemaphore
 from raftfs.server.service.chunk_replication.replicas import Replicas
+from raftfs.server.service.files.spilled_patches import SpilledPatches
 from raftfs.server.service.lru import lru_put
+from raftfs.server.state.commands import Patch
 from raftfs.server.state.storage.patches import apply_patches
 from raftfs.server.state.storage.pieces import ContentPiece
 
@@ -29,9 +31,14 @@ class PieceRange(msgspec.Struct, frozen=True):
     piece: ContentPiece
     start: int
     stop: int
+    is_spilled: bool = False  # its patches or inline data have moved from ``piece`` to a ``SpilledPatches``
 
     def __len__(self) -> int:
         return self.stop - self.start
+
+    @property
+    def can_be_fetched_whole(self) -> bool:
+        return self.piece.data is None and not self.is_spilled
 
     def extract_patched_bytes(self, data: bytes) -> bytes:
         """Return this range with patches applied, given the bytes of either the range or the whole piece."""
@@ -71,18 +78,29 @@ class _ChunkFetch(msgspec.Struct, frozen=True):
 
 
 class PieceReader:
-    """Delivers the ranges in ``parts``, whose chunks the caller protects from deletion. Call ``aclose`` at the end."""
+    """Delivers the ranges in ``parts``, whose chunks the caller protects from deletion. Call ``aclose`` at the end.
+    ``release_patch_memory`` is called if their patches leave the memory before that."""
 
-    def __init__(self, parts: deque[PieceRange], replicas: Replicas, memory: DownloadMemoryLimits) -> None:
+    def __init__(
+        self,
+        parts: deque[PieceRange],
+        replicas: Replicas,
+        memory: DownloadMemoryLimits,
+        release_patch_memory: Callable[[], None],
+    ) -> None:
         self._parts = parts  # what has not been delivered yet
         self._replicas = replicas
         self._memory = memory
+        self._release_patch_memory = release_patch_memory
+        self._spilled: SpilledPatches | None = None
         self._fetches = deque[_ChunkFetch]()  # one for each of the first ``_parts``
         self._lent: LocalPart | None = None  # what the consumer is sending
 
     async def aclose(self) -> None:
         tasks = [fetch.task for fetch in self._fetches]
         self._release_chunks()
+        if self._spilled is not None:
+            self._spilled.close()
         await asyncio.gather(*tasks, return_exceptions=True)
 
     async def iter_chunks(self) -> AsyncGenerator[bytes, None]:
@@ -106,10 +124,13 @@ class PieceReader:
 
         Chunks are taken back as soon as the client is slow. It then gets blocks, which are read and verified one by
         one and need no shared memory. So does any client while that memory is in use, so that none waits for another.
+        Patches move to the disk once the client is slow, or half of the memory for patches is in use.
         """
-        pace = ClientPace(self._release_chunks)
+        pace = ClientPace(self._release_shared_memory)
         may_lend = False
         while self._parts:
+            if self._memory.patches.used > limits.READ_PATCH_BYTES_MAX // 2:
+                self._spill_patches()
             size = limits.WRITE_SLICE_BYTES if pace.is_fast else _BLOCK_BYTES
             piece: bytes | LocalPart
             if not pace.is_slow and self._try_hold_first_chunk(is_fast=pace.is_fast, zero_copy=may_lend):
@@ -132,7 +153,7 @@ class PieceReader:
         budget = self._memory.current_chunks
         if self._fetches:
             return True
-        if part.piece.data is not None or (not is_fast and budget.used >= limits.READ_BYTES_MAX // 2):
+        if not part.can_be_fetched_whole or (not is_fast and budget.used >= limits.READ_BYTES_MAX // 2):
             return False
         if not budget.try_acquire(part.piece.length):
             return False
@@ -159,20 +180,53 @@ class PieceReader:
         first = self._parts[0]
         stop = min(first.stop, (first.start + size) // _BLOCK_BYTES * _BLOCK_BYTES)
         block = PieceRange(first.piece, first.start, stop)
+        if first.is_spilled:
+            return await self._read_spilled_block(block)
         if block.piece.data is not None:
             return block.extract_patched_bytes(block.piece.data)
         return block.extract_patched_bytes(await self._replicas.read_block(block.piece.chunk, block.start, block.stop))
+
+    async def _read_spilled_block(self, block: PieceRange) -> bytes:
+        assert self._spilled is not None
+        if block.piece.digest is None:
+            base = bytes(len(block))  # inline data was spilled as a patch
+        else:
+            base = block.extract_patched_bytes(
+                await self._replicas.read_block(block.piece.chunk, block.start, block.stop)
+            )
+        offset = block.piece.offset + block.start
+        return apply_patches(base, offset, await self._spilled.read(offset, offset + len(block)))
 
     def _advance(self, size: int) -> None:
         first = self._parts[0]
         self._lent = None
         if size < len(first):
-            self._parts[0] = PieceRange(first.piece, first.start + size, first.stop)
+            self._parts[0] = PieceRange(first.piece, first.start + size, first.stop, first.is_spilled)
             return
         self._parts.popleft()
         if self._fetches:
             fetch = self._fetches.popleft()
             fetch.budget.release(fetch.size)
+
+    def _release_shared_memory(self) -> None:
+        self._release_chunks()
+        self._spill_patches()
+
+    def _spill_patches(self) -> None:
+        """Move the patches and inline data of the remaining ranges to the disk. Looking them up again instead would
+        fail after the version is pruned or compacted."""
+        if self._spilled is not None:
+            return
+        self._spilled = SpilledPatches()
+        for _ in range(len(self._parts)):
+            part = self._parts.popleft()
+            piece = part.piece
+            patches = piece.patches if piece.data is None else (Patch(piece.offset, piece.data), *piece.patches)
+            if patches:
+                self._spilled.add(piece.offset + part.start, piece.offset + part.stop, patches)
+                part = PieceRange(piece._replace(data=None, patches=()), part.start, part.stop, is_spilled=True)
+            self._parts.append(part)
+        self._spilled.spill(self._release_patch_memory)
 
     def _release_chunks(self) -> None:
         if self._lent is not None:
@@ -192,7 +246,7 @@ class PieceReader:
     def _read_ahead(self, *, zero_copy: bool) -> None:
         """Prefetch the chunks after the current one, as far as memory allows."""
         for part in islice(self._parts, len(self._fetches), limits.READ_AHEAD_CHUNKS + 1):
-            if part.piece.data is not None or not self._memory.read_ahead.try_acquire(part.piece.length):
+            if not part.can_be_fetched_whole or not self._memory.read_ahead.try_acquire(part.piece.length):
                 return
             self._start_fetch(part, self._memory.read_ahead, zero_copy=zero_copy)
 

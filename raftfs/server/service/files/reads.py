@@ -156,13 +156,14 @@ class OpenFile:
         patched = self._reader.patched_content(self._version.content) if stop - start > limits.CHUNK_BYTES else None
         patch_bytes = 0 if patched is None else min(patched.bytes, stop - start, limits.READ_PATCH_BYTES_MAX)
         with ExitStack() as protected:
+            patch_memory = protected.enter_context(ExitStack())
             if patch_bytes:
                 await self._memory.wait_for(self._memory.patches, patch_bytes)
-                protected.callback(self._memory.patches.release, patch_bytes)
+                patch_memory.callback(self._memory.patches.release, patch_bytes)
             parts = deque[PieceRange]()
             step = _PATCHED_LOOKUP_BYTES if patch_bytes else _LOOKUP_BYTES
             await self._collect_and_pin_pieces(start, stop, step, parts, protected)
-            async with aclosing(PieceReader(parts, self._replicas, self._memory)) as reader:
+            async with aclosing(PieceReader(parts, self._replicas, self._memory, patch_memory.close)) as reader:
                 yield reader
 
     async def _collect_and_pin_pieces(

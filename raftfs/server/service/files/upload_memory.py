@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable
 from contextlib import closing
 from typing import NamedTuple
@@ -24,7 +25,9 @@ class UploadMemory(WeightedSemaphore):
     def __init__(self, links: LinkMonitor) -> None:
         super().__init__(limits.UPLOADS_BYTES_MAX)
         self._links = links
-        self._turns = WeakValueDictionary[str, asyncio.Lock]()  # by the caller's name
+        # By the caller's name and whether the chunk is spilled, so that a backlog of those delays no fast upload.
+        self._turns = WeakValueDictionary[tuple[str, bool], asyncio.Lock]()
+        self._advanced_s = -math.inf  # when a queued chunk last got its memory, in event loop time
 
     async def acquire_for_caller(self, size: int, *, ack_all: bool, timeout_s: float | None) -> None:
         """Wait for memory, and until the links to the members can take the chunk. Raises Overloaded."""
@@ -45,10 +48,20 @@ class UploadMemory(WeightedSemaphore):
                 retry_after_s=1.0,
             ) from None
 
-    async def _acquire_in_turn(self, size: int) -> None:
+    async def acquire_for_spilled_chunk(self, size: int, *, ack_all: bool) -> None:
+        """Like ``acquire_for_caller``, but never fails. Hundreds of these chunks may be complete at once. While their
+        queue advances, liveness probes tell the senders to wait, because a retry would lose its place."""
+        if size > limits.BUFFERED_BODY_BYTES_MAX:
+            await self._links.wait_for_bandwidth(ack_all=ack_all)
+        with self._links.track_wait(lambda: self._advanced_s):
+            await self._acquire_in_turn(size, is_spilled=True)
+
+    async def _acquire_in_turn(self, size: int, *, is_spilled: bool = False) -> None:
         caller = current_caller()
-        async with self._turns.setdefault("" if caller is None else caller.name, asyncio.Lock()):
+        name = "" if caller is None else caller.name
+        async with self._turns.setdefault((name, is_spilled), asyncio.Lock()):
             await self.acquire(size)
+            self._advanced_s = asyncio.get_running_loop().time()
 
 
 class ChunkReservation:
@@ -59,13 +72,17 @@ class ChunkReservation:
         self._memory = memory
         self._size = size
         self._ack_all = ack_all
-        self.timeout_s = timeout_s
+        self._timeout_s = timeout_s
         self._is_held = False
 
-    async def acquire(self) -> None:
-        if not self._is_held:
-            await self._memory.acquire_for_caller(self._size, ack_all=self._ack_all, timeout_s=self.timeout_s)
-            self._is_held = True
+    async def acquire(self, *, is_spilled: bool = False) -> None:
+        if self._is_held:
+            return
+        if is_spilled:
+            await self._memory.acquire_for_spilled_chunk(self._size, ack_all=self._ack_all)
+        else:
+            await self._memory.acquire_for_caller(self._size, ack_all=self._ack_all, timeout_s=self._timeout_s)
+        self._is_held = True
 
     def release(self) -> None:
         if self._is_held:
@@ -112,8 +129,6 @@ async def receive_chunk(
         if spool.buffer is not None:
             return ReceivedChunk(spool.buffer[: spool.end], interruption)
         spool.on_spilled = None
-        if spool.is_spilling:
-            memory.timeout_s = None
         if spool.end:
-            await memory.acquire()
+            await memory.acquire(is_spilled=spool.is_spilling)
         return ReceivedChunk(await spool.read_all(), interruption)

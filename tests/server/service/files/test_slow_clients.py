@@ -14,8 +14,10 @@ from raftfs import limits
 from raftfs.disk.space import Space
 from raftfs.net.spool import ALL_SPOOLS
 from raftfs.server.chunks import ChunkStore, hash_chunk
-from raftfs.server.service import ReadOptions
+from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.authorization import ALL_PERMISSIONS, Caller
+from raftfs.server.service.files.slices import Slice
+from raftfs.server.state import CommitFile, SetSettings
 from tests.support.three_services import FakeCluster, pieces, until
 
 CHUNK = limits.CHUNK_BYTES
@@ -81,6 +83,58 @@ async def test_tokens_take_turns_for_upload_memory(three: FakeCluster) -> None:
     memory.release(limits.UPLOADS_BYTES_MAX)
     await waiting
     assert served.index("other") == 1
+
+
+async def test_backlog_of_spilled_chunks_delays_no_fast_upload_and_is_reported_as_progress(three: FakeCluster) -> None:
+    sender, size = three.leader.chunk_sender, limits.UPLOADS_BYTES_MAX
+    memory = sender.memory
+    await memory.acquire(size)
+    slow = [asyncio.create_task(memory.acquire_for_spilled_chunk(size, ack_all=False)) for _ in range(5)]
+    fast = asyncio.create_task(memory.acquire_for_caller(size, ack_all=False, timeout_s=None))
+    await asyncio.sleep(0.15)
+    assert not sender.links.is_awaiting_active_transfer, "the queue has not advanced"
+    memory.release(size)
+    await slow[0]
+    assert sender.links.is_awaiting_active_transfer
+    for following in (fast, *slow[1:]):
+        memory.release(size)
+        await following
+    memory.release(size)
+
+
+@pytest.mark.parametrize("reason", ["slow", "crowded", pytest.param("no disk", marks=pytest.mark.deep)])
+async def test_download_of_a_patched_file_releases_its_patches_and_outlasts_their_pruning(
+    three: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, reason: str
+) -> None:
+    if reason == "no disk":
+        monkeypatch.setenv("TMPDIR", str(tmp_path / "missing"))
+    leader, data, rng = three.leader, bytearray(DATA), random.Random(2)
+    await three.put("/f", DATA)
+    # They overlap each other, cross a block and a chunk boundary, and extend the file.
+    for offset, size in ((5, 9), (200_000, 150_000), (262_000, 300), (CHUNK - 10, 20), (len(DATA) - 5, 70_000)):
+        new = rng.randbytes(size)
+        rest = [Slice("/f", offset + size, len(data) - offset - size)] if offset + size < len(data) else []
+        await leader.composer.compose(CommitFile("/f", 0), [Slice("/f", 0, offset), new, *rest], WriteOptions())
+        data[offset : offset + size] = new
+    budget = leader.files._read_memory.patches
+    opened = await leader.files.open("/f", ReadOptions())
+    async with aclosing(opened.read_for_client(7, len(data) - 3)) as stream:
+        received = [await anext(stream)]
+        assert budget.used > 200_000
+        if reason == "crowded":
+            async with budget.hold(limits.READ_PATCH_BYTES_MAX // 2):
+                received.append(await anext(stream))
+        if reason == "no disk":
+            await until(lambda: ALL_SPOOLS.memory_bytes > 200_000)
+        else:
+            await until(lambda: budget.used == 0)
+        await three.put("/f", b"replaced")
+        await leader.proposer.propose(SetSettings({"history_age_s": 0}))
+        await leader.retention.prune_history()
+        assert (budget.used > 0) == (reason == "no disk")
+        received += [piece async for piece in stream]
+    assert b"".join(received) == data[7:-3]
+    assert budget.used == 0
 
 
 async def test_stalled_downloads_hold_no_memory_and_continue_in_verified_blocks(three: FakeCluster) -> None:
