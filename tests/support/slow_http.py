@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import http.client
 import socket
+import time
 from collections.abc import Mapping
 from contextlib import ExitStack
 from urllib.parse import urlsplit
+
+from raftfs.limits import SLOW_CLIENT_BLOCK_BYTES
+from raftfs.net.spool import ALL_SPOOLS
 
 
 def start_request(
@@ -25,3 +29,9 @@ def start_request(
         connection.putheader(name, value)
     connection.endheaders()
     return connection
+
+
+def wait_until_spilled(spools: int) -> None:
+    """Wait until the servers in this process hold no more than the unfinished blocks of that many spools in memory."""
+    while ALL_SPOOLS.memory_bytes > spools * SLOW_CLIENT_BLOCK_BYTES:
+        time.sleep(0.01)
