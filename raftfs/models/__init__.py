@@ -985,6 +985,7 @@ class Version(Entry):
     - ``moved_by``: who put the version at this path by a rename or a restore, if it was written earlier.
     - ``ended_by``: who replaced, moved or deleted it.
     - ``is_kept``: true if a history policy keeps it beyond the cluster's history.
+    - ``is_hidden``: true if it had the ID "null" and was replaced or deleted, so that S3 does not list it.
 
     For a noncurrent version that was imported, ``since`` only orders it among the others, and only ``at`` reads it.
     """
@@ -997,12 +998,13 @@ class Version(Entry):
     moved_by: Author | None = None
     ended_by: Author | None = None
     is_kept: bool = False
+    is_hidden: bool = False
 
 
 class Removal(_Response):
     """The deletion of the file at ``path``, which took effect at ``revision``. ``version_id``: the ID of its delete
-    marker, in a bucket with versioning. ``is_kept``: as in ``Version``. ``position``: for an imported marker, the
-    number that orders it among the ``since`` of the versions, in place of ``revision``.
+    marker, in a bucket with versioning. ``is_kept`` and ``is_hidden``: as in ``Version``. ``position``: for an imported
+    marker, the number that orders it among the ``since`` of the versions, in place of ``revision``.
     """
 
     path: str
@@ -1012,6 +1014,7 @@ class Removal(_Response):
     version_id: str | None = None
     is_kept: bool = False
     position: StoreRevision | None = None
+    is_hidden: bool = False
 
 
 class VersionList(_Response):

@@ -337,9 +337,7 @@ async def change_randomly(fs: AsyncClient, rng: random.Random, number: int) -> N
         case "tag":
             await fs.set_metadata(path, {"number": str(number)})
         case "forget" if versions := (await fs.history(path)).versions:
-            version = rng.choice(versions)
-            if version.version_id != "null":  # deleting it by revision lists the entry that it replaced again
-                await fs.forget(path, version.revision)
+            await fs.forget(path, rng.choice(versions).revision)
         case "snapshot":
             await fs.snapshot_create(f"s{number}")
         case "toggle":

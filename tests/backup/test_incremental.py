@@ -23,7 +23,6 @@ from raftfs.client import AsyncClient, Progress
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster, InProcessNode
 from raftfs.follow import follow
 from raftfs.models.buckets import HistoryPolicy
-from raftfs.portable.version_export import read_histories
 from raftfs.server.state.commands import Prune, SetClock, SwitchFormat
 from tests.backup.builders import read_local_files
 from tests.backup.test_create import passes_verification
@@ -68,18 +67,7 @@ class Backups:
         self._full_backups += 1
         fresh = self.path.with_name(f"full-{self._full_backups}")
         await backup.create(self._client, fresh)
-        incremental = describe_backup(self.path)
-        full = describe_backup(fresh)
-        for key in {key for key in incremental | full if incremental.get(key) != full.get(key)}:
-            if key.startswith("versions of ") and await self._has_revived_version(key.removeprefix("versions of ")):
-                incremental[key] = full[key] = None
-        assert incremental == full
-
-    async def _has_revived_version(self, path: str) -> bool:
-        """A file that was deleted before its bucket got versioning is listed again if a snapshot has it, once its
-        deletion is pruned. A backup may or may not have that version."""
-        history = (await read_histories(self._client, [path]))[path]
-        return any(one.is_transient and one.record.version_id == "null" for one in history.versions[:1])
+        assert describe_backup(self.path) == describe_backup(fresh)
 
     def leaves(self) -> list[SegmentLine]:
         """Return the segments with the entries of the newest tree."""

@@ -12,10 +12,12 @@ from msgspec.structs import replace
 
 from raftfs import ObjectLockRequest, errors, limits
 from raftfs.client import AsyncClient
+from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.follow import fail_back, promote, purge_withheld, read_status, restore_withheld, switch_over
 from raftfs.follow.target import Standby
 from raftfs.models.buckets import HistoryPolicy
 from raftfs.portable.version_export import export_versions
+from raftfs.server.state.commands import Prune
 from tests.follow.standby_checker import EXPECTED_ERRORS, catch_up, left_out, replicating
 from tests.support.counting_relay import CountingRelay
 
@@ -65,6 +67,29 @@ async def test_histories_are_equal_after_the_initial_copy_and_after_later_change
     version = (await read_status(target)).version
     await catch_up(sites)
     assert (await read_status(target)).version == version, "there was nothing to do"
+
+
+async def test_file_that_was_deleted_before_versioning_stays_deleted_on_both_clusters(tmp_path):
+    async with (
+        InProcessCluster(tmp_path / "a", nodes=1, cluster_id="a") as one,
+        InProcessCluster(tmp_path / "b", nodes=1, cluster_id="b") as other,
+        AsyncClient(one.urls[0]) as source,
+        AsyncClient(other.urls[0]) as target,
+    ):
+        await source.write("/docs/file", b"deleted", parents=True)
+        await source.snapshot_create("before")
+        await catch_up((source, target))
+        await source.remove("/docs/file")
+        await catch_up((source, target))
+        await source.set_bucket("docs", versioning="Enabled")
+        await catch_up((source, target))
+        for cluster, site in ((one, source), (other, target)):
+            await site.cluster_configure({"history_age_s": 0})
+            while (await cluster.nodes["n1"].service.proposer.propose(Prune())).pruned:
+                pass
+            await catch_up((source, target))
+            assert await read_histories(site) == {}
+            assert await site.find_version("/docs/file", "null") is None
 
 
 async def test_a_change_of_a_long_history_reads_only_its_newest_entries(sites):

@@ -71,6 +71,15 @@ def test_the_decimal_id_of_an_older_gateway_names_the_version(s3: Any, versioned
     assert list_history(s3, versioned) == [("k", second, True)]
 
 
+def test_replaced_null_marker_is_not_listed_again(s3: Any, versioned: str, endpoint: Endpoint) -> None:
+    (first,) = put(s3, versioned, "one")
+    set_versioning(s3, versioned, "Suspended")
+    s3.delete_object(Bucket=versioned, Key="k")
+    successor = endpoint.fs.write(f"/{versioned}/k", b"two")
+    endpoint.fs.forget(successor.path, successor.revision)
+    assert page_through(s3, versioned) == [first]
+
+
 @pytest.fixture
 def eager_endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
     yield from run_endpoint(tmp_path_factory, collect_period_s=0.1)

@@ -278,6 +278,7 @@ def _version_json(one: PastVersion, lock: ObjectLock | None, authors: VisibleAut
     moved_at = one.since if one.since > one.stat.revision else None
     span = {"since": one.since, "until": one.until, "ended_ms": one.ended_ms, "removed": one.removed, "at": one.at}
     span["is_kept"] = one.is_kept
+    span["is_hidden"] = one.is_hidden
     ended_at = None if one.since < one.at == one.stat.revision else one.until  # unknown for an imported version
     by = authors.fields(one.stat.path, author=one.stat.revision, moved_by=moved_at, ended_by=ended_at)
     return {**entry_json(one.stat), **span, **by} | ({} if lock is None else {"object_lock": object_lock_json(lock)})
@@ -286,6 +287,7 @@ def _version_json(one: PastVersion, lock: ObjectLock | None, authors: VisibleAut
 def _removal_json(one: Removal, authors: VisibleAuthors) -> dict[str, Any]:
     by = authors.fields(one.path, author=one.revision)
     marker = {"version_id": one.version_id or None, "is_kept": one.is_kept, "position": one.position}
+    marker["is_hidden"] = one.is_hidden
     return {"path": one.path, "revision": one.revision, "removed_ms": one.removed_ms, **marker, **by}
 
 

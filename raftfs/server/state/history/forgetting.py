@@ -37,6 +37,7 @@ from raftfs.server.state.queries.path_history import (
     name_bindings,
 )
 from raftfs.server.state.queries.removed_names import find_removed_name
+from raftfs.server.state.queries.replaced_nulls import ReplacedNulls
 from raftfs.server.state.queries.version_lookup import are_all_versions_kept
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
@@ -165,7 +166,7 @@ class VersionForgetter:
             return unchanged
         self._standby.require_path_writable(path)
         remaining = next((one for one in history if one.revision not in requested), None)
-        if isinstance(remaining, VersionSpan):
+        if isinstance(remaining, VersionSpan) and not self._stays_deleted(command, remaining, past):
             return self._reinstate_previous_version(path, resolved, remaining)
         if present is None:
             return unchanged
@@ -173,6 +174,16 @@ class VersionForgetter:
         self._tree.unlink_entry(resolved, revision)
         add_forgotten_version(self._db, path, revision, revision)
         return Result(Code.OK, revision, namespace.to_stat(path, present))
+
+    def _stays_deleted(self, command: Forget, previous: VersionSpan, past: PathHistory) -> bool:
+        """Return True if a version must not become current, although nothing newer remains in the history."""
+        path = command.path
+        if self._meta.format < Since.KEPT_VERSIONS:
+            return False
+        if past.may_precede_pruned_deletion(path, previous):
+            return True
+        replaced = ReplacedNulls(self._db, past, path, self._tree.version_ids.versioning(path))
+        return bool(command.version_ids) and previous in replaced
 
     def _iter_files_and_markers(
         self, path: str, past: PathHistory, gaps: Sequence[tuple[int, int]]

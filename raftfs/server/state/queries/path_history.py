@@ -60,7 +60,7 @@ class NameBinding(NamedTuple):
 class PastVersion(msgspec.Struct, frozen=True):
     """A version that was at a path during the revisions [``since``, ``until``); ``until`` is None if it is current.
     ``ended_ms``: when it ended. ``removed``: it was deleted, not replaced. ``at``: a revision where it is readable.
-    ``is_kept``: it has a row in ``kept_version``."""
+    ``is_kept``: it has a row in ``kept_version``. ``is_hidden``: see ``version_lookup.add_version_ids``."""
 
     stat: Stat
     since: int
@@ -69,12 +69,13 @@ class PastVersion(msgspec.Struct, frozen=True):
     removed: bool
     at: int
     is_kept: bool = False
+    is_hidden: bool = False
 
 
 class Removal(msgspec.Struct, frozen=True):
     """The deletion of a file. ``revision`` is the first revision at which ``path`` did not exist. ``version_id``: the
     stored ID of its delete marker, if it has one; see ``version_lookup.with_marker_id``. ``position``: its place in
-    the history, if an import has given it another than ``revision``."""
+    the history, if an import has given it another than ``revision``. ``is_hidden``: as in ``PastVersion``."""
 
     path: str
     revision: int
@@ -82,6 +83,7 @@ class Removal(msgspec.Struct, frozen=True):
     version_id: str = ""
     is_kept: bool = False
     position: int | None = None
+    is_hidden: bool = False
 
 
 class HistoryPage(msgspec.Struct, frozen=True):
@@ -266,17 +268,23 @@ class PathHistory:
     def _merge_kept(
         self, path: str, before: int, others: Iterator[VersionSpan | Removal | int]
     ) -> Iterator[VersionSpan | Removal | int]:
-        """Add the kept versions and delete markers of a path to its history, replacing their entries in it."""
+        """Add the kept versions and delete markers of a path to its history, replacing their entries in it.
+
+        An import can move an entry's row away and give its position to another. Once the moved row has expired, the
+        history may still have the entry, but the position stays with its new owner.
+        """
         kept = iter_kept_rows(self._db, path, before)
         waiting = next(kept, None)
         if waiting is None and before == INTEGER_MAX:
             yield from others
             return
+        taken = None  # the position of the last kept row
         for one in others:
             while waiting is not None and one != 0 and waiting.since >= history_position(one):
                 yield self.entry_of_kept_row(waiting)
+                taken = waiting.since
                 waiting = next(kept, None)
-            if isinstance(one, int) or not self._has_kept_row(path, one):
+            if isinstance(one, int) or not (self._has_kept_row(path, one) or is_displaced(one, taken)):
                 yield one
         if waiting is not None:
             yield from map(self.entry_of_kept_row, chain([waiting], kept))
@@ -401,6 +409,23 @@ class PathHistory:
         except Pruned:
             return False
 
+    def may_precede_pruned_deletion(self, path: str, span: VersionSpan) -> bool:
+        """Return True if only a snapshot holds a version, and its file may have been deleted since. The history has no
+        entry for that deletion, because it is pruned."""
+        if span.is_kept or span.until is None or span.until > self.oldest_revision:
+            return False
+        if self.has_locked_versions and rows_of_revision(self._db, path, span.revision):  # they record the deletion
+            return False
+        binding = self._binding_before(path, span.until)
+        if binding.until > self.oldest_revision or find_forgotten_entry(self._db, path, binding.until) is not None:
+            return False
+        following = self._binding_before(path, binding.until + 1)
+        return following.since != binding.until or following.inode == PRUNED_INODE
+
+    def _binding_before(self, path: str, revision: int) -> NameBinding:
+        """Return the newest binding of a path that started before a revision. There must be one."""
+        return next(one for one, is_ancestor in walk_bindings(self._db, path, revision) if not is_ancestor)
+
     def _last_readable_revision(self, since: int, until: int) -> int | None:
         """Return the last revision in [since, until) that clients can read and that is not due for pruning, if any."""
         last = self._current if until > self._current else last_revision_before_command(self._db, until)
@@ -447,6 +472,12 @@ class PathHistory:
 
 def is_file_or_marker(entry: object) -> TypeGuard[VersionSpan | Removal]:
     return isinstance(entry, Removal) or (isinstance(entry, VersionSpan) and entry.is_file)
+
+
+def is_displaced(entry: VersionSpan | Removal, taken: int | None) -> bool:
+    """Return True for a noncurrent version or a marker that is at the position ``taken``."""
+    has_ended = isinstance(entry, Removal) or (entry.is_file and entry.until is not None)
+    return has_ended and history_position(entry) == taken
 
 
 def history_position(one: VersionSpan | Removal | int) -> int:

@@ -46,6 +46,10 @@ class PendingEntries:
             return False
         return isinstance(entry, Removal) or not self._has_data_elsewhere(entry, end)
 
+    def may_include(self, end: int) -> bool:
+        """Return True if a job may still keep an entry that ended at this revision."""
+        return any(one.first <= end for one in self._ranges)
+
     def _load_ranges(self) -> list[_PendingRange]:
         stored = find_history_policy(self._db, paths.split(self._path)[0])
         if stored is None or not stored.policy.keeps_anything:

@@ -20,6 +20,7 @@ from raftfs.server.state.queries.key_history import walk_historical_keys
 from raftfs.server.state.queries.listing import KeyWalk, TreeView, parse_cursor, serialize_cursor
 from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan, history_position
 from raftfs.server.state.queries.pending_keeping import PendingEntries, has_jobs_around
+from raftfs.server.state.queries.replaced_nulls import ReplacedNulls
 from raftfs.server.state.queries.version_lookup import with_marker_id, with_version_id
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.authorship import load_authors
@@ -236,6 +237,7 @@ class VersionExport:
         is_current_due = current is not None and before is None
         is_versioned = self._versioning_of(path).status is not None
         pending = PendingEntries(self._db, path)
+        replaced = ReplacedNulls(self._db, self._history, path, self._versioning_of(path))
         for entry in self._history.iter_versions_and_deletions(path, before or self._shown + 1):
             if isinstance(entry, int):
                 yield 0 if is_current_due else entry
@@ -250,9 +252,11 @@ class VersionExport:
                 yield VersionSpan(current, position, None, None, False, self._shown)
                 if is_same:
                     continue
-            if is_versioned or entry.is_kept or entry in pending or self._lock_of(path, entry) is not None:
+            is_replaced = entry in replaced
+            is_shown = is_versioned or entry.is_kept or entry in pending or self._lock_of(path, entry) is not None
+            if is_shown and not is_replaced:
                 yield self._as_ended(entry)
-            elif self._request.positions:
+            elif is_replaced or self._request.positions:
                 yield _Placeholder(path, entry.revision, 0, position=history_position(entry))
             else:
                 yield history_position(entry)

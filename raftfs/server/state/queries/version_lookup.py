@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Callable, Collection
+from functools import cache
 from itertools import islice
 from typing import NamedTuple
 
@@ -18,13 +19,16 @@ from raftfs.server.state.queries.path_history import (
     Removal,
     VersionSpan,
     history_position,
+    is_displaced,
     is_file_or_marker,
 )
 from raftfs.server.state.queries.pending_keeping import has_jobs_around
+from raftfs.server.state.queries.replaced_nulls import ReplacedNulls
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.history_policies import find_history_policy
-from raftfs.server.state.storage.kept_versions import KeptRow, find_kept_data, find_kept_id
+from raftfs.server.state.storage.kept_versions import KeptRow, find_kept_data, find_kept_id, find_kept_position
 from raftfs.server.state.storage.locked_versions import origin_of, rows_of_data
+from raftfs.server.state.storage.schema import INTEGER_MAX
 from raftfs.server.state.storage.version_ids import load_versioning, names_version
 
 
@@ -55,8 +59,10 @@ def with_marker_id(removal: Removal, versioning: Versioning) -> Removal:
     return replace(removal, version_id=versioning.marker_id(removal.version_id, removal.revision))
 
 
-def add_version_ids(db: sqlite3.Connection, versions: list[PastVersion], removals: list[Removal]) -> None:
-    """Give the items of both lists the IDs that S3 shows. Raises MalformedSetting."""
+def add_version_ids(db: sqlite3.Connection, current: int, versions: list[PastVersion], removals: list[Removal]) -> None:
+    """Give the items of both lists the IDs that S3 shows, and mark the ``ReplacedNulls`` as hidden. Raises
+    MalformedSetting."""
+    history = PathHistory(db, current)
     by_bucket = dict[str | None, Versioning]()
 
     def versioning_of(path: str) -> Versioning:
@@ -65,8 +71,19 @@ def add_version_ids(db: sqlite3.Connection, versions: list[PastVersion], removal
             by_bucket[bucket] = load_versioning(db, path)
         return by_bucket[bucket]
 
-    versions[:] = [replace(one, stat=with_version_id(one.stat, versioning_of(one.stat.path))) for one in versions]
-    removals[:] = [with_marker_id(one, versioning_of(one.path)) for one in removals]
+    @cache
+    def replaced_at(path: str) -> ReplacedNulls:
+        return ReplacedNulls(db, history, path, versioning_of(path))
+
+    def shown_version(one: PastVersion) -> PastVersion:
+        path = one.stat.path
+        return replace(one, stat=with_version_id(one.stat, versioning_of(path)), is_hidden=one in replaced_at(path))
+
+    def shown_removal(one: Removal) -> Removal:
+        return replace(with_marker_id(one, versioning_of(one.path)), is_hidden=one in replaced_at(one.path))
+
+    versions[:] = [shown_version(one) for one in versions]
+    removals[:] = [shown_removal(one) for one in removals]
 
 
 def find_versions(
@@ -76,10 +93,12 @@ def find_versions(
     ids: Collection[str],
     rows_max: int,
     count_searched: Callable[[int], None] = lambda _rows: None,
+    settled: int = INTEGER_MAX,
 ) -> dict[str, FoundVersion]:
     """Return those versions and markers of a path that have one of the ``ids``, by ID. Without versioning, only the
     current version has an ID, which is null. The work does not depend on the number of kept versions, and is at most
-    ``rows_max`` other entries, whose number ``count_searched`` gets. Raises MalformedSetting, HistoryTooLong."""
+    ``rows_max`` other entries, whose number ``count_searched`` gets. ``settled``: see ``ReplacedNulls``. Raises
+    MalformedSetting, HistoryTooLong."""
     versioning = load_versioning(db, path)
     history = PathHistory(db, current)
     rows = list(islice(history.iter_versions_and_deletions(path, with_kept=False), rows_max))
@@ -90,6 +109,7 @@ def find_versions(
         return {NULL_ID: FoundVersion(entries[0], {entries[0].revision})} if is_current and NULL_ID in ids else {}
 
     by_id = _group_by_id(db, history, path, entries, versioning)
+    replaced = ReplacedNulls(db, history, path, versioning, settled)
     found = {}
     for requested in ids:
         kept = find_kept_id(db, path, requested) if history.has_kept_versions else None
@@ -106,7 +126,7 @@ def find_versions(
             entry = same[0]
         elif kept is not None and not (same and _is_newer(same[0], kept)):
             entry = history.entry_of_kept_row(kept)
-        elif same:
+        elif same and same[0] not in replaced and not _has_lost_position(db, history, path, same[0]):
             entry = same[0]
         elif len(rows) == rows_max and not are_all_versions_kept(db, path):
             raise HistoryTooLong(path)
@@ -118,6 +138,12 @@ def find_versions(
             revisions.update(row.version.rev_from for row in rows_of_data(db, path, origin_of(entry.version)))
         found[requested] = FoundVersion(entry, revisions)
     return found
+
+
+def _has_lost_position(db: sqlite3.Connection, history: PathHistory, path: str, entry: VersionSpan | Removal) -> bool:
+    """Return True if the history omits an entry, because a kept row has its position."""
+    row = find_kept_position(db, path, history_position(entry)) if history.has_kept_versions else None
+    return row is not None and is_displaced(entry, row.since)
 
 
 def _is_newer(entry: VersionSpan | Removal, kept: KeptRow) -> bool:

@@ -83,6 +83,10 @@ def find_kept_revision(db: sqlite3.Connection, path: str, revision: int) -> Kept
     return _first_row(db, "rev_from = :revision AND path = :path", path=path, revision=revision)
 
 
+def find_kept_position(db: sqlite3.Connection, path: str, position: int) -> KeptRow | None:
+    return _first_row(db, "path = :path AND since = :position", path=path, position=position)
+
+
 def find_kept_id(db: sqlite3.Connection, path: str, version_id: str) -> KeptRow | None:
     """Return the newest row of a path that has this version ID or alias."""
     found = _first_row(db, "path = :path AND version_id = :id ORDER BY +since DESC", path=path, id=version_id)

@@ -15,6 +15,7 @@ from raftfs.buckets import NULL_ID, MalformedSetting, Versioning
 from raftfs.server.state.files.standby import load_marker_for_path
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.queries.path_history import PathHistory, Removal, VersionSpan, history_position
+from raftfs.server.state.queries.replaced_nulls import ReplacedNulls
 from raftfs.server.state.queries.version_lookup import HistoryTooLong, find_versions
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.forgotten import find_forgotten_entry
@@ -76,12 +77,14 @@ class VersionKeeper:
         cursor: HistoryCursor | None = None,
         *,
         may_pause: bool = False,
+        excess_max: int | None = None,
     ) -> EndedEntries:
         """Keep the versions and markers of a path that ended at or after the revision ``first``. With 0, also apply
         the policy to those that are kept already.
 
         Examine up to ``limit`` of them, starting at ``cursor``, and return them. ``may_pause``: the caller continues
-        later, so the search may also stop among rows that it passes over.
+        later, so the search may also stop among rows that it passes over. ``excess_max``: delete at most this many rows
+        that exceed the policy; by default, twice ``limit``.
         """
         policy = self._policies.nearest(path)
         versioning = self._tree.version_ids.versioning(path)
@@ -89,13 +92,14 @@ class VersionKeeper:
         passed_max = limit * self._meta.rules.keeping_passed_rows if may_pause else INTEGER_MAX
         found = _find_ended(history, path, first, cursor or HistoryCursor(), limit, passed_max)
         entries = found.entries
+        replaced = ReplacedNulls(self._db, history, path, versioning, settled=0)
         for entry in entries:
             if entry.is_kept:
                 self._reschedule(find_kept_data(self._db, path, _origin(entry)))
-            elif policy is not None and policy.keeps_anything:
+            elif policy is not None and policy.keeps_anything and not (first == 0 and entry in replaced):
                 self._keep(path, entry, current, versioning, is_backlog=first == 0)
         if entries and policy is not None and policy.versions is not None:
-            self._delete_excess(path, policy.versions, 2 * limit)
+            self._delete_excess(path, policy.versions, excess_max or 2 * limit)
         return found
 
     def drop_row_of_current(self, path: str) -> None:
@@ -170,9 +174,10 @@ class VersionKeeper:
 
     def _is_newest_null(self, row: KeptRow) -> bool:
         rows_max = self._meta.rules.undelete_rows_max
+        settled = self._tree.revision_before_command
         try:
             found = find_versions(
-                self._db, self._meta.revision, row.path, [NULL_ID], rows_max, self._tree.count_searched_rows
+                self._db, self._meta.revision, row.path, [NULL_ID], rows_max, self._tree.count_searched_rows, settled
             )
         except (HistoryTooLong, MalformedSetting):
             return False

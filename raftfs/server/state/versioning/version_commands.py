@@ -42,8 +42,11 @@ class VersionCommandHandler:
     def _find(self, path: str, ids: Collection[str]) -> dict[str, FoundVersion]:
         check_path(path, self._meta.rules)
         rows_max = self._meta.rules.undelete_rows_max
+        settled = self._tree.revision_before_command
         try:
-            return find_versions(self._db, self._meta.revision, path, ids, rows_max, self._tree.count_searched_rows)
+            return find_versions(
+                self._db, self._meta.revision, path, ids, rows_max, self._tree.count_searched_rows, settled
+            )
         except (MalformedSetting, HistoryTooLong) as error:
             raise Rejected(Code.INVALID, str(error)) from None
 
@@ -63,7 +66,7 @@ class VersionCommandHandler:
             if not revisions:
                 return Result(Code.OK, self._meta.revision)
         before = self._meta.revision
-        result = self._forget(replace(command, revisions=sorted(revisions), version_ids=[]))
+        result = self._forget(replace(command, revisions=sorted(revisions)))
         if self._meta.revision != before:  # without a policy, the keeper does not look at the path
             self._keeper.drop_row_of_current(command.path)
 

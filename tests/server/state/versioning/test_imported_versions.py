@@ -8,6 +8,7 @@ from raftfs.server.state import (
     Code,
     CommitFile,
     Forget,
+    HistoryPolicy,
     MakeDirectory,
     ObjectLock,
     Remove,
@@ -184,3 +185,19 @@ def test_standby_accepts_imports_only_from_its_replicator(driver, imported):
     for operation in operations:
         driver.assert_rejected(Transaction([], [operation]), Code.READ_ONLY)
     must(driver, Transaction([], operations, StandbyMarkerChange(1, marker)))
+
+
+def test_position_stays_with_its_new_owner_when_the_moved_version_expires(driver):
+    versioned_bucket(driver)
+    driver.now_ms += 2 * DAY_MS
+    moved = driver.put(KEY, b"moved")
+    must(driver, SnapshotCreate("snapshot"))
+    driver.put(KEY, b"current")
+    must(driver, AmendVersion(KEY, moved.revision, position=moved.revision - 1, ended_ms=1))
+    imported = Imported(1, 2, moved.revision, ended_ms=driver.now_ms)
+    must(driver, with_id("new", CommitFile(KEY, 3, b"new", imported=imported)))
+    must(driver, SetHistoryPolicy("/b", HistoryPolicy(age_s=86_400)))
+    prune(driver, 1000)
+    exported = driver.reader.export_versions(VersionExportRequest("/b")).versions
+    assert [one.file.stat.version_id for one in exported if one.position == moved.revision] == ["new"]
+    assert read_version(driver, KEY, moved.stat.version_id) is None

@@ -1,0 +1,90 @@
+"""Finds the entries of a history that have the ID ``null``, but that S3 has replaced or deleted.
+
+A key has one null version. A newer null entry, or a deletion that predates versioning, hides the older ones, but these
+can outlast it: a snapshot holds them after it is pruned, or it is forgotten or expires alone. They must stay hidden.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from functools import cached_property
+
+from raftfs import paths
+from raftfs.buckets import NULL_ID, Versioning
+from raftfs.server.state.commands import HistoryPolicy
+from raftfs.server.state.queries.path_history import PastVersion, PathHistory, Removal, VersionSpan, history_position
+from raftfs.server.state.queries.pending_keeping import PendingEntries
+from raftfs.server.state.storage import namespace
+from raftfs.server.state.storage.history_policies import find_history_policy
+from raftfs.server.state.storage.kept_versions import find_kept_data, find_kept_id, supports_kept_versions
+from raftfs.server.state.storage.locked_versions import origin_of, rows_of_data
+from raftfs.server.state.storage.schema import INTEGER_MAX
+
+
+class ReplacedNulls:
+    """Those of one path. ``settled``: within a command, the revision before it; what ended later is not kept yet."""
+
+    def __init__(
+        self, db: sqlite3.Connection, history: PathHistory, path: str, versioning: Versioning,
+        settled: int = INTEGER_MAX,
+    ) -> None:  # fmt: skip
+        self._db = db
+        self._history = history
+        self._path = path
+        self._versioning = versioning
+        self._settled = settled
+
+    def __contains__(self, entry: VersionSpan | PastVersion | Removal) -> bool:
+        versioning = self._versioning
+        if versioning.status is None or entry.is_kept:
+            return False
+        if isinstance(entry, Removal):
+            is_null = versioning.marker_id(entry.version_id, entry.revision) == NULL_ID
+            return is_null and self._is_replaced(entry.revision, history_position(entry), entry.revision)
+        if entry.until is None:
+            return False
+        if isinstance(entry, PastVersion):
+            is_file = not entry.stat.is_directory
+            origin: int = entry.stat.contents_revision
+            stored_id = entry.stat.version_id
+        else:
+            is_file = entry.is_file
+            origin = origin_of(entry.version)
+            stored_id = namespace.decode_record(entry.version.metadata).version_id
+        is_null = is_file and versioning.version_id(stored_id, origin) == NULL_ID
+        return is_null and self._is_replaced(origin, entry.since, entry.until)
+
+    def _is_replaced(self, origin: int, position: int, end: int) -> bool:
+        if self._is_retained(origin) or not supports_kept_versions(self._db):
+            return False
+        if self._kept_null_position < position:  # nothing has replaced that one, so nothing has replaced this newer one
+            return False
+        if self._versioning.predates(end) or self._may_have_pruned_successor(end):
+            return True
+        # Unless it was replaced, it would have a kept row.
+        return end <= self._settled and self._keeps_everything and not self._pending.may_include(end)
+
+    def _is_retained(self, origin: int) -> bool:
+        if self._history.has_kept_versions and find_kept_data(self._db, self._path, origin) is not None:
+            return True
+        return self._history.has_locked_versions and bool(rows_of_data(self._db, self._path, origin))
+
+    def _may_have_pruned_successor(self, end: int) -> bool:
+        """Return True if only a snapshot holds the entry, and a null entry can have followed it. A standby cannot tell
+        from its own revisions whether the source had versioning then."""
+        was_suspended = len(self._versioning.toggles) > 1
+        return end <= self._history.oldest_revision and (was_suspended or end <= self._versioning.copied_until)
+
+    @cached_property
+    def _kept_null_position(self) -> int:
+        row = find_kept_id(self._db, self._path, NULL_ID)
+        return INTEGER_MAX if row is None else row.since
+
+    @cached_property
+    def _keeps_everything(self) -> bool:
+        stored = find_history_policy(self._db, paths.split(self._path)[0])
+        return stored is not None and stored.policy == HistoryPolicy()
+
+    @cached_property
+    def _pending(self) -> PendingEntries:
+        return PendingEntries(self._db, self._path)
