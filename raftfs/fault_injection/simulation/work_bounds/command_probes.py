@@ -37,6 +37,7 @@ def probe_commands(store: MeteredStore) -> None:
     _probe_histories(store)
     _probe_versions(store)
     _probe_transactions(store)
+    _probe_shared_budgets(store)
     _probe_standby(store)
     _probe_lifecycle(store)
     _probe_forgotten_files(store)
@@ -196,6 +197,26 @@ def _probe_transactions(store: MeteredStore) -> None:
     copies: list[c.Operation] = [c.Copy("/small", f"/copy{number}") for number in range(count)]
     store.probe(c.Transaction([], copies), "of copies", fails=True)
     store.probe(c.Transaction([], [put("/locked/hot")], version_ids=["id"]), "with an ID")
+
+
+def _probe_shared_budgets(store: MeteredStore) -> None:
+    """Each of these operations succeeds alone, but not all of them in one transaction."""
+    count = min(store.size, 1000)
+
+    def probe(operations: list[c.Operation], variant: str) -> None:
+        store.probe(c.Transaction([], operations), f"of {variant}", fails=True)
+        store.probe(c.Transaction([], operations[:1]), f"of one of the {variant}")
+
+    store.add(one for number in range(40) for one in (put(f"/sparse/{number}"), c.Remove(f"/sparse/{number}")))
+    revision = store.reader.revision()
+    probe([c.Undelete("/sparse", revision, f"/sparse-{number}") for number in range(count)], "directory restores")
+
+    never_visible: list[c.Operation] = [put("/buried"), c.Remove("/buried")]
+    store.add([put("/buried"), c.Remove("/buried"), c.Transaction([], never_visible * 15)])
+    probe([c.Undelete("/buried", target=f"/buried-{number}") for number in range(count)], "searches for deletions")
+
+    store.add([put("/grown")])
+    probe([c.Append("/grown", 20 * CHUNK_BYTES, upload=upload(store, 20)) for _ in range(3)], "large appends")
 
 
 def _probe_standby(store: MeteredStore) -> None:

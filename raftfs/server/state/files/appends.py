@@ -115,10 +115,11 @@ class AppendCommandHandler:
             self._append_inline(content, old.size, command.data)
         else:
             assert command.upload is not None
-            self._db.execute(
+            moved = self._db.execute(
                 "UPDATE content_chunk SET content = ?, offset = offset + ? WHERE content = ?",
                 (content, old.size, self._uploads.finish_into_content(command.upload)),
             )
+            self._tree.count_searched_rows(moved.rowcount)
         return content
 
     def _append_inline(self, content: int, offset: int, data: bytes) -> None:

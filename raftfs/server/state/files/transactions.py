@@ -136,10 +136,10 @@ class TransactionCommandHandler:
         return Result(Code.OK, self._meta.revision, operations=done)
 
     def _execute_within_search_limit(self, operation: Operation) -> Result:
-        """Each operation on an old version may search a long history, so their sum has a limit too. Only operations
-        that format 6 has added count towards it, and the first operation always runs."""
+        """Each operation may search a long history or move many rows, so from format 6 on their sum has a limit too.
+        The first operation always runs."""
         if self._tree.searched_rows > self._meta.rules.searched_rows_max:
-            detail = "the earlier operations have searched too much history: split the transaction into smaller ones"
+            detail = "the earlier operations have read or moved too many rows: split the transaction into smaller ones"
             return Result(Code.INVALID, self._meta.revision, detail=detail)
         return self._execute(operation)
 

@@ -81,7 +81,7 @@ class FileTree:
         self._uploads = uploads
         self.copied_entries = 0  # files, directories and pieces that the current command has copied
         self.scanned_names = 0  # names that the current command has read to list directories at past revisions
-        self.searched_rows = 0  # history entries that the current transaction has searched for old versions
+        self.searched_rows = 0  # history entries, locks and chunks that the current transaction has gone through
         self.revision_before_command = 0  # reads never see the revisions between this and the command's last one
         self.transaction: Transaction | None = None  # while its operations are being applied
         self.is_importing = False  # while a version with ``CommitFile.imported`` is being written
@@ -464,7 +464,9 @@ class FileTree:
             )
 
     def count_searched_rows(self, number: int) -> None:
-        self.searched_rows += number
+        """Count rows that one operation may go through, but all operations of a transaction together may not."""
+        if self.meta.format >= Since.BOUNDED_STEPS:
+            self.searched_rows += number
 
     def put_version(self, resolved: ResolvedPath, new: VersionRow, revision: int) -> None:
         """Store a new version of the file at a path, creating the file if necessary."""

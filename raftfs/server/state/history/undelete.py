@@ -122,6 +122,7 @@ class Undeleter:
                 raise Rejected(
                     Code.INVALID, f"the history of {path} is too long to search: specify the revision to restore"
                 )
+            self._tree.count_searched_rows(1)
             if binding is not None and binding.until != INTEGER_MAX:
                 if is_exact and last_revision_before_command(self._db, binding.until) < binding.since:
                     continue  # one command created and removed it, so it was never visible

@@ -154,6 +154,7 @@ class ObjectLockGuard:
     def _remove_locked_directories(self, handler: Handler, command: commands.Remove, directories: list[str]) -> Result:
         maximum = self._meta.rules.prune_rows_max
         rows = select_locked_rows(self._db, f"{BELOW_SQL} LIMIT :limit", top=command.path, limit=maximum + 1)
+        self._tree.count_searched_rows(len(rows))
         if len(rows) > maximum or any(self.versions.is_active(row.protection) for row in rows):
             raise Rejected(
                 Code.OBJECT_LOCKED,

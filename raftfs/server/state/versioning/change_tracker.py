@@ -111,7 +111,9 @@ class ChangeTracker:
         history = PathHistory(self._db, self._meta.revision)
         budget = self._meta.rules.keeping_rows_per_command
         for path in files:
-            self.keeper.keep_ended(history, path, before + 1, budget)
+            # Each write may delete a version and its marker. Any further excess has a job, as its policy has changed.
+            excess_max = max(2, 2 * budget // len(files))
+            self.keeper.keep_ended(history, path, before + 1, budget, excess_max=excess_max)
         for path, first in directories.items():
             budget -= self.jobs.start(path, first, budget)
 

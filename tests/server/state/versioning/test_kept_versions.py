@@ -21,6 +21,7 @@ from raftfs.server.state import (
     SetQuota,
     SetSettings,
     TagVersion,
+    Transaction,
     Undelete,
     encode,
 )
@@ -267,3 +268,15 @@ def test_undeleted_version_outlasts_its_lock(driver, undeletions):
     driver.put("/b/other", b"")
     prune(driver)
     assert read_version(driver, "/b/f", written.version_id) == b"locked"
+
+
+def test_writes_of_a_transaction_share_the_deletion_of_excess_versions(driver):
+    files = [f"/b/z{number}" for number in range(4)]
+    for path in ["/b/a", *files]:
+        write_versions(driver, path, 12)
+    must(driver, SetHistoryPolicy("/b", HistoryPolicy(versions=1)))
+    before, _ = driver.reader.kept_usage("/b")
+    must(driver, Transaction([], [CommitFile(path, 1, b"x") for path in files]))
+    assert driver.reader.kept_usage("/b")[0] == before + len(files) - 8
+    prune(driver)
+    assert driver.reader.kept_usage("/b")[0] == 5
