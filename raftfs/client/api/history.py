@@ -5,13 +5,12 @@ from __future__ import annotations
 import builtins
 import dataclasses
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, cast
 from urllib.parse import quote
 
 from raftfs import limits, paths
+from raftfs.client.api.files import FileOperationsMixin
 from raftfs.client.api.leases import HeldLease
-from raftfs.client.api.listing import ListingMixin
-from raftfs.client.api.stepwise_undelete import find_deleted_directory, undelete_stepwise
+from raftfs.client.api.stepwise_undelete import undelete_stepwise
 from raftfs.client.http.encoding import condition_headers, quote_path
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import adding_hints_to_errors, read_response
@@ -37,11 +36,8 @@ from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
 from raftfs.revisions import FileRevision, StoreRevision
 
-if TYPE_CHECKING:
-    from raftfs.client.async_client import AsyncClient
 
-
-class HistoryMixin(ListingMixin):
+class HistoryMixin(FileOperationsMixin):
     async def history(
         self,
         path: StorePath,
@@ -139,10 +135,21 @@ class HistoryMixin(ListingMixin):
             except QuotaExceeded:
                 raise
             except TooLarge:
-                client = cast("AsyncClient", self)
-                if (found := await find_deleted_directory(client, body, timeout)) is None:
+                if (found := await self._find_deleted_directory(body, timeout)) is None:
                     raise
-            return await undelete_stepwise(client, body, found, timeout)
+            return await undelete_stepwise(self, self.undelete, body, found, timeout)
+
+    async def _find_deleted_directory(self, request: UndeleteRequest, timeout: float | None) -> StoreRevision | None:
+        """Return the revision as of which the request restores a directory; None if it restores none."""
+        revision = request.revision
+        if revision is None:
+            versions = (await self.history(request.source, timeout=timeout)).versions
+            current = {one.inode for one in versions if one.until is None}
+            revision = next((one.at for one in versions if one.removed or one.inode not in current), None)
+        if revision is None:
+            return None
+        found = await self.stat(request.source, revision=StoreRevision(revision), timeout=timeout)
+        return StoreRevision(revision) if found.type == "directory" else None
 
     async def forget(
         self,

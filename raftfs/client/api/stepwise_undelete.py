@@ -9,36 +9,27 @@ from __future__ import annotations
 import asyncio
 import secrets
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 from raftfs import paths
+from raftfs.client.api.files import FileOperationsMixin
 from raftfs.errors import RaftfsError
 from raftfs.models import Entry, UndeleteRequest
 from raftfs.revisions import StoreRevision
 
-if TYPE_CHECKING:
-    from raftfs.client.async_client import AsyncClient
-
 _REQUESTS_AT_ONCE: Final = 16
 
 
-async def find_deleted_directory(
-    client: AsyncClient, request: UndeleteRequest, timeout: float | None
-) -> StoreRevision | None:
-    """Return the revision as of which the request restores a directory; None if it restores none."""
-    revision = request.revision
-    if revision is None:
-        versions = (await client.history(request.source, timeout=timeout)).versions
-        current = {one.inode for one in versions if one.until is None}
-        revision = next((one.at for one in versions if one.removed or one.inode not in current), None)
-    if revision is None:
-        return None
-    found = await client.stat(request.source, revision=StoreRevision(revision), timeout=timeout)
-    return StoreRevision(revision) if found.type == "directory" else None
+class _Undelete(Protocol):
+    async def __call__(self, path: str, target: str, /, *, revision: StoreRevision, timeout: float | None) -> Entry: ...
 
 
 async def undelete_stepwise(
-    client: AsyncClient, request: UndeleteRequest, revision: StoreRevision, timeout: float | None
+    client: FileOperationsMixin,
+    undelete: _Undelete,
+    request: UndeleteRequest,
+    revision: StoreRevision,
+    timeout: float | None,
 ) -> Entry:
     source = request.source
     target = request.target or source
@@ -52,9 +43,9 @@ async def undelete_stepwise(
         async for entry in client.list(source, revision=revision, timeout=timeout):
             batch.append(entry)
             if len(batch) == _REQUESTS_AT_ONCE:
-                await _undelete_all(client, batch, staging, revision, timeout)
+                await _undelete_all(undelete, batch, staging, revision, timeout)
                 batch = []
-        await _undelete_all(client, batch, staging, revision, timeout)
+        await _undelete_all(undelete, batch, staging, revision, timeout)
         return await client.rename(staging, target, replace=request.replace, timeout=timeout)
     except RaftfsError:
         with suppress(RaftfsError):  # the first error is the one to report
@@ -63,12 +54,11 @@ async def undelete_stepwise(
 
 
 async def _undelete_all(
-    client: AsyncClient, entries: list[Entry], directory: str, revision: StoreRevision, timeout: float | None
+    undelete: _Undelete, entries: list[Entry], directory: str, revision: StoreRevision, timeout: float | None
 ) -> None:
     """Wait for all requests even if one fails, so that none outlives the directory."""
     requests = [
-        client.undelete(one.path, paths.join(directory, one.name), revision=revision, timeout=timeout)
-        for one in entries
+        undelete(one.path, paths.join(directory, one.name), revision=revision, timeout=timeout) for one in entries
     ]
     for result in await asyncio.gather(*requests, return_exceptions=True):
         if isinstance(result, BaseException):

@@ -17,12 +17,12 @@ from raftfs.client.api.watching import WatchMixin
 
 
 class StoreCalls(
+    HistoryMixin,
     FileOperationsMixin,
     ComposeMixin,
     TransactionMixin,
     WatchMixin,
     LeaseMixin,
-    HistoryMixin,
     UndoMixin,
     BucketMixin,
     LifecycleMixin,
