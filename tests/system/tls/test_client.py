@@ -113,7 +113,7 @@ async def test_client_reloads_a_changed_ca_file(tmp_path: Path) -> None:
         bundle.write_bytes((old / "ca.crt").read_bytes())
         async with AsyncClient([before], ca=bundle) as fs:
             await fs.list_page("/")
-            fs._transport.options = fs.options = type(fs.options)((after,), ca=str(bundle))
+        async with AsyncClient([after], ca=bundle) as fs:
             with pytest.raises(NotTrusted):
                 await fs.list_page("/")
             bundle.write_bytes((new / "ca.crt").read_bytes())
