@@ -113,6 +113,7 @@ def test_s3_key_is_created_with_its_secret_and_grants(browser: Browser, cluster:
         assert [(one.role, one.prefix) for one in robot.whoami().grants] == [("writer", "/bucket")]
 
 
+@pytest.mark.deep
 def test_directory_is_shared_with_a_password_and_the_link_is_revoked(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:

@@ -87,6 +87,7 @@ def test_undo_reverts_one_step_at_a_time(browser: Browser, cluster: LocalCluster
     wait_until("the old names", lambda: [entry.name for entry in client.list("/steps")] == ["a", "b"])
 
 
+@pytest.mark.deep
 def test_directory_is_browsed_and_restored_as_of_an_earlier_time(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:

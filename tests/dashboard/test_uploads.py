@@ -77,6 +77,7 @@ def warns_before_leaving(browser: Browser) -> bool:
     return bool(browser.run("return !dispatchEvent(new Event('beforeunload', {cancelable: true}))"))
 
 
+@pytest.mark.deep
 def test_small_files_are_batched_and_replace_nothing_without_confirmation(
     browser: Browser, cluster: LocalCluster, client: Client, folder: Path
 ) -> None:

@@ -81,6 +81,7 @@ async def attack_as_admin(thief: GatewayClient) -> None:
     await thief.commit(takeover)
 
 
+@pytest.mark.deep
 def test_files_are_recovered_after_a_writer_and_then_an_admin_token_was_stolen(
     examples: Callable[[], ExampleRunner],
 ) -> None:

@@ -345,6 +345,7 @@ def test_unmount_saves_open_files(cluster: LocalCluster, mount: Callable[..., Mo
     subprocess.run(["umount", again], check=True)
 
 
+@pytest.mark.deep
 def test_unmount_without_a_cluster_copies_unsaved_files_locally(
     cluster: LocalCluster, mount: Callable[..., MountProcess], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

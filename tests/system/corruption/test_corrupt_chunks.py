@@ -87,6 +87,7 @@ def test_chunks_corrupted_while_the_node_is_stopped_are_never_served() -> None:
         verify_converged(cluster)
 
 
+@pytest.mark.deep
 def test_chunk_without_an_intact_replica_causes_an_error_not_a_truncated_file() -> None:
     with run_cluster(**NO_ELECTIONS) as cluster:
         assert put(cluster.url, "/f", DATA).status == 201

@@ -25,6 +25,7 @@ def metric(cluster: LocalCluster, node: str, series: str) -> float:
     return float(found[1])
 
 
+@pytest.mark.deep
 def test_restored_member_waits_for_the_dead_leader_and_a_clone_is_reported(tmp_path: Path) -> None:
     with run_cluster(tmp_path / "cluster") as cluster, cluster.client() as fs:
         fs.cluster_wait()

@@ -96,6 +96,7 @@ def _start_again(cluster: LocalCluster, node: str) -> subprocess.CompletedProces
     return subprocess.run(command, env=raftfs_environment(), capture_output=True, text=True, check=False)
 
 
+@pytest.mark.deep
 def test_leader_with_a_hanging_or_failing_disk_is_replaced_without_data_loss(disks: Path) -> None:
     ledger = WriteLedger()
 

@@ -88,6 +88,7 @@ def _check_stale_reads(url: str) -> None:
     assert absent.status == 404
 
 
+@pytest.mark.deep
 def test_lone_survivor_serves_only_stale_reads_until_the_quorum_returns() -> None:
     with run_cluster() as cluster:
         assert put(cluster.url, "/small", SMALL).status == 201

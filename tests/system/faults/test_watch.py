@@ -31,6 +31,7 @@ class Watcher(threading.Thread):
                     return
 
 
+@pytest.mark.deep
 def test_watch_delivers_every_event_in_order_across_leader_failures() -> None:
     ledger = WriteLedger()
     with run_cluster() as cluster, cluster.client() as fs:

@@ -97,6 +97,7 @@ def test_help_on_windows_lists_all_commands() -> None:
     assert " mount " in done.stdout
 
 
+@pytest.mark.deep
 def test_local_cluster_runs_on_macos(tmp_path: Path) -> None:
     def raftfs(*words: str) -> str:
         done = run_on("darwin", *raftfs_command()[1:], *words)
@@ -114,6 +115,7 @@ def test_local_cluster_runs_on_macos(tmp_path: Path) -> None:
         raftfs("dev", "down", *here)
 
 
+@pytest.mark.deep
 def test_download_to_a_case_insensitive_directory_detects_collisions(tmp_path: Path) -> None:
     here = tmp_path / "here"
     here.mkdir()

@@ -142,6 +142,7 @@ def assert_invariants(found: dict[str, Any]) -> None:
         assert int(found[f"/counter/{number}"][1]) in (count, count - 1)
 
 
+@pytest.mark.deep
 def test_backup_during_writes_captures_exactly_one_revision(tmp_path: Path) -> None:
     with run_cluster() as cluster, closing(cluster.client()) as client:
         write_files(client, large=3, small=50)

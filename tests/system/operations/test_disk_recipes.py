@@ -53,6 +53,7 @@ def loop_devices(folder: Path, number: int, mount_point: Path, program: str) -> 
         yield devices
 
 
+@pytest.mark.deep
 def test_fscrypt_hides_contents_names_and_secrets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     # Keep fscrypt's configuration out of the machine's /etc and root directory.
     monkeypatch.setenv("FSCRYPT_CONF", str(tmp_path / "fscrypt.conf"))

@@ -235,6 +235,7 @@ def _rejection_reason(url: str, node: str) -> str:
     return next(str(member["refused"]) for member in status_of(url)["members"] if member["id"] == node)
 
 
+@pytest.mark.deep
 def test_sole_survivor_is_recovered_into_a_cluster_of_three(tmp_path: Path) -> None:
     (tmp_path / "aside").mkdir()
     with run_cluster(tmp_path / "cluster", times=TIMES) as cluster:

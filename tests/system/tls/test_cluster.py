@@ -198,6 +198,7 @@ def reload_certificates(cluster: LocalCluster) -> None:
         )
 
 
+@pytest.mark.deep
 def test_ca_and_certificates_rotate_under_traffic_without_a_failed_request(tmp_path: Path) -> None:
     with run_cluster(tmp_path / "cluster", tls=True) as cluster:
         ca = ca_directory(cluster)

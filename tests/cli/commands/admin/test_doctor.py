@@ -122,6 +122,7 @@ def test_doctor_reports_frozen_and_dead_nodes_and_quorum_loss() -> None:
 
 
 @pytest.mark.cluster
+@pytest.mark.deep
 def test_doctor_reports_no_problems_during_writes() -> None:
     with run_cluster() as cluster:
         wait_until_healthy(cluster)

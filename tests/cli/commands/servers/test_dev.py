@@ -37,6 +37,7 @@ def _raftfs(*words: str, code: int = 0) -> str:
     return done.stdout
 
 
+@pytest.mark.deep
 def test_detached_cluster_is_controlled_with_dev_commands(alone: Path) -> None:
     port = free_block()
     options = ["--nodes", "3", "--dir", "d", "--port", str(port), "--set", "chunk_grace_s=7"]
