@@ -79,7 +79,7 @@ class _Transfer:
             if not separator:
                 return
             if self._head[9:12] not in (b"200", b"201"):
-                return self._end(repr(self._head[9:12] + b" " + data[:300]))
+                return self._end(repr(self._head[9:12] + b" " + data[:200].partition(b"<Key>")[0]))
             self._head = None
         if self._expected and self._expected[: len(data)].tobytes() != data:
             return self._end("wrong content")

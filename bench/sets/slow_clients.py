@@ -21,7 +21,7 @@ import uvloop
 from bench import machine, processes, servers, slow_transfers, workloads
 from bench.objects import ObjectFactory, StoredObject
 from bench.results import Sample
-from bench.run import Run
+from bench.run import Run, VerificationError, verify
 from bench.signing import BUCKET, Signer
 from bench.slow_transfers import Plan
 from bench.stores import HttpApiStore, S3Store, Store
@@ -34,6 +34,7 @@ T = TypeVar("T")
 # them. Even the shortest lasts 40 s, so that it is still running during the measurements.
 _UPLOAD_SIZES: Final = (4_400_000, 1_100_000, 1_100_000, 900_000, *[400_000] * 16)
 _DOWNLOAD_SIZES: Final = (5_000_000, 2_000_000, 1_100_000, 900_000)
+_PEER: Final = "MinIO"  # its failures are a result; those of raftfs to return an upload end the run
 _DOWNLOADED_FILES: Final = 12
 _VERIFIED_UPLOADS: Final = 100
 _MEDIUM_PUTS_MAX: Final = 512
@@ -54,7 +55,7 @@ class _System(NamedTuple):
 
 def measure(run: Run) -> None:
     run.result.versions["MinIO"] = processes.version("minio")
-    systems = {"raftfs, HTTP API": _raftfs_http, "raftfs, S3": _raftfs_s3, "MinIO": _minio}
+    systems = {"raftfs, HTTP API": _raftfs_http, "raftfs, S3": _raftfs_s3, _PEER: _minio}
     for _ in run.rounds(1):
         for number, (column, start) in enumerate(systems.items()):
             with start(run.subdirectory(str(number))) as system:
@@ -115,7 +116,9 @@ def _measure_system(run: Run, column: str, system: _System) -> None:
         print(f"  {column}: {count} times {failure}", flush=True)
     run.record("Failed slow transfers", "transfers", column, Sample(sum(map(bool, failures))))
     stored = [upload for upload, failure in zip(uploads, failures[::2], strict=True) if not failure]
-    _run(store, _verify(store, factory, stored[:_VERIFIED_UPLOADS]))
+    unreadable = _run(store, _count_unreadable(store, factory, stored[:_VERIFIED_UPLOADS]))
+    verify(column == _PEER or not unreadable, f"{unreadable} acknowledged uploads cannot be read back")
+    run.record(f"Unreadable uploads, of {_VERIFIED_UPLOADS} checked", "files", column, Sample(unreadable))
     if store.retries:
         run.result.retries[column] = store.retries
 
@@ -139,9 +142,15 @@ async def _prepare(session: Session, store: Store, factory: ObjectFactory, downl
         await store.put(stored.key, factory.payload(stored))
 
 
-async def _verify(store: Store, factory: ObjectFactory, uploads: Sequence[StoredObject]) -> None:
+async def _count_unreadable(store: Store, factory: ObjectFactory, uploads: Sequence[StoredObject]) -> int:
+    unreadable = 0
     for stored in uploads:
-        factory.verify(stored, await store.get(stored.key))
+        try:
+            factory.verify(stored, await store.get(stored.key))
+        except VerificationError as error:
+            print(f"  {error}", flush=True)
+            unreadable += 1
+    return unreadable
 
 
 def _plan_transfers(
