@@ -268,6 +268,8 @@ class TrustsLeaderClock(ClusterClock):
 def owner_of_guarded_handler(machine: StateMachine, command: type) -> Any:
     """Return the object that applies a command whose handler was wrapped by a guard's ``wrap_handlers``."""
     guarded: Any = machine._handlers[command]
+    if command is Forget:  # kept versions are handled before the guard
+        guarded = guarded.__self__._forget
     return guarded.args[-1].__self__
 
 

@@ -45,5 +45,10 @@ def ignore_age(machine: StateMachine) -> None:
 
 def _before_each_check(machine: StateMachine, tamper: Callable[[SourceFile, Selection], SourceFile]) -> None:
     expirer = machine._handlers[Expire].__self__  # type: ignore[attr-defined]
-    right = expirer._is_due
-    override(expirer, _is_due=lambda file, selection: right(tamper(file, selection), selection))
+    right = expirer._find_due_files
+
+    def find_due_files(command: Expire, selection: Selection) -> object:
+        files = [tamper(file, selection) for file in command.files]
+        return right(replace(command, files=files), selection)
+
+    override(expirer, _find_due_files=find_due_files)
