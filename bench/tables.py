@@ -83,4 +83,4 @@ def quantity(value: float | None, unit: str) -> str:
 
 def number(value: float) -> str:
     """Format a value with about three significant digits."""
-    return f"{value:,.{0 if value >= 100 else 1 if value >= 10 else 2 if value >= 0.1 else 3}f}"
+    return f"{value:,.{0 if value >= 100 or not value else 1 if value >= 10 else 2 if value >= 0.1 else 3}f}"
