@@ -73,7 +73,10 @@ class BundledChunkCatalog:
     def find(self, digest: str, length: int) -> BackupChunk | None:
         """Return a chunk with its bundle and offset, or None if it is not known to be in the backup directory."""
         row = self._db.execute("SELECT bundle, at FROM small WHERE digest = ?", (bytes.fromhex(digest),)).fetchone()
-        return None if row is None else BackupChunk(digest, length, row[0].hex(), row[1])
+        if row is None:
+            return None
+        bundle, offset = row
+        return BackupChunk(digest, length, bundle.hex(), offset)
 
     def close(self) -> None:
         self._db.close()

@@ -29,7 +29,9 @@ class ClientPace:
         self._timer: asyncio.TimerHandle | None = None
 
     def __repr__(self) -> str:
-        return f"<ClientPace, {'slow' if self.is_slow else 'fast' if self.is_fast else 'unknown'}>"
+        if self.is_slow:
+            return "<ClientPace, slow>"
+        return "<ClientPace, fast>" if self.is_fast else "<ClientPace, unknown>"
 
     def expecting(self, size: int) -> Self:
         """Allow the next wait enough time for ``size`` bytes, which may be several steps."""

@@ -1,4 +1,4 @@
-"""What an operator and the operator's timers do."""
+"""Manual and scheduled administration tasks."""
 
 from __future__ import annotations
 

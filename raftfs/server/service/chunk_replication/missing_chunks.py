@@ -1,4 +1,4 @@
-"""What a node knows about the chunks that it lacks, in bounded memory. No I/O.
+"""Tracks a node's missing chunks in bounded memory. No I/O.
 
 The state numbers chunks in the order of their first reference (``seq``). The newest missing chunks are *listed* one by
 one. Of the others, a ``Backlog`` has only their totals and the ranges of numbers in which to find them again.

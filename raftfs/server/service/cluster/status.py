@@ -107,7 +107,7 @@ class ClusterView:
         self.storage_fault: str | None = None
         self.has_healthy_data_node = False  # another one; known only while this node has a storage fault
         self.peer_storage_faults: dict[str, str | None] = {}
-        """What each peer reported last. A node on a frozen file system stops responding at the next election."""
+        """Each peer's last report. A node on a frozen file system stops responding at the next election."""
         context.transport.set_handler("status", self._on_status_request)
 
     @property

@@ -17,7 +17,7 @@ _SAMPLE_FRACTION_MIN: Final = 1 / 256  # of the chunks, from which their total s
 
 
 class ScrubStep(NamedTuple):
-    """What one step has read. ``start`` and ``end`` are its position in the pass, from 0 to 1."""
+    """The data read in one step. ``start`` and ``end`` are its position in the pass, from 0 to 1."""
 
     size: int
     files: int = 0

@@ -49,7 +49,7 @@ class StateSnapshotFetcher:
         # Whether the snapshot replaces a corrupt state, and the lowest applied index that it may have.
         self._replaces_corrupt_state, self._min_index = False, 0
         self._replacement_lock, self._source_member = asyncio.Lock(), ""  # set once the snapshot has arrived
-        self._attempt_lock = asyncio.Lock()  # held by whoever changes the download or its files
+        self._attempt_lock = asyncio.Lock()  # guards changes to the download and its files
         self._download = SnapshotDownload.load(self._directory)
         self._last_progress_s = self._clock.monotonic()  # of the download
         self._failing_since_s: float | None = None  # since when its source has been unreachable
