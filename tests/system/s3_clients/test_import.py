@@ -315,7 +315,7 @@ def test_repeated_run_without_versioning(migration: Migration) -> None:
 
     migration.put("becomes-directory/child")
     migration.put("becomes-file")
-    migration.run(delete=True)
+    migration.run(delete=True, jobs=1)  # in key order; otherwise the child races the deletion of the file in its way
     assert ["run the import again" in reason for reason in migration.differences.values()] == [True]
     migration.run(delete=True)
     migration.assert_complete()
