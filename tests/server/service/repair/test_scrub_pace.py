@@ -28,7 +28,7 @@ def run_pass(files: int, size: float, *, stopped_days: float = 0) -> tuple[float
     ("files", "size", "days"),
     [
         (10**6, 64e6, 2.89),  # 4 files per second
-        (25_000, 100e9, 0.65),  # 2 MB/s
+        (25_000, 100e9, 1.23),  # 1 MB/s
         (50 * 10**6, 3e9, 15),  # too many files for the idle pace
         (10**6, 10e12, 15),  # too many bytes for it
         (50 * 10**6, 50e12, 28.9),  # scrub_mb_per_s
