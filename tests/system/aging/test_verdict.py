@@ -21,6 +21,7 @@ LEVEL = {
     "constant": lambda day: 100,
     "sawtooth": lambda day: 100 + 20 * (day % 90),
     "cache that fills up": lambda day: 10 * min(day, 110),
+    "cache that fills up late": lambda day: 10 * min(day, 250),
     "short peak at the end": lambda day: 100 if day < 340 else 5000,
     "shrinking": lambda day: 1000 - day,
 }

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from statistics import mean, median
+from statistics import linear_regression, mean, median
 from typing import NamedTuple
 
 SAMPLES_MIN = 9
 _OUTLIER_SHARE = 0.1
+_SLOPE_SAMPLES_MIN = 100  # the slope of fewer is mostly noise
 
 
 class Tolerance(NamedTuple):
@@ -36,7 +37,7 @@ def find_growth(values: Sequence[float], tolerance: Tolerance) -> Growth | None:
     """Return None if the series has leveled off. ``values`` start after the longest retention period.
 
     A series grows if nearly all of its last third lies above nearly all of its first third, which neither noise nor a
-    sawtooth does, and if it still rises after its middle third, which a cache that has filled up does not.
+    sawtooth does, and if it still rises at the end, which a cache that has filled up does not.
     """
     if len(values) < SAMPLES_MIN:
         raise ValueError(f"{len(values)} samples are too few for a verdict")
@@ -49,4 +50,10 @@ def find_growth(values: Sequence[float], tolerance: Tolerance) -> Growth | None:
         return None
     if mean(late) - mean(middle) <= (mean(middle) - mean(early)) / 4:
         return None
+    if len(late) >= _SLOPE_SAMPLES_MIN and _slope(late) <= _slope(values) / 4:
+        return None
     return Growth(median(early), median(middle), median(late))
+
+
+def _slope(values: Sequence[float]) -> float:
+    return linear_regression(range(len(values)), values).slope
