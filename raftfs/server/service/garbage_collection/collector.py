@@ -74,6 +74,7 @@ class GarbageCollector:
         """The latest erasure seal (see ``erasure``) whose unreferenced chunks have all been deleted."""
         # Later seals, oldest first. Invariant: each chunk that was unreferenced at a seal was waiting by its time.
         self._pending_seals: deque[_PendingSeal] = deque()
+        self._occupied_slots: set[int] = set()  # once found so; comparing one that has become empty is harmless
 
     async def run_round(self) -> GarbageCollectionReport:
         """Run one collection. Raises Unavailable or DeadlineExceeded if the read barrier fails, the local state is
@@ -125,11 +126,12 @@ class GarbageCollector:
     def _skip_empty_slots(self) -> list[int]:
         """Count the empty slots as compared, which needs no query. Return the slots that remain."""
         garbage = self._store.garbage
-        slots = garbage.slots_to_compare()
-        with garbage.comparing(slots):
-            occupied = self._store.occupied_slots(slots)
+        unknown = [slot for slot in garbage.slots_to_compare() if slot not in self._occupied_slots]
+        with garbage.comparing(unknown):
+            occupied = self._store.occupied_slots(unknown)
             garbage.add(QueueContents([], occupied))
-        return occupied
+        self._occupied_slots.update(occupied)
+        return garbage.slots_to_compare()
 
     def _compare_slot(self, slot: int, reader: Reader) -> int:
         """Start the grace period of a slot's unreferenced chunks. Return the number of files or rows read."""
