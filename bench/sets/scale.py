@@ -28,6 +28,7 @@ _IDLE_S: Final = 65.0  # longer than the period of garbage collection
 _PUT_BYTES: Final = 64 * 1024
 _CHANGED_FILES: Final = 100
 _CHECKED_FILES: Final = 200
+_PLAIN_FILES: Final = 5000
 _WRITE_PAUSE_S: Final = 0.01
 
 
@@ -55,6 +56,7 @@ class _Store:
             self._measure_idle_cpu,
             self._measure_backups,
             self._measure_replacement,
+            self._measure_plain_writes,
             self._measure_throughput,
             self._measure_deletion,
             self._measure_memory,
@@ -104,6 +106,7 @@ class _Store:
         return [pid for node in self._cluster.nodes if (pid := self._cluster.pid(node))]
 
     def _measure_idle_cpu(self) -> None:
+        time.sleep(_IDLE_S)  # until the restarted node has begun its scrub and its search for garbage
         before_s = {pid: cpu_time_s([pid]) for pid in self._node_pids()}
         time.sleep(_IDLE_S)
         busiest_s = max(cpu_time_s([pid]) - used_s for pid, used_s in before_s.items())
@@ -138,6 +141,19 @@ class _Store:
         self._record("Replacing a member, elapsed time per file", "ms", 1000 * elapsed_s / self._files)
         stored = sum(len(os.listdir(folder)) for folder in self._cluster.data_dir(node).glob("chunks/??"))
         verify(stored >= self._files, f"the new member has {stored} of {self._files} chunks")
+
+    def _measure_plain_writes(self) -> None:
+        """The kernel's part of storing a chunk, which also shows how fast the machine is at this moment."""
+        folder = self._cluster.dir / "plain"
+        folder.mkdir()
+        started_s = time.process_time()
+        for number in range(_PLAIN_FILES):
+            with open(f"{folder}/new", "wb", buffering=0) as file:
+                file.write(large_state.content(number))
+                os.fdatasync(file.fileno())
+            os.rename(f"{folder}/new", f"{folder}/{number}")
+        cpu_s = time.process_time() - started_s
+        self._record("Writing, syncing and renaming a file without raftfs, CPU time", "ms", 1000 * cpu_s / _PLAIN_FILES)
 
     def _measure_throughput(self) -> None:
         asyncio.run(self._put_and_get())
