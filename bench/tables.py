@@ -83,4 +83,12 @@ def quantity(value: float | None, unit: str) -> str:
 
 def number(value: float) -> str:
     """Format a value with about three significant digits."""
-    return f"{value:,.{0 if value >= 100 or not value else 1 if value >= 10 else 2 if value >= 0.1 else 3}f}"
+    if value >= 100 or not value:
+        decimals = 0
+    elif value >= 10:
+        decimals = 1
+    elif value >= 0.1:
+        decimals = 2
+    else:
+        decimals = 3
+    return f"{value:,.{decimals}f}"
