@@ -64,7 +64,7 @@ if [ "${1:-}" = --bench ]; then
     done
     exit
 fi
-javascript javascript @aws-sdk/{client-s3,lib-storage,s3-request-presigner}@3
+javascript javascript @aws-sdk/{client-s3,lib-storage,s3-request-presigner}@3 minio@8
 conda mc minio-client
 if [ "${1:-}" = --deep ]; then
     conda seaweedfs seaweedfs
