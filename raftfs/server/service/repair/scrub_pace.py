@@ -45,7 +45,8 @@ class ScrubPace(NamedTuple):
     def is_behind(self, elapsed_s: float, position: float, chunk_bytes: int) -> bool:
         """Return True if a pass that has read ``chunk_bytes`` up to ``position`` cannot finish within the period."""
         remaining_bytes = self.estimate_total_bytes(position, chunk_bytes) * (1 - position)
-        return elapsed_s + remaining_bytes / self.bytes_per_s_max > self.period_s
+        used_s = max(elapsed_s, chunk_bytes / self.bytes_per_s_max)  # the wait for the last step comes after it
+        return used_s + remaining_bytes / self.bytes_per_s_max > self.period_s
 
     @staticmethod
     def estimate_total_bytes(position: float, chunk_bytes: int) -> float:

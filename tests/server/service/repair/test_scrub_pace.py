@@ -49,6 +49,12 @@ def test_rate_limit_that_is_too_low_is_obeyed_and_noticed_on_the_first_day() -> 
     assert behind_day < 1
 
 
+@pytest.mark.parametrize("position", [0.001, 0.5, 0.999])
+def test_step_that_takes_longer_than_the_period_is_noticed_before_the_wait_for_it(position: float) -> None:
+    pace = DEFAULT._replace(bytes_per_s_max=1.0)
+    assert pace.is_behind(0, position, chunk_bytes=int(pace.period_s) + 1)
+
+
 def test_position_of_a_digest() -> None:
     assert [digest_position(digest) for digest in (b"\0", b"\x40", b"\x80" + bytes(31))] == [0, 0.25, 0.5]
     assert digest_position(b"\xff" * 32) < 1
