@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import shutil
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import closing
 from pathlib import Path
 from typing import Final
@@ -18,6 +18,7 @@ from blake3 import blake3
 
 from bench.run import verify
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.server.chunks.store import chunk_path
 from raftfs.server.consensus.log.entries import NO_OP
 from raftfs.server.consensus.log.journal import Journal
 from raftfs.server.state import commands
@@ -58,6 +59,13 @@ def add_files(cluster: LocalCluster, files: int) -> None:
     for data_dir in (first, *others):
         Journal.reset_to_entry(data_dir / "journal", index, term, NO_OP)
     os.sync()
+
+
+def drop_from_page_cache(data_dir: Path, numbers: Iterable[int]) -> None:
+    """Make a member read the chunks of these files from the disk the next time."""
+    for number in numbers:
+        with chunk_path(data_dir / "chunks", digest(number)).open("rb", buffering=0) as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def _apply_puts(data_dir: Path, files: int, members: list[str]) -> tuple[int, int]:
