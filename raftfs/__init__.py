@@ -104,6 +104,9 @@ if TYPE_CHECKING:
     from raftfs.models.undo import ChangeList as ChangeList
     from raftfs.models.undo import UndoneChange as UndoneChange
     from raftfs.models.undo import UndoResult as UndoResult
+    from raftfs.models.users import AccessPolicy as AccessPolicy
+    from raftfs.models.users import ServiceAccount as ServiceAccount
+    from raftfs.models.users import User as User
     from raftfs.paths import StorePath as StorePath
     from raftfs.server.node import Node as Node
     from raftfs.testing import LocalCluster as LocalCluster
@@ -134,6 +137,7 @@ _PUBLIC_NAMES_BY_MODULE = {
     "raftfs.models.sign_in": "Binding Credential DeviceAuthorization Provider ProviderDetails",
     "raftfs.models.transactions": "OperationResult TransactionResult",
     "raftfs.models.undo": "ChangeList UndoneChange UndoResult",
+    "raftfs.models.users": "AccessPolicy ServiceAccount User",
 }
 
 _MODULE_BY_NAME = {name: module for module, names in _PUBLIC_NAMES_BY_MODULE.items() for name in names.split()}

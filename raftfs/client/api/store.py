@@ -13,6 +13,7 @@ from raftfs.client.api.shares import ShareLinkMixin
 from raftfs.client.api.sign_in import SignInMixin
 from raftfs.client.api.transactions import TransactionMixin
 from raftfs.client.api.undo import UndoMixin
+from raftfs.client.api.users import UserMixin
 from raftfs.client.api.watching import WatchMixin
 
 
@@ -29,5 +30,6 @@ class StoreCalls(
     ObjectLockMixin,
     ShareLinkMixin,
     SignInMixin,
+    UserMixin,
 ):
     """The methods of ``AsyncClient`` that use no local files."""

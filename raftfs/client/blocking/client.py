@@ -371,6 +371,22 @@ class Client(Configured):
     certificate_allow = blocking_method(AsyncClient.certificate_allow)
     whoami = blocking_method(AsyncClient.whoami)
 
+    policy_set = blocking_method(AsyncClient.policy_set)
+    policy = blocking_method(AsyncClient.policy)
+    policy_list = blocking_method(AsyncClient.policy_list)
+    policy_delete = blocking_method(AsyncClient.policy_delete)
+    policy_attach = blocking_method(AsyncClient.policy_attach)
+    policy_detach = blocking_method(AsyncClient.policy_detach)
+    user_set = blocking_method(AsyncClient.user_set)
+    user = blocking_method(AsyncClient.user)
+    user_list = blocking_method(AsyncClient.user_list)
+    user_delete = blocking_method(AsyncClient.user_delete)
+    service_account_create = blocking_method(AsyncClient.service_account_create)
+    service_account = blocking_method(AsyncClient.service_account)
+    service_account_list = blocking_method(AsyncClient.service_account_list)
+    service_account_update = blocking_method(AsyncClient.service_account_update)
+    service_account_delete = blocking_method(AsyncClient.service_account_delete)
+
 
 def _reset_after_fork() -> None:
     """Reset all clients and the module's lock in a forked child, where the parent's threads no longer exist."""
