@@ -52,6 +52,7 @@ class Since:
     TOKEN_USE: Final = 5
     WITNESS: Final = 5
 
+    ACTIONS: Final = 6  # grants that list actions instead of naming a role
     BOUNDED_STEPS: Final = 6  # pruning, expiry and ``SetClock`` do large work in several log entries
     BUCKETS: Final = 6  # only its own command changes a bucket's configuration
     DIRECTORY_TIMES: Final = 6  # the last change of a directory's names

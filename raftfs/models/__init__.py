@@ -11,10 +11,19 @@ import re
 from datetime import UTC, datetime, timedelta
 from typing import Annotated, Any, Final, Literal, Self
 
-from pydantic import BaseModel, ConfigDict, Field, SerializerFunctionWrapHandler, model_serializer, model_validator
+from pydantic import (
+    BaseModel,
+    ConfigDict,
+    Field,
+    SerializerFunctionWrapHandler,
+    field_validator,
+    model_serializer,
+    model_validator,
+)
 
-from raftfs import limits
+from raftfs import limits, permissions
 from raftfs.disk.file_attributes import modification_ms
+from raftfs.errors import InvalidRequest
 from raftfs.models.validation import wrong_fields as wrong_fields
 from raftfs.net.tokens import HOLD_PREFIX as HOLD_PREFIX
 from raftfs.revisions import FileRevision, StoreRevision
@@ -501,10 +510,19 @@ class MoveMemberRequest(_Request):
 class Grant(_Request):
     """A permission: a role that applies to ``prefix`` and all paths below it. The "writer" role includes the "reader"
     role. The "admin" role permits every operation on these paths, including granting permissions on them to others.
+    Instead of a role, ``role`` can be a comma-separated list of actions, such as "get,put,delete,list".
     """
 
-    role: Literal["reader", "writer", "admin"]
+    role: str
     prefix: str = "/"
+
+    @field_validator("role")
+    @classmethod
+    def _normalize_role(cls, role: str) -> str:
+        try:
+            return permissions.normalize_role(role)
+        except InvalidRequest as error:
+            raise ValueError(error.detail) from None
 
 
 class TokenRequest(_Request):

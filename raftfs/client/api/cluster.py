@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any
 from urllib.parse import quote
 
-from raftfs import limits
+from raftfs import limits, permissions
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.erasure_status import ErasureTracker
 from raftfs.client.http import encoding
@@ -39,8 +39,6 @@ from raftfs.models import (
 from raftfs.models.validation import build_model
 from raftfs.net.tokens import CHOSEN_S3_SECRET, CHOSEN_S3_SECRET_RULE, digest_of, make_s3_secret, make_token, s3_token
 from raftfs.wording import plural
-
-_ROLES: Final = ("reader", "writer", "admin")
 
 
 class ClusterAdminMixin(BaseClientMixin):
@@ -411,15 +409,21 @@ def _describe_missing_chunks(member: Member, log_index: int) -> str:
 
 
 def parse_grants(grants: Iterable[str]) -> list[Grant]:
-    """Parse grants such as ``writer:/builds``. Raises InvalidRequest."""
+    """Parse grants such as ``writer:/builds`` and ``get,put:/builds``. Raises InvalidRequest."""
     if isinstance(grants, str):
         grants = [grants]
     parsed = []
     for text in grants:
         role, _, prefix = text.partition(":")
-        if role not in _ROLES or not prefix.startswith("/"):
-            raise InvalidRequest(
-                f"{text!r} is not a valid permission: use ROLE:PATH, such as writer:/builds or reader:/"
-            )
+        invalid = (
+            f"{text!r} is not a valid permission: use ROLE:PATH, such as writer:/builds or reader:/, or ACTIONS:PATH, "
+            "such as get,put:/builds"
+        )
+        if not prefix.startswith("/"):
+            raise InvalidRequest(invalid)
+        try:
+            permissions.actions_of(role)
+        except InvalidRequest as error:
+            raise InvalidRequest(f"{invalid}; {error.detail}") from None
         parsed.append(build_model(Grant, role=role, prefix=prefix))
     return parsed

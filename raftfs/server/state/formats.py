@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftfs import permissions
 from raftfs.compatibility.formats import Since
 from raftfs.compatibility.version_numbers import UNDECIDED
 from raftfs.server.state.commands import (
@@ -407,6 +408,9 @@ def min_format_for_command(command: Command) -> int:
         needed = max(needed, min_format_for_command(command.file))
     elif isinstance(command, UploadBegin) and command.plan is not None and command.plan.lock is not None:
         needed = max(needed, Since.OBJECT_LOCK)
+    elif isinstance(command, (TokenCreate, SetBinding, CreatePersonalKey)):
+        if any(map(permissions.is_restricted, command.grants)):
+            needed = max(needed, Since.ACTIONS)
     elif isinstance(command, Transaction):
         needed = max([needed, *map(min_format_for_command, command.operations)])
         if command.marker is not None and command.marker.failures is not None:

@@ -12,13 +12,12 @@ from typing import Final
 
 import msgspec
 
-from raftfs import paths
+from raftfs import permissions
 from raftfs.server.state.access.bindings import encode_binding_numbers, find_binding
 from raftfs.server.state.access.tokens import (
     check_person,
     delete_tokens,
     find_token,
-    grants_allow,
     list_personal_tokens,
     load_token,
     owned_by,
@@ -38,7 +37,6 @@ from raftfs.server.state.commands import (
     TokenCreate,
 )
 from raftfs.server.state.rejections import Rejected, check_range
-from raftfs.server.state.rules import ROLES
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 from raftfs.server.state.storage.settings import load_settings
 
@@ -84,7 +82,7 @@ class SessionCommandHandler:
         )
         validate_token_create(token, rules)
         for grant in command.grants:
-            if not grants_allow(session.grants, grant.role, grant.prefix):
+            if not permissions.covers(session.grants, [grant]):
                 raise Rejected(
                     Code.FORBIDDEN, f"a personal key cannot have {grant.role}:{grant.prefix}, which your session lacks"
                 )
@@ -198,21 +196,18 @@ class SessionCommandHandler:
 
 def _merge_grants(bindings: Sequence[Binding]) -> list[Grant]:
     """Return the union of the bindings' grants, sorted by path, without those that another grant includes."""
-    ranks: dict[str, int] = {}
-    for binding in bindings:
-        for grant in binding.grants:
-            ranks[grant.prefix] = max(ranks.get(grant.prefix, 0), ROLES.index(grant.role))
-    return [
-        Grant(ROLES[rank], prefix)
-        for prefix, rank in sorted(ranks.items())
-        if all(ranks.get(ancestor, -1) < rank for ancestor in paths.ancestors(prefix))
-    ]
+    merged = permissions.merge(grant for binding in bindings for grant in binding.grants)
+    return [Grant(grant.role, grant.prefix) for grant in merged]
 
 
 def _is_covered(key: Token, grants: Sequence[Grant]) -> bool:
-    return all(grants_allow(grants, one.role, one.prefix) for one in key.grants)
+    return permissions.covers(grants, key.grants)
 
 
 def _bindings_behind(grants: Sequence[Grant], bindings: Sequence[Binding]) -> list[Binding]:
     """Return the bindings that justify at least one of a key's grants. A change to any other one spares the key."""
-    return [one for one in bindings if any(grants_allow(one.grants, each.role, each.prefix) for each in grants)]
+    justifying = [one for one in bindings if any(permissions.covers(one.grants, [each]) for each in grants)]
+    if permissions.covers([grant for one in justifying for grant in one.grants], grants):
+        return justifying
+    # Some grant combines the actions of several bindings.
+    return [one for one in bindings if permissions.intersect(one.grants, grants)]

@@ -14,12 +14,12 @@ from typing import Any
 import msgspec
 from blake3 import blake3
 
-from raftfs import paths
+from raftfs import permissions
 from raftfs.compatibility.formats import Since
+from raftfs.errors import InvalidRequest
 from raftfs.server.state.access.shares import shares_of_token
 from raftfs.server.state.commands import Author, Code, Grant, Person, Result, Token, TokenCreate, TokenRevoke
 from raftfs.server.state.rejections import Rejected, check_path, check_range
-from raftfs.server.state.rules import ROLES as ROLES  # for modules that check grants
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import StateMeta
 
@@ -100,9 +100,8 @@ def load_author(db: sqlite3.Connection, token: int) -> Author:
 
 
 def grants_allow(grants: Sequence[Grant], role: str, path: str) -> bool:
-    """Return True if the grants include ``role`` for the normalized path and everything below it."""
-    needed = ROLES.index(role)
-    return any(ROLES.index(one.role) >= needed and paths.is_inside(path, one.prefix) for one in grants)
+    """Return True if the grants include ``role``, or a list of actions, for the normalized path and its subtree."""
+    return permissions.allows(grants, role, path)
 
 
 def load_token_grants(db: sqlite3.Connection, token: int) -> list[Grant]:
@@ -247,7 +246,12 @@ def check_grants(what: str, grants: Sequence[Grant], rules: Rules) -> None:
         raise Rejected(Code.INVALID, f"a {what} can have at most {rules.token_grants_max} grants, not {len(grants)}")
     for grant in grants:
         check_path(grant.prefix, rules)
-        if grant.role not in rules.token_roles:
+        if rules.grants_have_actions:
+            try:
+                permissions.actions_of(grant.role)
+            except InvalidRequest as error:
+                raise Rejected(Code.INVALID, error.detail) from None
+        elif grant.role not in rules.token_roles:
             raise Rejected(Code.INVALID, f"role {grant.role!r} is not one of {', '.join(rules.token_roles)}")
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from raftfs import paths
+from raftfs import paths, permissions
 from raftfs.server.state.access.bindings import BindingCommandHandler, encode_binding_numbers, find_binding
 from raftfs.server.state.access.shares import ShareCommandHandler
 from raftfs.server.state.access.tokens import (
@@ -21,7 +21,6 @@ from raftfs.server.state.access.tokens import (
     delete_tokens,
     find_s3_secret,
     find_token,
-    grants_allow,
     load_token,
     validate_token_create,
 )
@@ -157,7 +156,7 @@ class ConfigurationImporter:
         found = [find_binding(self._db, name=name) for name in sorted(set(command.bindings))]
         bindings = [one for one in found if one is not None and one.provider == command.person.provider]
         granted = [grant for binding in bindings for grant in binding.grants]
-        if not all(grants_allow(granted, grant.role, grant.prefix) for grant in command.token.grants):
+        if not permissions.covers(granted, command.token.grants):
             raise Rejected(Code.PRECONDITION_FAILED, "this cluster lacks the bindings that justify the personal key")
         return bindings
 

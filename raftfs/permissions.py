@@ -1,0 +1,194 @@
+"""The permission model that all interfaces share: actions, roles, and the comparison of grants.
+
+A grant is a ``role`` and a ``prefix``, written as ``ROLE:PATH``. The role is a built-in one, or a comma-separated list
+of actions, such as ``get,put,delete,list``. A release without actions therefore sees an unknown role and rejects the
+grant, where it might ignore an additional field. Grants only add permissions, and apply to the whole subtree.
+
+The state machine uses these functions, so a change to their results needs a new data format.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from functools import lru_cache
+from typing import Final, NamedTuple, Protocol
+
+from raftfs import paths
+from raftfs.errors import InvalidRequest
+
+READER_ACTIONS: Final = (
+    "get",  # read the current version of a file
+    "list",  # list and watch directories
+    "get-versions",  # read earlier versions
+    "list-versions",  # list earlier versions, deleted files and snapshots
+    "get-tags",
+    "get-retention",  # also legal holds
+    "get-settings",  # of buckets and directories
+)
+WRITER_ACTIONS: Final = (
+    "put",  # create and overwrite files, and create directories
+    "delete",
+    "delete-versions",  # permanently
+    "tag",
+    "list-uploads",
+    "abort-uploads",
+    "lock",  # leases and file locks
+    "set-retention",
+    "set-legal-hold",
+    "publish",  # share links, public access and bucket policies
+    "create-bucket",
+    "delete-bucket",
+    "set-versioning",
+    "set-lifecycle",
+    "set-notifications",
+    "configure",  # all other settings of a bucket
+)
+ACTIONS: Final = (*READER_ACTIONS, *WRITER_ACTIONS)
+
+BELOW: Final = "below"
+"""In a list of actions: the grant does not apply to a file at the prefix itself, like S3's resource ``dir/*``."""
+_FILE_ACTIONS: Final = frozenset(
+    {"get", "get-versions", "get-tags", "get-retention", "put", "delete", "delete-versions", "tag", "abort-uploads",
+     "set-retention", "set-legal-hold", "publish"}
+)  # fmt: skip
+
+_ROLE_ACTIONS: Final = {
+    "admin": frozenset({*ACTIONS, "admin"}),  # no list of actions amounts to this role
+    "writer": frozenset(ACTIONS),
+    "reader": frozenset(READER_ACTIONS),
+}
+_ROLES_CACHED_MAX: Final = 1024
+
+
+class GrantLike(Protocol):
+    """A grant of the API or of the replicated state. Its role is valid, and its prefix is normalized."""
+
+    @property
+    def role(self) -> str: ...
+
+    @property
+    def prefix(self) -> str: ...
+
+
+class PlainGrant(NamedTuple):
+    role: str
+    prefix: str
+
+
+def is_restricted(grant: GrantLike) -> bool:
+    """Return True if the grant lists actions instead of naming a built-in role."""
+    return grant.role not in _ROLE_ACTIONS
+
+
+@lru_cache(maxsize=_ROLES_CACHED_MAX)
+def actions_of(role: str) -> frozenset[str]:
+    """Return the actions of a built-in role or of a list of actions. Raise InvalidRequest for anything else."""
+    if role in _ROLE_ACTIONS:
+        return _ROLE_ACTIONS[role]
+    actions: set[str] = set()
+    for word in role.split(","):
+        if word in ("reader", "writer"):
+            actions |= _ROLE_ACTIONS[word]
+        elif word in ACTIONS:
+            actions.add(word)
+        elif word == "admin":
+            raise InvalidRequest("the role admin cannot be combined with actions")
+        elif word != BELOW:
+            raise InvalidRequest(
+                f"{word!r} is neither a role (reader, writer, admin) nor an action ({', '.join(ACTIONS)})"
+            )
+    if not actions:
+        raise InvalidRequest(f"{BELOW!r} must accompany at least one action")
+    return frozenset(actions)
+
+
+def format_role(actions: Iterable[str], *, below: bool = False) -> str:
+    """Return the canonical role for a non-empty set of actions."""
+    remaining = set(actions)
+    words = []
+    for role, included in _ROLE_ACTIONS.items():
+        if included <= remaining:
+            words.append(role)
+            remaining -= included
+    words += sorted(remaining, key=ACTIONS.index)
+    if below:
+        words.append(BELOW)
+    return ",".join(words)
+
+
+def normalize_role(role: str) -> str:
+    """Return the canonical spelling of a role. Raise InvalidRequest if it is invalid."""
+    return format_role(actions_of(role), below=_is_below(role))
+
+
+def actions_at(grants: Iterable[GrantLike], path: str, *, is_directory: bool = False) -> frozenset[str]:
+    """Return the actions that the grants allow at a normalized path and everywhere below it. ``is_directory``: the
+    operation cannot affect a file at the path itself, so grants with BELOW apply in full."""
+    allowed: frozenset[str] = frozenset()
+    for grant in grants:
+        if not paths.is_inside(path, grant.prefix):
+            continue
+        actions = actions_of(grant.role)
+        if path == grant.prefix and not is_directory and _is_below(grant.role):
+            actions -= _FILE_ACTIONS
+        allowed |= actions
+    return allowed
+
+
+def allows(grants: Iterable[GrantLike], needed: str, path: str, *, is_directory: bool = False) -> bool:
+    """Return True if the grants allow ``needed`` (an action, a list of actions or a role), as in ``actions_at``."""
+    return actions_of(needed) <= actions_at(grants, path, is_directory=is_directory)
+
+
+def covers(grants: Sequence[GrantLike], others: Iterable[GrantLike]) -> bool:
+    """Return True if ``grants`` allow everything that ``others`` allow."""
+    return all(allows(grants, other.role, other.prefix, is_directory=_is_below(other.role)) for other in others)
+
+
+def intersect(first: Sequence[GrantLike], second: Sequence[GrantLike]) -> list[PlainGrant]:
+    """Return grants that allow exactly what both lists allow, in the form of ``merge``."""
+    first_by_prefix = _index_by_prefix(first)
+    second_by_prefix = _index_by_prefix(second)
+    common = []
+    for prefix in first_by_prefix.keys() | second_by_prefix.keys():
+        lineage = [prefix, *paths.ancestors(prefix)]
+        left = [grant for path in lineage for grant in first_by_prefix.get(path, ())]
+        right = [grant for path in lineage for grant in second_by_prefix.get(path, ())]
+        at_prefix = actions_at(left, prefix) & actions_at(right, prefix)
+        below = actions_at(left, prefix, is_directory=True) & actions_at(right, prefix, is_directory=True)
+        common += _grants_for(prefix, at_prefix, below)
+    return merge(common)
+
+
+def merge(grants: Iterable[GrantLike]) -> list[PlainGrant]:
+    """Return equivalent grants, sorted by path, without those that the grants of their ancestors include."""
+    by_prefix = _index_by_prefix(grants)
+    merged = []
+    for prefix, own in sorted(by_prefix.items()):
+        inherited = [grant for above in paths.ancestors(prefix) for grant in by_prefix.get(above, ())]
+        if not covers(inherited, own):
+            merged += _grants_for(prefix, actions_at(own, prefix), actions_at(own, prefix, is_directory=True))
+    return merged
+
+
+def _index_by_prefix(grants: Iterable[GrantLike]) -> dict[str, list[GrantLike]]:
+    by_prefix: dict[str, list[GrantLike]] = {}
+    for grant in grants:
+        by_prefix.setdefault(grant.prefix, []).append(grant)
+    return by_prefix
+
+
+def _grants_for(prefix: str, at_prefix: frozenset[str], below: frozenset[str]) -> list[PlainGrant]:
+    """Return grants for the actions ``at_prefix``, and for their superset ``below``, which excludes a file there."""
+    grants = []
+    if below - at_prefix:
+        grants.append(PlainGrant(format_role(below, below=True), prefix))
+        if not at_prefix & _FILE_ACTIONS:
+            return grants
+    if at_prefix:
+        grants.append(PlainGrant(format_role(at_prefix), prefix))
+    return grants
+
+
+def _is_below(role: str) -> bool:
+    return BELOW in role.split(",")
