@@ -53,6 +53,7 @@ class Since:
     WITNESS: Final = 5
 
     ACTIONS: Final = 6  # grants that list actions instead of naming a role
+    BINDING_CONDITIONS: Final = 6  # several conditions, and prefixes
     BOUNDED_STEPS: Final = 6  # pruning, expiry and ``SetClock`` do large work in several log entries
     BUCKETS: Final = 6  # only its own command changes a bucket's configuration
     DIRECTORY_TIMES: Final = 6  # the last change of a directory's names

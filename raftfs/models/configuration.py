@@ -13,6 +13,7 @@ from pydantic import ConfigDict, Field, model_validator
 from raftfs import limits
 from raftfs.buckets import ObjectOwnership, VersioningStatus
 from raftfs.models import Grant, RetentionMode, _Request, _Response
+from raftfs.models.binding_conditions import Condition
 from raftfs.models.buckets import CorsRule, NotificationRule, PublicAccessBlock
 from raftfs.models.lifecycle import LifecycleRule
 from raftfs.net.tokens import public_share_name, share_name
@@ -139,11 +140,12 @@ class QuotaRecord(PathRecord):
 
 
 class BindingRecord(NamedRecord):
-    """A binding of single sign-on. The fields are as in ``Binding``."""
+    """A binding of single sign-on. It has either a ``claim`` and a ``value``, or ``conditions``; see ``Binding``."""
 
     provider: str
     claim: str
     value: str
+    conditions: list[Condition] = Field(default_factory=list, max_length=limits.BINDING_CONDITIONS_MAX)
     grants: list[Grant]
     created_ms: _TimeMs | None = None
 

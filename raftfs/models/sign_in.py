@@ -8,6 +8,7 @@ from pydantic import Field, model_validator
 
 from raftfs import limits
 from raftfs.models import Grant, TokenEntry, _Request, _Response, _Seconds
+from raftfs.models.binding_conditions import Condition, all_conditions
 
 _Text = Annotated[str, Field(min_length=1, max_length=limits.JWT_BYTES_MAX)]
 _Sha256 = Annotated[str, Field(pattern="^[0-9a-f]{64}$")]
@@ -126,24 +127,44 @@ class PersonalKeyRequest(_Request):
 
 
 class BindingRequest(_Request):
-    """The body of ``PUT /v1/bindings/{name}``. The binding gives ``grants`` to everyone for whom ``provider`` reports a
-    ``claim`` that equals ``value``, or is a list that contains it. Dots in ``claim`` select a nested claim, as in
-    ``realm_access.roles``. The claims ``email``, ``name`` and ``preferred_username`` cannot be used."""
+    """The body of ``PUT /v1/bindings/{name}``. The binding gives ``grants`` to everyone whose claims at ``provider``
+    meet all of its conditions.
+
+    - ``claim``, ``value``: the short form of a condition with a value.
+    - ``conditions``: other conditions, in addition to the short form or instead of it. Requires data format 6.
+    - ``trust_claims``: allow names and addresses that people can edit at some providers, such as ``upn``. The claims
+      ``email``, ``name`` and ``preferred_username`` can never be used.
+    """
 
     provider: str
-    claim: str
-    value: str
+    claim: str | None = None
+    value: str | None = None
+    conditions: list[Condition] | None = Field(default=None, max_length=limits.BINDING_CONDITIONS_MAX)
     grants: list[Grant] = Field(min_length=1, max_length=limits.TOKEN_GRANTS_MAX)
+    trust_claims: bool | None = None
 
 
 class Binding(_Response):
-    """A binding, which maps a claim of an identity provider to permissions. See ``BindingRequest``."""
+    """A binding, which maps the claims of an identity provider to permissions.
+
+    - ``conditions``: all of them must hold.
+    - ``claim``, ``value``: the condition, if there is only one and it has a value. Otherwise both are empty.
+    - ``warnings``: why the binding probably matches nobody, or more than was intended.
+    """
 
     name: str
     provider: str
     claim: str
     value: str
+    conditions: list[Condition] = Field(default_factory=list)
     grants: list[Grant]
+    warnings: list[str] = Field(default_factory=list)
+
+    @model_validator(mode="after")
+    def _add_short_form(self) -> Self:
+        if not self.conditions:  # an older server
+            self.conditions = all_conditions(self.claim, self.value, None)
+        return self
 
 
 class BindingList(_Response):

@@ -120,8 +120,13 @@ class LegacyReader:
         return [models.RulesRecord(path=one.path, rules=one.rules, paused=one.paused) for one in found]
 
     async def _read_bindings(self) -> list[models.BindingRecord]:
-        names = set(models.BindingRecord.model_fields)
-        return [models.BindingRecord(**one.model_dump(include=names)) for one in await self._client.binding_list()]
+        records = []
+        for binding in await self._client.binding_list():
+            fields = binding.model_dump(include=set(models.BindingRecord.model_fields))
+            if binding.claim:  # a record has only one form
+                del fields["conditions"]
+            records.append(models.BindingRecord(**fields))
+        return records
 
     async def _read_tokens(self) -> list[models.TokenRecord]:
         request = Request("GET", "/v1/tokens", query={"hashes": "true"})
@@ -227,7 +232,14 @@ async def write_legacy_record(client: AsyncClient, change: Change) -> None:
         case models.QuotaRecord():
             await client.set_quota(record.path, files_max=record.files_max, bytes_max=record.bytes_max)
         case models.BindingRecord():
-            await client.binding_set(record.name, record.provider, record.claim, record.value, _format(record.grants))
+            await client.binding_set(
+                record.name,
+                record.provider,
+                record.claim,
+                record.value,
+                _format(record.grants),
+                conditions=record.conditions,
+            )
         case models.TokenRecord(personal_key=None):
             await _write_token(client, record, is_replacement=change.old is not None)
         case models.PublicShareRecord(version=None, suspended=False):

@@ -117,6 +117,8 @@ async def configure_everything(cluster: InProcessCluster) -> None:
     grants = [c.Grant("admin", "/")]
     hour_ms = 3_600_000
     await apply(c.SetBinding("staff", "sso", "groups", "staff", grants))
+    conditions = [c.ClaimCondition("ref", "refs/tags/", is_prefix=True), c.ClaimCondition("repository_id", "1")]
+    await apply(c.SetBinding("release", "sso", "", "", grants, conditions=conditions))
     await apply(c.SignIn(c.Person("sso", "1", "Ann"), [1], b"s" * 32))
     session = node.service.reader.token(digest=b"s" * 32).id
     await apply(c.CreatePersonalKey("key", [], b"k" * 32, "k" * 40, hour_ms), session)

@@ -28,13 +28,28 @@ def create(
         typer.Argument(
             metavar="PROVIDER:CLAIM=VALUE",
             help="Whom it applies to, such as company:groups=staff. The claim must equal VALUE, or be a list that "
-            "contains it.",
+            "contains it. CLAIM^=PREFIX matches the start of a value.",
         ),
     ],
     grants: Annotated[
         list[str],
         typer.Argument(metavar="ROLE:PATH...", help="Permissions: the role reader, writer or admin on PATH."),
     ],
+    others: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--and",
+            metavar="CLAIM=VALUE",
+            help="Another condition that must hold, such as event_name=push or ref^=refs/tags/v. Can be repeated.",
+        ),
+    ] = None,
+    trust_claims: Annotated[
+        bool,
+        typer.Option(
+            "--trust-claims",
+            help="Allow a name or address such as upn, because people cannot change it at this provider.",
+        ),
+    ] = False,
     replace: Annotated[
         bool,
         typer.Option(
@@ -44,22 +59,26 @@ def create(
     ] = False,
 ) -> None:
     """Create a binding. It applies from each person's next sign-in."""
-    parts = re.fullmatch(r"([^:=]+):([^=]+)=(.+)", match)
+    parts = re.fullmatch(r"([^:=]+):([^=]+=.+)", match)
     if parts is None:
         raise typer.BadParameter(f"{match!r} is not PROVIDER:CLAIM=VALUE, such as company:groups=staff")
-    provider, claim, value = parts.groups()
+    provider, first = parts.groups()
+    conditions = [first, *(others or ())]
 
     async def work(client: AsyncClient) -> Binding:
         if not replace and any(one.name == name for one in await client.binding_list()):
             raise AlreadyExists(f"the binding {name} exists: use --replace to change it", outcome="not_applied")
         known = [one.name for one in await client.providers()]
-        created = await client.binding_set(name, provider, claim, value, grants)
+        created = await client.binding_set(
+            name, provider, grants=grants, conditions=conditions, trust_claims=trust_claims
+        )
         if provider not in known and not output.is_json_mode():  # the nodes may be configured later
             output.say(f"raftfs: no identity provider is named {provider}; configured: {', '.join(known) or 'none'}")
         return created
 
     found = connection.run_with_client(work)
     output.result(found, f"{name}: {_match_text(found)} gets {grants_text(found)}")
+    _print_warnings(found)
 
 
 @app.command("list")
@@ -69,6 +88,8 @@ def list_bindings() -> None:
     found = connection.run_with_client(lambda client: client.binding_list())
     rows = [(one.name, _match_text(one), grants_text(one)) for one in found]
     output.result(found, *output.align_columns([("NAME", "MATCH", "PERMISSIONS"), *rows]))
+    for binding in found:
+        _print_warnings(binding)
 
 
 @app.command()
@@ -80,4 +101,10 @@ def delete(name: Annotated[str, typer.Argument(metavar="NAME", help="Name as in 
 
 
 def _match_text(binding: Binding) -> str:
-    return f"{binding.provider}:{binding.claim}={binding.value}"
+    return f"{binding.provider}:{' and '.join(map(str, binding.conditions))}"
+
+
+def _print_warnings(binding: Binding) -> None:
+    if not output.is_json_mode():
+        for warning in binding.warnings:
+            output.say(f"raftfs: warning: binding {binding.name}: {warning}")

@@ -16,6 +16,7 @@ from raftfs.client.http.responses import Model
 from raftfs.compatibility.formats import Since
 from raftfs.errors import AuthorizationPending, ConfigError, NoSuchRoute, SignInFailed, UpgradeUnfinished
 from raftfs.models import TokenEntry, TokenList
+from raftfs.models.binding_conditions import Condition, all_conditions, as_fields, parse_condition
 from raftfs.models.sign_in import (
     AuthorizationCode,
     Binding,
@@ -126,12 +127,39 @@ class SignInMixin(BaseClientMixin):
         await self._delete_sign_in(_url_path("keys", name), timeout)
 
     async def binding_set(
-        self, name: str, provider: str, claim: str, value: str, grants: Iterable[str], *, timeout: float | None = None
+        self,
+        name: str,
+        provider: str,
+        claim: str | None = None,
+        value: str | None = None,
+        grants: Iterable[str] = (),
+        *,
+        conditions: Iterable[str | Condition] = (),
+        trust_claims: bool = False,
+        timeout: float | None = None,
     ) -> Binding:
-        """Create or replace a binding, which gives ``grants`` to everyone for whom ``provider`` reports a ``claim``
-        that equals or contains ``value``. Changing a binding revokes the sessions and personal keys that depend on it.
-        Raises Forbidden without ``admin:/``."""
-        body = build_model(BindingRequest, provider=provider, claim=claim, value=value, grants=parse_grants(grants))
+        """Create or replace a binding, which gives ``grants`` to everyone whose claims at ``provider`` meet all of its
+        conditions. Changing a binding revokes the sessions and personal keys that depend on it. Check the ``warnings``
+        of the result.
+
+        - ``claim``, ``value``: the claim must equal the value, or be a list that contains it.
+        - ``conditions``: other conditions, such as ``"event_name=push"`` or, for a prefix, ``"ref^=refs/tags/v"``.
+        - ``trust_claims``: allow names and addresses that people can edit at some providers, such as ``upn``.
+
+        Raises Forbidden without ``admin:/``.
+        """
+        parsed = [parse_condition(one) if isinstance(one, str) else one for one in conditions]
+        claim, value, others = as_fields(all_conditions(claim, value, parsed))
+        # Fields that are None are not sent, so older servers accept whatever they can enforce.
+        body = build_model(
+            BindingRequest,
+            provider=provider,
+            claim=claim or None,
+            value=value or None,
+            conditions=others or None,
+            grants=parse_grants(grants),
+            trust_claims=trust_claims or None,
+        )
         return await self._fetch_sign_in(json_request("PUT", _url_path("bindings", name), body, timeout), Binding)
 
     async def binding_list(self, *, timeout: float | None = None) -> list[Binding]:

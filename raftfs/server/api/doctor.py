@@ -97,7 +97,7 @@ class _NodeQueries:
             raise RaftfsError(f"the response (HTTP {response.status}) is not a valid {model.__name__}") from None
 
     async def bindings(self) -> Sequence[Binding]:
-        return [Binding(**binding_json(one)) for one in self._service.reader.bindings()]
+        return [Binding(**binding_json(self._service, one)) for one in self._service.reader.bindings()]
 
     async def diverged_standbys(self) -> list[tuple[str, str]]:
         reports, _ = await self._service.files.query(None, _READ_OPTIONS, Reader.lag_reports)

@@ -166,6 +166,7 @@ FIELD_FORMATS: Final[Mapping[type[Command], Mapping[str, int]]] = {
     LockSet: {"inode": Since.INODE_LOCKS},
     Delegate: {"inode": Since.INODE_LOCKS},
     ReturnDelegation: {"inode": Since.INODE_LOCKS},
+    SetBinding: {"conditions": Since.BINDING_CONDITIONS},
     ShareCreate: {"lists": Since.POLICIES},
     TokenRevoke: {"shares": Since.OWNERS},
     TruncateContent: {"queued": Since.BOUNDED_STEPS},
@@ -390,6 +391,8 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
             path TEXT NOT NULL, author BLOB NOT NULL, first INTEGER NOT NULL, last INTEGER NOT NULL,
             PRIMARY KEY (path, author)) WITHOUT ROWID""",
         "CREATE INDEX rule_purge_by_last ON rule_purge (last)",
+        # MessagePack; NULL if claim and value are the only condition.
+        "ALTER TABLE binding ADD COLUMN conditions BLOB",
         # See ``storage.copied_rows``.
         "CREATE TABLE copied_without_ids (path TEXT PRIMARY KEY, revision INTEGER NOT NULL) WITHOUT ROWID",
     ),

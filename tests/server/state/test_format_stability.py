@@ -96,6 +96,7 @@ FORMAT_1 = Rules(
     s3_secret=re.compile(r"[A-Za-z0-9]{40}"),
     chosen_s3_secret=re.compile(r"[ -~]{8,128}"),
     bindings_max=1000,
+    binding_conditions_max=0,
     claim_bytes_max=512,
     session_grants_max=1000,
     sessions_max=50_000,

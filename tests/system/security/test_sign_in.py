@@ -15,10 +15,11 @@ import pytest
 
 from raftfs import AsyncClient, Credential, errors, limits
 from raftfs.client.doctor import diagnose
-from raftfs.client.http.request import Request
+from raftfs.client.http.request import Request, json_request
 from raftfs.config import FrontendConfig
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.models.monitoring import HealthReport
+from raftfs.models.sign_in import Binding, BindingRequest
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
 from tests.support.issuer import DISCOVERY, Issuer, new_key
@@ -130,6 +131,65 @@ async def test_issuer_and_audience_select_the_provider_of_a_jwt(site: Site) -> N
         await site.anonymous.provider("compnay")
     await site.admin.person_revoke(f"pods:{claims['sub']}")
     await assert_revoked(site.client(session))
+
+
+async def test_binding_admits_only_the_release_tags_of_one_repository(site: Site) -> None:
+    conditions = ["repository_id=4711", "ref^=refs/tags/v", "event_name=push"]
+    created = await site.admin.binding_set("release", "pods", grants=["writer:/releases"], conditions=conditions)
+    assert (sorted(map(str, created.conditions)), created.warnings) == (sorted(conditions), [])
+
+    async def run_job(**claims: Any) -> Credential:
+        release = {"aud": "files", "repository_id": "4711", "ref": "refs/tags/v1.0", "event_name": "push"}
+        return await site.anonymous.sign_in_with_jwt(site.issuer.jwt(**release | claims))
+
+    await run_job(ref="refs/tags/v1.1")
+    for other in (
+        {"ref": "refs/heads/v1.0"},
+        {"repository_id": "47110"},
+        {"event_name": "pull_request"},
+        {"ref": None},
+    ):
+        with pytest.raises(errors.NoBinding):
+            await run_job(**other)
+
+    job = site.client(await run_job())
+    await site.admin.binding_set(
+        "release", "pods", "event_name", "push", ["writer:/releases"], conditions=conditions[1::-1]
+    )
+    await job.write("/releases/app.tar", b"x", parents=True)  # the same conditions, in another order
+    await site.admin.binding_set("release", "pods", grants=["writer:/releases"], conditions=conditions[:2])
+    await assert_revoked(job)
+
+
+async def test_replicator_of_release_0_2_0_cannot_drop_a_condition(site: Site) -> None:
+    await site.admin.binding_set("release", "pods", "repository_id", "1", ["writer:/"], conditions=["ref_type=tag"])
+    release, staff = await site.admin.binding_list()
+    assert (staff.claim, staff.value) == ("groups", "staff")
+    known_fields = release.model_dump(include={"provider", "claim", "value", "grants"})
+    request = json_request("PUT", "/v1/bindings/copy", BindingRequest(**known_fields), None)
+    with pytest.raises(errors.InvalidRequest):
+        await site.admin._fetch_json(request, Binding)
+
+
+@pytest.mark.parametrize("site", [{"nodes": 1, "version": 5}], indirect=True)
+async def test_format_5_accepts_only_one_exact_condition(site: Site) -> None:
+    await site.admin.binding_set("staff", "company", grants=["writer:/team"], conditions=["groups=staff"])
+    for conditions in (["groups^=staff"], ["groups=staff", "sub=u1"]):
+        with pytest.raises(errors.UpgradeUnfinished):
+            await site.admin.binding_set("staff", "company", grants=["writer:/team"], conditions=conditions)
+    await site.sign_in()
+
+
+async def test_editable_claim_must_be_trusted_once(site: Site) -> None:
+    with pytest.raises(errors.InvalidRequest, match="--trust-claims"):
+        await site.admin.binding_set("ada", "company", "groups", "staff", ["admin:/"], conditions=["upn^=ada@"])
+    with pytest.raises(errors.InvalidRequest, match="cannot use the claim email"):
+        await site.admin.binding_set("ada", "company", "email", "ada@example.org", ["admin:/"], trust_claims=True)
+    await site.admin.binding_set("ada", "company", "upn", "ada@example.org", ["admin:/"], trust_claims=True)
+    second = await site.admin.binding_set("bob", "company", "upn", "bob@example.org", ["admin:/"])
+    assert "anybody who can change their upn" in second.warnings[0]
+    with pytest.raises(errors.InvalidRequest, match="--trust-claims"):
+        await site.admin.binding_set("eve", "pods", "upn", "eve@example.org", ["admin:/"])
 
 
 async def test_keys_select_the_provider_among_those_with_one_issuer(tmp_path: Path, issuer: Issuer) -> None:

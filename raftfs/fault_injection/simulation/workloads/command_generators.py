@@ -510,7 +510,11 @@ def _token_create(s: CommandSource) -> c.TokenCreate:
 
 
 def _set_binding(s: CommandSource) -> c.SetBinding:
-    return c.SetBinding(s.name(), "provider", "groups", s.name(), [c.Grant(*s.pick(*_GRANTS))], s.often())
+    binding = c.SetBinding(s.name(), "provider", "groups", s.name(), [c.Grant(*s.pick(*_GRANTS))], s.often())
+    if s.is_new_option_set():
+        conditions = [c.ClaimCondition("groups", s.name()), c.ClaimCondition("ref", s.name(), is_prefix=True)]
+        return replace(binding, claim="", value="", conditions=conditions)
+    return binding
 
 
 def _sign_in(s: CommandSource) -> Generator[c.Command, None, bytes]:

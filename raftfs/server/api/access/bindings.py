@@ -5,17 +5,27 @@ All routes require ``admin:/``, because deleting a binding also ends sessions th
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from collections.abc import Set as AbstractSet
 from typing import Any
 
-from raftfs.errors import InvalidRequest, NotFound, UpgradeUnfinished
+from raftfs.errors import NotFound, UpgradeUnfinished
 from raftfs.http import Request, Response, json_response
+from raftfs.models.binding_conditions import (
+    Condition,
+    all_conditions,
+    as_fields,
+    binding_warnings,
+    reject_display_claims,
+    reject_editable_claims,
+)
 from raftfs.models.sign_in import Binding, BindingList, BindingRequest
-from raftfs.paths import normalize
+from raftfs.paths import ROOT, normalize
 from raftfs.server.api.access.tokens import grants_json
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
-from raftfs.server.service import WriteOptions
-from raftfs.server.service.sign_in.claims import DISPLAY_CLAIMS
+from raftfs.server.service import Service, WriteOptions
+from raftfs.server.service.authorization import require_role
 from raftfs.server.state import Code, Grant, commands
 
 
@@ -25,7 +35,7 @@ class BindingRoutes(RouteGroup):
     )
     async def list(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
-        return json_response({"bindings": [binding_json(one) for one in self.service.reader.bindings()]})
+        return json_response({"bindings": [binding_json(self.service, one) for one in self.service.reader.bindings()]})
 
     @json_write_endpoint(
         "PUT /v1/bindings/{name}",
@@ -39,15 +49,18 @@ class BindingRoutes(RouteGroup):
         raises=(UpgradeUnfinished,),
     )
     async def set(self, request: Request, write: WriteOptions, body: BindingRequest) -> Response:
-        if body.claim in DISPLAY_CLAIMS:
-            raise InvalidRequest(
-                f"a binding cannot use the claim {body.claim}, which people can often change themselves: use sub or a "
-                "group claim"
-            )
+        require_role("admin", ROOT)  # before a rejection can reveal the claims in use
+        conditions = all_conditions(body.claim, body.value, body.conditions)
+        reject_display_claims(conditions)
+        if not body.trust_claims:
+            reject_editable_claims(conditions, self._claims_in_use(body.provider))
         grants = [Grant(grant.role, normalize(grant.prefix)) for grant in body.grants]
-        command = commands.SetBinding(request.path, body.provider, body.claim, body.value, grants, replace=True)
+        command = binding_command(request.path, body.provider, conditions, grants)
         result = await self.service.proposer.write(command, write)
-        return json_response(binding_json(command), status=201 if result.code is Code.CREATED else 200)
+        return json_response(binding_json(self.service, command), status=201 if result.code is Code.CREATED else 200)
+
+    def _claims_in_use(self, provider: str) -> AbstractSet[str]:
+        return {one.claim for binding in self.service.reader.bindings(provider) for one in binding.all_conditions}
 
     @json_write_endpoint(
         "DELETE /v1/bindings/{name}",
@@ -61,8 +74,29 @@ class BindingRoutes(RouteGroup):
         return Response(status=204)
 
 
-def binding_json(binding: commands.Binding | commands.SetBinding) -> dict[str, Any]:
+def binding_command(
+    name: str, provider: str, conditions: Sequence[Condition], grants: list[Grant]
+) -> commands.SetBinding:
+    claim, value, others = as_fields(conditions)
+    stored = [commands.ClaimCondition(one.claim, one.text, is_prefix=one.prefix is not None) for one in others]
+    return commands.SetBinding(name, provider, claim, value, grants, replace=True, conditions=stored)
+
+
+def condition_model(stored: commands.ClaimCondition) -> Condition:
+    if stored.is_prefix:
+        return Condition(claim=stored.claim, prefix=stored.text)
+    return Condition(claim=stored.claim, value=stored.text)
+
+
+def binding_json(service: Service, binding: commands.Binding | commands.SetBinding) -> dict[str, Any]:
+    conditions = all_conditions(binding.claim, binding.value, map(condition_model, binding.conditions))
+    provider = service.sign_in.providers.get(binding.provider)
     return {
-        "name": binding.name, "provider": binding.provider, "claim": binding.claim, "value": binding.value,
+        "name": binding.name,
+        "provider": binding.provider,
+        "claim": binding.claim,
+        "value": binding.value,
+        "conditions": [one.model_dump() for one in conditions],
         "grants": grants_json(binding.grants),
-    }  # fmt: skip
+        "warnings": binding_warnings(conditions, None if provider is None else provider.config.issuer),
+    }

@@ -10,7 +10,9 @@ from raftfs import buckets, paths
 from raftfs.buckets import MalformedSetting, PublicAccessBlock
 from raftfs.errors import InvalidRequest
 from raftfs.models import configuration as models
+from raftfs.models.binding_conditions import all_conditions
 from raftfs.models.bucket_policy import parse_policy
+from raftfs.server.api.access.bindings import binding_command, condition_model
 from raftfs.server.state import commands
 from raftfs.server.state.lifecycle_records import LifecycleRule
 from raftfs.server.state.lock_records import LockConfiguration
@@ -80,6 +82,7 @@ def _binding_fields(found: commands.ImportBinding) -> Fields:
         "provider": binding.provider,
         "claim": binding.claim,
         "value": binding.value,
+        "conditions": [condition_model(one) for one in binding.conditions],
         "grants": [msgspec.structs.asdict(grant) for grant in binding.grants],
         "created_ms": found.created_ms,
     }
@@ -160,8 +163,8 @@ def import_command(record: models.PathRecord | models.NamedRecord) -> commands.C
             authors = {rule_id: commands.Author(**author.model_dump()) for rule_id, author in record.authors.items()}
             return commands.ImportLifecycle(paths.normalize(record.path), rules, authors, record.paused)
         case models.BindingRecord():
-            grants = _grants(record)
-            binding = commands.SetBinding(record.name, record.provider, record.claim, record.value, grants, True)
+            conditions = all_conditions(record.claim, record.value, record.conditions)
+            binding = binding_command(record.name, record.provider, conditions, _grants(record))
             return commands.ImportBinding(binding, record.created_ms)
         case models.TokenRecord():
             return _token_command(record)

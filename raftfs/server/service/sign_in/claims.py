@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, TypeAlias
 
 from raftfs import limits
-from raftfs.server.state.commands import Binding, Person
+from raftfs.models.binding_conditions import DISPLAY_CLAIMS
+from raftfs.server.state.commands import Binding, ClaimCondition, Person
 
 Claims: TypeAlias = Mapping[str, Any]
-DISPLAY_CLAIMS: Final = ("preferred_username", "email", "name")
-"""In order of preference. People can often change these claims themselves, so bindings cannot use them."""
 
 
 def identify_person(provider: str, claims: Claims) -> Person:
@@ -31,11 +30,18 @@ def claim_values(claims: Claims, name: str) -> Iterator[str]:
             yield from claim_values(nested, name[end + 1 :])
 
 
+def _holds(condition: ClaimCondition, claims: Claims) -> bool:
+    values = claim_values(claims, condition.claim)
+    if condition.is_prefix:
+        return any(value.startswith(condition.text) for value in values)
+    return condition.text in values
+
+
 def matching_bindings(bindings: list[Binding], claims: Claims) -> list[Binding]:
-    values = {name: set(claim_values(claims, name)) for name in {one.claim for one in bindings}}
-    return [one for one in bindings if one.value in values[one.claim]]
+    return [one for one in bindings if all(_holds(condition, claims) for condition in one.all_conditions)]
 
 
 def missing_claims(bindings: list[Binding], claims: Claims) -> list[str]:
     """Return the claims that the bindings use, but that have no value."""
-    return sorted(name for name in {one.claim for one in bindings} if next(claim_values(claims, name), None) is None)
+    names = {condition.claim for one in bindings for condition in one.all_conditions}
+    return sorted(name for name in names if next(claim_values(claims, name), None) is None)

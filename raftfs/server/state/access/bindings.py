@@ -1,4 +1,4 @@
-"""Bindings, which map a claim of an identity provider to grants.
+"""Bindings, which map the claims of an identity provider to grants.
 
 A binding never changes. A replacement gets a new number, and the sessions and personal keys that came from the old
 number are revoked in the same command, so that no cache holds outdated grants.
@@ -8,32 +8,46 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterable
-from typing import Final
+from typing import Any
 
 import msgspec
 
 from raftfs.server.state.access.tokens import check_claim_text, check_grants, check_name, decode_grants, delete_tokens
-from raftfs.server.state.commands import Binding, Code, DeleteBinding, Result, SetBinding
-from raftfs.server.state.rejections import Rejected
+from raftfs.server.state.commands import Binding, ClaimCondition, Code, DeleteBinding, Result, SetBinding
+from raftfs.server.state.rejections import Rejected, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import StateMeta
 
-_SELECT: Final = "SELECT number, name, provider, claim, value, created_ms, grants FROM binding"
-
 
 def list_bindings(db: sqlite3.Connection, provider: str | None = None) -> list[Binding]:
-    rows = db.execute(f"{_SELECT} WHERE coalesce(provider = ?, 1) ORDER BY name", (provider,))
-    return list(map(_binding_from_row, rows))
+    return _select_bindings(db, "coalesce(provider = ?, 1)", provider)
 
 
 def find_binding(db: sqlite3.Connection, *, name: str | None = None, number: int | None = None) -> Binding | None:
     column, value = ("number", number) if name is None else ("name", name)
-    row = db.execute(f"{_SELECT} WHERE {column} = ?", (value,)).fetchone()
-    return None if row is None else _binding_from_row(row)
+    return next(iter(_select_bindings(db, f"{column} = ?", value)), None)
 
 
-def _binding_from_row(row: tuple[int, str, str, str, str, int, bytes]) -> Binding:
-    return Binding(*row[:6], decode_grants(row[6]))
+def _select_bindings(db: sqlite3.Connection, where: str, value: str | int | None) -> list[Binding]:
+    cursor = db.execute(f"SELECT * FROM binding WHERE {where} ORDER BY name", (value,))
+    columns = [column[0] for column in cursor.description]  # they depend on the format
+    return [_binding_from_row(dict(zip(columns, row, strict=True))) for row in cursor]
+
+
+def _binding_from_row(row: dict[str, Any]) -> Binding:
+    conditions = []
+    if row.get("conditions") is not None:
+        conditions = msgspec.msgpack.decode(row["conditions"], type=list[ClaimCondition])
+    return Binding(
+        number=row["number"],
+        name=row["name"],
+        provider=row["provider"],
+        claim=row["claim"],
+        value=row["value"],
+        created_ms=row["created_ms"],
+        grants=decode_grants(row["grants"]),
+        conditions=conditions,
+    )
 
 
 def encode_binding_numbers(bindings: Iterable[Binding]) -> str:
@@ -52,7 +66,8 @@ class BindingCommandHandler:
         _validate_binding(command, rules)
         content = (command.provider, command.claim, command.value)
         if (existing := find_binding(self._db, name=command.name)) is not None:
-            if (existing.provider, existing.claim, existing.value) == content and existing.grants == command.grants:
+            is_same_claim = (existing.provider, existing.claim, existing.value) == content
+            if is_same_claim and existing.conditions == command.conditions and existing.grants == command.grants:
                 return Result(Code.OK, self._meta.revision)
             if not command.replace:
                 raise Rejected(Code.ALREADY_EXISTS, f"binding {command.name!r} already exists: replace or delete it")
@@ -63,6 +78,9 @@ class BindingCommandHandler:
             "INSERT INTO binding (name, provider, claim, value, created_ms, grants) VALUES (?, ?, ?, ?, ?, ?)",
             (command.name, *content, self._meta.clock_ms, msgspec.msgpack.encode(command.grants)),
         )
+        if command.conditions:
+            encoded = msgspec.msgpack.encode(command.conditions)
+            self._db.execute("UPDATE binding SET conditions = ? WHERE name = ?", (encoded, command.name))
         return Result(Code.CREATED if existing is None else Code.REPLACED, self._meta.revision)
 
     def delete(self, command: DeleteBinding) -> Result:
@@ -79,8 +97,12 @@ class BindingCommandHandler:
 def _validate_binding(command: SetBinding, rules: Rules) -> None:
     check_name("binding", command.name, rules)
     check_name("provider", command.provider, rules)
-    check_claim_text("the claim's name", command.claim, rules)
-    check_claim_text("the claim's value", command.value, rules)
+    check_range("the number of conditions", len(command.conditions), 0, rules.binding_conditions_max)
+    if command.conditions and (command.claim or command.value):
+        raise Rejected(Code.INVALID, "a binding has either a claim and a value, or conditions")
+    for condition in command.conditions or [ClaimCondition(command.claim, command.value)]:
+        check_claim_text("the claim's name", condition.claim, rules)
+        check_claim_text("the claim's value", condition.text, rules)
     if not command.grants:
         raise Rejected(Code.INVALID, "a binding needs at least one grant")
     check_grants("binding", command.grants, rules)

@@ -92,7 +92,9 @@ def export_rules(db: sqlite3.Connection, after: str, now_ms: int) -> Export[Impo
 def export_bindings(db: sqlite3.Connection, after: str, now_ms: int) -> Export[ImportBinding]:
     for one in list_bindings(db):
         if one.name > after:
-            binding = SetBinding(one.name, one.provider, one.claim, one.value, one.grants, replace=True)
+            binding = SetBinding(
+                one.name, one.provider, one.claim, one.value, one.grants, replace=True, conditions=one.conditions
+            )
             yield one.name, ImportBinding(binding, one.created_ms)
 
 
