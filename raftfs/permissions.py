@@ -24,6 +24,14 @@ READER_ACTIONS: Final = (
     "get-tags",
     "get-retention",  # also legal holds
     "get-settings",  # of buckets and directories
+    # S3 tells the following apart, so that a policy can allow one alone. The S3 gateway checks them.
+    "list-buckets",
+    "listen",  # for events; also needs "list"
+    "get-location",  # this and the next four are each a part of "get-settings"
+    "get-versioning",
+    "get-lifecycle",
+    "get-object-lock",
+    "get-policy",
 )
 WRITER_ACTIONS: Final = (
     "put",  # create and overwrite files, and create directories
@@ -42,6 +50,8 @@ WRITER_ACTIONS: Final = (
     "set-lifecycle",
     "set-notifications",
     "configure",  # all other settings of a bucket
+    "list-parts",  # of an S3 multipart upload
+    "delete-tags",  # S3's DeleteObjectTagging; also needs "tag"
 )
 ACTIONS: Final = (*READER_ACTIONS, *WRITER_ACTIONS)
 
@@ -49,7 +59,7 @@ BELOW: Final = "below"
 """In a list of actions: the grant does not apply to a file at the prefix itself, like S3's resource ``dir/*``."""
 _FILE_ACTIONS: Final = frozenset(
     {"get", "get-versions", "get-tags", "get-retention", "put", "delete", "delete-versions", "tag", "abort-uploads",
-     "set-retention", "set-legal-hold", "publish"}
+     "set-retention", "set-legal-hold", "publish", "list-parts", "delete-tags"}
 )  # fmt: skip
 
 _ROLE_ACTIONS: Final = {

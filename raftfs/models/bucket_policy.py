@@ -17,7 +17,7 @@ from raftfs.models import _Request, _Response
 
 _ARN: Final = "arn:aws:s3:::"
 _VERSIONS: Final = ("2012-10-17", "2008-10-17")
-_EVERYONE: Final = ("*", {"AWS": "*"}, {"AWS": ["*"]})
+EVERYONE: Final = ("*", {"AWS": "*"}, {"AWS": ["*"]})
 _GET, _LIST, _LOCATE = _ACTIONS = ("s3:GetObject", "s3:ListBucket", "s3:GetBucketLocation")
 _UNSUPPORTED_IN_PATTERN: Final = re.compile(r"\?|\*.|\$\{", re.DOTALL)
 
@@ -57,9 +57,8 @@ def matches(patterns: Iterable[str], key: str) -> bool:
 def parse_policy(document: str, bucket: str) -> AnonymousAccess:
     """Raises MalformedPolicy or UnsupportedPolicy, with a message that names the statement."""
     granted: list[tuple[str, AnonymousAccess]] = []
-    for number, statement in enumerate(_load_statements(document), 1):
-        sid = statement.get("Sid") if isinstance(statement, dict) else None
-        label = f"statement {number}" + (f" ({sid!r})" if sid else "")
+    for number, statement in enumerate(load_statements(document), 1):
+        label = statement_label(number, statement)
         try:
             granted.append((label, _parse_statement(statement, bucket)))
         except (MalformedPolicy, UnsupportedPolicy) as error:
@@ -77,7 +76,12 @@ def parse_policy(document: str, bucket: str) -> AnonymousAccess:
     return AnonymousAccess(readable, listable, any(access.reveals_location for _, access in granted))
 
 
-def _load_statements(document: str) -> list[Any]:
+def statement_label(number: int, statement: Any) -> str:
+    sid = statement.get("Sid") if isinstance(statement, dict) else None
+    return f"statement {number}" + (f" ({sid!r})" if sid else "")
+
+
+def load_statements(document: str) -> list[Any]:
     try:
         if len(document.encode()) > limits.POLICY_BYTES_MAX:
             raise ValueError(f"it exceeds the limit of {limits.POLICY_BYTES_MAX} bytes")
@@ -100,21 +104,25 @@ def _reject_duplicate_names(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return found
 
 
-def _parse_statement(statement: Any, bucket: str) -> AnonymousAccess:
+def check_elements(statement: Any) -> None:
     if not isinstance(statement, dict):
         raise MalformedPolicy("it is not a JSON object")
     for name in sorted(statement.keys() - {"Sid", "Effect", "Principal", "Action", "Resource", "Condition"}):
         if name in ("NotPrincipal", "NotAction", "NotResource"):
             raise UnsupportedPolicy(f"{name} is not supported")
         raise MalformedPolicy(f"the element {name!r} is unknown")
+
+
+def _parse_statement(statement: Any, bucket: str) -> AnonymousAccess:
+    check_elements(statement)
     if statement.get("Effect") == "Deny":
         raise UnsupportedPolicy("the effect Deny is not supported; allow only the keys that should be public")
     if statement.get("Effect") != "Allow" or "Principal" not in statement:
         raise MalformedPolicy("it needs a Principal, and the Effect Allow")
-    if statement["Principal"] not in _EVERYONE:
+    if statement["Principal"] not in EVERYONE:
         raise UnsupportedPolicy("only the principal * is supported; give a named client an access key instead")
-    actions = set(map(_parse_action, _strings(statement.get("Action"), "Action")))
-    resources = [_parse_resource(one, bucket) for one in _strings(statement.get("Resource"), "Resource")]
+    actions = set(map(_parse_action, parse_strings(statement.get("Action"), "Action")))
+    resources = [_parse_resource(one, bucket) for one in parse_strings(statement.get("Resource"), "Resource")]
     keys = [one for one in resources if one is not None]
     for action in sorted(actions):
         if not (keys if action == _GET else None in resources):
@@ -135,7 +143,7 @@ def _parse_resource(text: str, bucket: str) -> str | None:
     arn, slash, pattern = text.partition("/")
     if arn != _ARN + bucket:
         raise MalformedPolicy(f"the resource {text!r} is neither {_ARN}{bucket} nor inside it")
-    return _check_pattern(pattern) if slash else None
+    return check_pattern(pattern) if slash else None
 
 
 def _parse_condition(condition: Any, actions: set[str]) -> list[str]:
@@ -143,21 +151,21 @@ def _parse_condition(condition: Any, actions: set[str]) -> list[str]:
     if actions == {_LIST} and isinstance(condition, dict) and len(condition) == 1:
         ((operator, values),) = condition.items()
         if isinstance(values, dict) and [name.lower() for name in values] == ["s3:prefix"]:
-            prefixes = _strings(next(iter(values.values())), "s3:prefix")
+            prefixes = parse_strings(next(iter(values.values())), "s3:prefix")
             if operator == "StringLike" or (operator == "StringEquals" and "*" not in "".join(prefixes)):
-                return list(map(_check_pattern, prefixes))
+                return list(map(check_pattern, prefixes))
     raise UnsupportedPolicy(
         f"the only supported Condition is StringEquals (without *) or StringLike on s3:prefix, for {_LIST} alone"
     )
 
 
-def _check_pattern(pattern: str) -> str:
+def check_pattern(pattern: str) -> str:
     if _UNSUPPORTED_IN_PATTERN.search(pattern):
         raise UnsupportedPolicy(f"{pattern!r} has a variable or a wildcard; only a final * is supported")
     return pattern
 
 
-def _strings(value: Any, name: str) -> list[str]:
+def parse_strings(value: Any, name: str) -> list[str]:
     values = value if isinstance(value, list) else [value]
     if not values or not all(isinstance(one, str) for one in values):
         raise MalformedPolicy(f"{name} must be a string or a list of strings")
@@ -178,7 +186,7 @@ def add_statements(document: str | None, bucket: str, shares: Sequence[SharedKey
     if not shares:
         return document
     policy = {"Version": _VERSIONS[0]} if document is None else json.loads(document)
-    statements = [] if document is None else _load_statements(document)
+    statements = [] if document is None else load_statements(document)
     for share in shares:
         pattern = re.sub(r"[*?$]", r"${\g<0>}", share.key) + "*" * share.is_directory
         condition: dict[str, Any] = {}
