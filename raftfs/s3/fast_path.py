@@ -22,6 +22,7 @@ from raftfs.http.http11 import encode_response_head
 from raftfs.http.slow_call_timer import SlowCallTimer
 from raftfs.net.multiplexing_protocol import FramedEntry, FramedResponse
 from raftfs.net.overload import AdaptiveTimeout
+from raftfs.s3.admin.routes import has_admin_path
 from raftfs.s3.auth import signature_v4
 from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.auth.signature_v4 import Signer
@@ -153,7 +154,7 @@ def _are_headers_eligible(operation: str, headers: tuple[str, ...]) -> bool:
 
 def _is_request_eligible(request: S3Request, operation: str) -> bool:
     """Return True if the request reads an object and its query has at most a signature or the operation name."""
-    if not request.key or request.key.endswith("/"):
+    if not request.key or request.key.endswith("/") or has_admin_path(request):
         return False
     if "Authorization" in request.headers:
         return request.query_text in ("", f"x-id={operation}")  # some SDKs name the operation in each request

@@ -22,6 +22,7 @@ from raftfs.http.slow_call_timer import SlowCallTimer
 from raftfs.net.headers import BUCKET_STAMP, VERSION_ID
 from raftfs.net.multiplexing_protocol import FramedResponse
 from raftfs.net.overload import AdaptiveTimeout
+from raftfs.s3.admin.routes import has_admin_path
 from raftfs.s3.auth import signature_v4
 from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.auth.signature_v4 import Signer
@@ -81,7 +82,7 @@ class S3FastWrites:
         request = S3Request(raw, self._domains)
         if not request.key or request.key.endswith("/") or "AWSAccessKeyId" in request.query:
             return None
-        if "versionId" in request.query or "uploadId" in request.query:
+        if "versionId" in request.query or "uploadId" in request.query or has_admin_path(request):
             return None
         claim = signature_v4.parse_signature(request, datetime.now(UTC))
         signer = claim.verify(request, self._keys.cached_secret(claim.credential.access_key))

@@ -7,6 +7,7 @@ import logging
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
+from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
 from raftfs import http
@@ -17,6 +18,7 @@ from raftfs.http import HttpMetrics, Response
 from raftfs.http.fast_path import Continuation, FastPathCall
 from raftfs.http.header_names import quote_detail
 from raftfs.s3 import cors
+from raftfs.s3.admin.routes import AdminApi
 from raftfs.s3.auth import signature_v2, signature_v4
 from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.auth.signature_v4 import ANONYMOUS_SIGNER, UNSIGNED_PAYLOAD, SecretLookup, Signer
@@ -71,6 +73,7 @@ class S3Gateway:
             S3FastPath(keys, self._bucket_cache, settings.domains, self.respond),
             S3FastWrites(keys, settings.domains, self._build_request_context, self._resume_write),
         )
+        self._admin_api = AdminApi(keys.gateway_store)
         self._deferred_tasks: set[asyncio.Task[None]] = set()
 
     async def respond(self, raw: http.Request, pending_read: PendingRead | None = None) -> Response:
@@ -116,6 +119,8 @@ class S3Gateway:
             return await self._handle_health_check(request.path)
         if request.method == "OPTIONS":
             return await self._handle_preflight(request)
+        if await self._admin_api.is_addressed_by(request):
+            return await self._admin_api.respond(request, partial(self._authenticate_admin, request, now), id)
         if sts.is_sts_request(request):
             return await sts.respond(request, self._keys.gateway_store, id)
         if request.method == "POST" and request.bucket and not request.key and _has_multipart_form(request):
@@ -138,6 +143,10 @@ class S3Gateway:
             if error.code != "SignatureDoesNotMatch":
                 raise
         return await verify(self._keys.fetch_secret)
+
+    async def _authenticate_admin(self, request: S3Request, now: datetime) -> tuple[S3Call, Signer]:
+        signer, payload = await self._authenticate(lambda secret_of: signature_v4.authenticate(request, secret_of, now))
+        return self._build_request_context(request, signer, payload), signer
 
     async def _handle_anonymous(self, request: S3Request) -> Response:
         """Handle an unsigned request. The nodes decide whether its path is publicly readable."""
@@ -226,6 +235,7 @@ class S3Gateway:
 
     async def close(self) -> None:
         """Cancel all deferred cleanup."""
+        self._admin_api.close()
         for task in list(self._deferred_tasks):
             task.cancel()
         await asyncio.gather(*self._deferred_tasks, return_exceptions=True)
