@@ -99,6 +99,7 @@ if TYPE_CHECKING:
     from raftfs.models.sign_in import DeviceAuthorization as DeviceAuthorization
     from raftfs.models.sign_in import Provider as Provider
     from raftfs.models.sign_in import ProviderDetails as ProviderDetails
+    from raftfs.models.temporary_keys import TemporaryKey as TemporaryKey
     from raftfs.models.transactions import OperationResult as OperationResult
     from raftfs.models.transactions import TransactionResult as TransactionResult
     from raftfs.models.undo import ChangeList as ChangeList
@@ -135,6 +136,7 @@ _PUBLIC_NAMES_BY_MODULE = {
     "raftfs.models.lifecycle": "Lifecycle LifecyclePass LifecyclePreview LifecycleRule",
     "raftfs.models.object_lock": "LockedVersion LockedVersionList ObjectLockConfig",
     "raftfs.models.sign_in": "Binding Credential DeviceAuthorization Provider ProviderDetails",
+    "raftfs.models.temporary_keys": "TemporaryKey",
     "raftfs.models.transactions": "OperationResult TransactionResult",
     "raftfs.models.undo": "ChangeList UndoneChange UndoResult",
     "raftfs.models.users": "AccessPolicy ServiceAccount User",

@@ -61,6 +61,7 @@ class Since:
     IMPORTS: Final = 6  # of another cluster's configuration; also counters that skip its numbers
     IMPORTED_VERSIONS: Final = 6  # with their original times, at any position in a history
     KEPT_VERSIONS: Final = 6  # also history policies, and quotas that count kept versions
+    LINEAGE: Final = 6  # the creators of credentials; also dependent keys
     PAUSED_RULES: Final = 6
     PUBLIC_VERSIONS: Final = 6
     RULE_AUTHORS: Final = 6  # a lifecycle rule's deletions have the rule's author

@@ -99,6 +99,7 @@ ROUTES: Final = {
     "session": Route("/v1/session", {"POST": RequiredAccess.ANYONE, "DELETE": RequiredAccess.NAME}),
     "keys": Route("/v1/keys", dict.fromkeys(("GET", "POST"), RequiredAccess.NAME)),
     "key": Route("/v1/keys/{name}", {"DELETE": RequiredAccess.NAME}),
+    "temporary-keys": Route("/v1/temporary-keys", {"POST": RequiredAccess.NAME}),
     "people": Route("/v1/people", {"GET": RequiredAccess.ADMIN}),
     "person": Route("/v1/people/{name}", _by_path("DELETE"), "/v1/people/(.+)"),
     "bindings": Route("/v1/bindings", {"GET": RequiredAccess.ADMIN}),

@@ -535,6 +535,10 @@ class TokenRequest(_Request):
     - ``s3_secret``: creates an S3 key with the ID ``name`` and this secret, of 8 to 128 printable ASCII characters.
       With ``sha256``, it is a generated secret of 40 letters and digits, from which that token was derived.
     - ``replace``: if a different token has this name, revoke it in the same step.
+    - ``issuer``: the tokens that it creates may outlive it and exceed its rate limit. Only an unrestricted
+      administrator can allow that.
+
+    The new token expires no later than the caller's, and shares its rate limit, unless the caller is an issuer.
     """
 
     name: str
@@ -545,6 +549,7 @@ class TokenRequest(_Request):
     requests_per_s: int = Field(default=0, ge=0, le=limits.REQUESTS_PER_S_MAX)
     s3_secret: str | None = None
     replace: bool | None = None
+    issuer: bool | None = None
 
     @model_validator(mode="after")
     def _check_credential(self) -> Self:
@@ -571,7 +576,13 @@ class TokenEntry(_Response):
     - ``sha256``: the hash of the token, if it was requested.
     - ``kind``: "session" or "personal_key" if the token comes from single sign-on. ``person`` is then its owner, as
       ``PROVIDER:SUB``, ``display_name`` is the owner's name at the provider, and ``label`` describes a personal key.
-    - ``created_by``: the person who created an ordinary token, if any.
+    - ``created_by``: the person who created an ordinary token, directly or through other tokens, if any.
+    - ``creator``: who created it, in the form of ``Author.id``; null if unknown, as for tokens from before data
+      format 6. ``imported_by``: who restored, replicated or imported it or an ancestor, if anyone.
+    - ``ancestors``: these two, their creators and so on, including revoked ones. Revoking any of them with its
+      descendants revokes this token.
+    - ``issuer``: the tokens that it creates may outlive it and exceed its rate limit.
+    - ``parent``: the token that a service account or temporary key ends with, and has its permissions from.
     """
 
     name: str
@@ -588,6 +599,11 @@ class TokenEntry(_Response):
     display_name: str | None = None
     label: str | None = None
     created_by: str | None = None
+    creator: str | None = None
+    imported_by: str | None = None
+    ancestors: list[str] = Field(default_factory=list)
+    issuer: bool = False
+    parent: str | None = None
 
 
 class TokenList(_Response):
@@ -645,7 +661,7 @@ class ShareEntry(_Response):
     "public", directly.
 
     - ``expires_ms``: when the share expires; null if it never does.
-    - ``maker``: the name of the client that created the share.
+    - ``maker``: the name of the client that created the share. ``ancestors`` is as in ``TokenEntry``.
     - ``password``: true if the link is protected by a password.
     - ``listing``: false if visitors can read only single files whose paths they know.
     - ``policy``: true if the share is an S3 bucket policy, which may cover only a part of ``path``.
@@ -660,6 +676,7 @@ class ShareEntry(_Response):
     password: bool
     listing: bool = True
     policy: bool = False
+    ancestors: list[str] = Field(default_factory=list)
 
 
 class ShareList(_Response):

@@ -78,6 +78,14 @@ class OwnerRecord(_Record):
     person: str | None = Field(default=None, pattern="^[0-7][0-9a-f]{15}$")
 
 
+class AncestorRecord(_Record):
+    """One who created a credential, directly or through others. ``id`` is as in ``TokenEntry.ancestors``.
+    ``requests_per_s``: its rate limit, which the credential shares."""
+
+    id: str
+    requests_per_s: _Count = 0
+
+
 class PersonRecord(_Record):
     """The person with this ``subject`` at the identity provider ``provider``. ``name`` is only for display."""
 
@@ -148,6 +156,7 @@ class BindingRecord(NamedRecord):
     conditions: list[Condition] = Field(default_factory=list, max_length=limits.BINDING_CONDITIONS_MAX)
     grants: list[Grant]
     created_ms: _TimeMs | None = None
+    ancestors: list[AncestorRecord] = Field(default_factory=list)
 
 
 class PersonalKeyRecord(_Record):
@@ -161,7 +170,9 @@ class PersonalKeyRecord(_Record):
 
 class TokenRecord(NamedRecord):
     """An access token, S3 key or personal key. Without ``sha256``, the permissions of a client certificate.
-    ``creator``: the person who created an ordinary token, directly or through other tokens."""
+    ``creator``: the person who created an ordinary token, directly or through other tokens. A dependent key has
+    no ``grants``, but those of the token named ``parent``, as far as its ``restriction`` includes them.
+    """
 
     grants: list[Grant]
     sha256: _Digest | None = Field(default=None, repr=False)
@@ -173,6 +184,10 @@ class TokenRecord(NamedRecord):
     creator: PersonRecord | None = None
     personal_key: PersonalKeyRecord | None = None
     owner: OwnerRecord | None = None
+    ancestors: list[AncestorRecord] = Field(default_factory=list)
+    issuer: bool = False
+    parent: str | None = None
+    restriction: list[Grant] | None = None
 
 
 class SharedVersion(_Record):
@@ -188,6 +203,7 @@ class _ShareRecord(PathRecord):
     expires_ms: _TimeMs | None = None
     version: SharedVersion | None = None
     owner: OwnerRecord | None = None
+    ancestors: list[AncestorRecord] = Field(default_factory=list)
 
 
 class LinkRecord(_ShareRecord):

@@ -56,7 +56,9 @@ NOUNS: Final[Mapping[str, str]] = {
 """What a record of each section is called in omissions."""
 
 _UNKNOWN_ADVICE: Final = "use a newer release of raftfs"
-_NOT_WRITTEN_TO_LEGACY: Final = frozenset({"created_ms", "maker", "owner", "creator", "counts_kept"})
+_NOT_WRITTEN_TO_LEGACY: Final = frozenset(
+    {"created_ms", "maker", "owner", "creator", "ancestors", "issuer", "counts_kept"}
+)
 _EXPIRY_SKEW_MS_MAX: Final = 3_600_000
 
 
@@ -211,6 +213,8 @@ def _is_satisfied(new: object, old: object, wanted: Configuration, present: Conf
     ignored = {"last_used_ms"}
     if getattr(new, "created_ms", None) is None:
         ignored.add("created_ms")
+    if not getattr(new, "ancestors", None):
+        ignored.add("ancestors")
     if wanted.tokens is None or getattr(new, "owner", None) is None:  # an owner is one of the tokens
         ignored.add("owner")
     if isinstance(new, PublicShareRecord) and not new.suspended:  # the cluster may have restrictions of its own

@@ -317,7 +317,7 @@ def _is_same_credential(old: TokenRecord, new: TokenRecord | None) -> bool:
 
 
 def _owners_first(changes: list[Change]) -> list[list[Change]]:
-    """Split changes into batches, so that a token is written after those that own it."""
+    """Split changes into batches, so that a token is written after its parent and those that own it."""
     batches = []
     while changes:
         pending = {one.key for one in changes if one.section == "tokens"}
@@ -329,6 +329,9 @@ def _owners_first(changes: list[Change]) -> list[list[Change]]:
 
 
 def _owning_tokens(change: Change) -> set[str | None]:
-    if not isinstance(change.new, TokenRecord) or change.new.owner is None:
+    if not isinstance(change.new, TokenRecord):
         return set()
-    return {change.new.owner.token, change.new.owner.account}
+    names = {change.new.parent}
+    if change.new.owner is not None:
+        names |= {change.new.owner.token, change.new.owner.account}
+    return names - {change.key}

@@ -240,7 +240,7 @@ async def write_legacy_record(client: AsyncClient, change: Change) -> None:
                 _format(record.grants),
                 conditions=record.conditions,
             )
-        case models.TokenRecord(personal_key=None):
+        case models.TokenRecord(personal_key=None, parent=None):
             await _write_token(client, record, is_replacement=change.old is not None)
         case models.PublicShareRecord(version=None, suspended=False):
             await _write_public_share(client, record)

@@ -42,7 +42,7 @@ CONFIGURATION = {
     "setting": "",
     "share": "id revision inode",
     "snapshot": "revision steady_end_ms",
-    "token": "id is_workload bindings",
+    "token": "id is_workload bindings parent",
 }
 """The tables of the configuration, with the columns that a copy fills itself: local numbers, schedules, and what only
 sessions have. All other columns must be equal in a copy."""
@@ -122,8 +122,10 @@ async def configure_everything(cluster: InProcessCluster) -> None:
     await apply(c.SignIn(c.Person("sso", "1", "Ann"), [1], b"s" * 32))
     session = node.service.reader.token(digest=b"s" * 32).id
     await apply(c.CreatePersonalKey("key", [], b"k" * 32, "k" * 40, hour_ms), session)
-    await apply(c.TokenCreate("app", grants, b"t" * 32, hour_ms, 9, "t" * 40), session)
+    await apply(c.TokenCreate("app", grants, b"t" * 32, hour_ms, 9, "t" * 40, is_issuer=True), session)
     app = node.service.reader.token(name="app").id
+    await apply(c.CreateDependentKey("account", b"d" * 32, "d" * 40, restriction=[c.Grant("reader", "/a")]), app)
+    await apply(c.SetBinding("ops", "sso", "groups", "ops", grants), app)
     await apply(c.RecordTokenUse([(app, now_ms)]))
     for command in (
         c.SetCorsOrigins(["https://a.example", "https://b.example"]),

@@ -257,7 +257,8 @@ class ClusterAdminMixin(BaseClientMixin):
 
     async def token_create(
         self, name: str, grants: Iterable[str] = (), *, token: str | None = None, expires_s: float | None = None,
-        requests_per_s: int = 0, s3: bool = False, replace: bool = False, timeout: float | None = None,
+        requests_per_s: int = 0, s3: bool = False, replace: bool = False, issuer: bool = False,
+        timeout: float | None = None,
     ) -> str:  # fmt: skip
         """Create an access token and return it. Save it: the servers store only its SHA-256 hash, so it cannot be shown
         again.
@@ -271,6 +272,10 @@ class ClusterAdminMixin(BaseClientMixin):
         - ``s3``: create an S3 access key with the ID ``name`` instead, and return its secret key. ``token_s3_secret``
           can retrieve the secret key later.
         - ``replace``: if a different token has this name, revoke it in the same step.
+        - ``issuer``: the tokens that it creates may outlive it and exceed its rate limit. Only an unrestricted
+          administrator can allow that.
+
+        The new token expires no later than yours, and shares your rate limit, unless yours is an issuer.
 
         Raises AlreadyExists, Forbidden, and UpgradeUnfinished for a chosen secret key or ``replace`` if the cluster's
         data format is older than 5.
@@ -278,7 +283,7 @@ class ClusterAdminMixin(BaseClientMixin):
         is_secret_chosen = s3 and token is not None
         if token is None:
             token = make_s3_secret() if s3 else make_token()
-        credential = {"s3_secret": token if s3 else None, "replace": replace or None}
+        credential = {"s3_secret": token if s3 else None, "replace": replace or None, "issuer": issuer or None}
         if is_secret_chosen:
             if not CHOSEN_S3_SECRET.fullmatch(token):
                 raise InvalidRequest(CHOSEN_S3_SECRET_RULE)
@@ -299,11 +304,13 @@ class ClusterAdminMixin(BaseClientMixin):
 
     async def certificate_allow(
         self, name: str, grants: Iterable[str] = (), *, expires_s: float | None = None, requests_per_s: int = 0,
-        timeout: float | None = None,
+        issuer: bool = False, timeout: float | None = None,
     ) -> None:  # fmt: skip
         """Authorize clients that present a client certificate with the common name ``name``. The other arguments are
         the same as for ``token_create``. ``token_list`` and ``token_revoke`` also apply to certificates."""
-        await self._register_credential(name, grants, expires_s, requests_per_s, timeout, certificate=True)
+        await self._register_credential(
+            name, grants, expires_s, requests_per_s, timeout, certificate=True, issuer=issuer or None
+        )
 
     async def _register_credential(
         self, name: str, grants: Iterable[str], expires_s: float | None, requests_per_s: int, timeout: float | None,
@@ -330,16 +337,21 @@ class ClusterAdminMixin(BaseClientMixin):
         """Return the access tokens and certificates that you have permission to revoke, sorted by name."""
         return (await self._fetch_json(Request("GET", "/v1/tokens", timeout_s=timeout), TokenList)).tokens
 
-    async def token_revoke(self, name: str, *, shares: bool = False, timeout: float | None = None) -> None:
+    async def token_revoke(
+        self, name: str, *, shares: bool = False, descendants: bool = False, timeout: float | None = None
+    ) -> None:
         """Revoke an access token or certificate. The servers reject all further requests that use it.
 
         ``shares``: atomically also revoke the share links and public paths that it created. If the token no longer
         exists, revoke those created by any earlier token with this name.
 
+        ``descendants``: atomically also revoke the tokens, keys, shares and bindings that any token with this name
+        created, directly or through others, as far as you may revoke them. This needs data format 6.
+
         Raises NotFound, Forbidden, and UpgradeUnfinished if ``shares`` is set and the cluster's data format is older
         than 5; in that case nothing is revoked.
         """
-        query = {"shares": "true"} if shares else None
+        query = {flag: "true" for flag, is_set in (("shares", shares), ("descendants", descendants)) if is_set}
         await self._send_delete(f"/v1/tokens/{quote(name, safe='')}", timeout, query=query)
 
     async def whoami(self, *, timeout: float | None = None) -> Whoami:

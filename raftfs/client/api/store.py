@@ -11,6 +11,7 @@ from raftfs.client.api.lifecycle import LifecycleMixin
 from raftfs.client.api.object_lock import ObjectLockMixin
 from raftfs.client.api.shares import ShareLinkMixin
 from raftfs.client.api.sign_in import SignInMixin
+from raftfs.client.api.temporary_keys import TemporaryKeyMixin
 from raftfs.client.api.transactions import TransactionMixin
 from raftfs.client.api.undo import UndoMixin
 from raftfs.client.api.users import UserMixin
@@ -30,6 +31,7 @@ class StoreCalls(
     ObjectLockMixin,
     ShareLinkMixin,
     SignInMixin,
+    TemporaryKeyMixin,
     UserMixin,
 ):
     """The methods of ``AsyncClient`` that use no local files."""

@@ -351,6 +351,7 @@ class Client(Configured):
 
     token_create = blocking_method(AsyncClient.token_create)
     token_s3_secret = blocking_method(AsyncClient.token_s3_secret)
+    temporary_key_create = blocking_method(AsyncClient.temporary_key_create)
     token_list = blocking_method(AsyncClient.token_list)
     token_revoke = blocking_method(AsyncClient.token_revoke)
     providers = blocking_method(AsyncClient.providers)

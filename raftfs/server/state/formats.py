@@ -25,6 +25,7 @@ from raftfs.server.state.commands import (
     CompactPatches,
     ConfigureBucket,
     Copy,
+    CreateDependentKey,
     CreatePersonalKey,
     CreateScheduledSnapshot,
     Delegate,
@@ -115,6 +116,7 @@ COMMAND_FORMATS: Final[Mapping[type[Command], int]] = {
     SetBinding: Since.SIGN_IN,
     SignIn: Since.SIGN_IN,
     ConfigureBucket: Since.BUCKETS,
+    CreateDependentKey: Since.LINEAGE,
     SetHistoryPolicy: Since.KEPT_VERSIONS,
     SetPublic: Since.PUBLIC_VERSIONS,
     TagVersion: Since.KEPT_VERSIONS,
@@ -155,6 +157,7 @@ FIELD_FORMATS: Final[Mapping[type[Command], Mapping[str, int]]] = {
         "s3_secret": Since.S3_KEYS,
         "is_secret_chosen": Since.CHOSEN_SECRETS,
         "replace": Since.CHOSEN_SECRETS,
+        "is_issuer": Since.LINEAGE,
     },
     Transaction: {
         "marker": Since.STANDBY,
@@ -168,7 +171,8 @@ FIELD_FORMATS: Final[Mapping[type[Command], Mapping[str, int]]] = {
     ReturnDelegation: {"inode": Since.INODE_LOCKS},
     SetBinding: {"conditions": Since.BINDING_CONDITIONS},
     ShareCreate: {"lists": Since.POLICIES},
-    TokenRevoke: {"shares": Since.OWNERS},
+    TokenRevoke: {"shares": Since.OWNERS, "descendants": Since.LINEAGE},
+    RevokePerson: {"descendants": Since.LINEAGE},
     TruncateContent: {"queued": Since.BOUNDED_STEPS},
     Forget: {
         "as_replicator": Since.OWNERS,
@@ -393,6 +397,16 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         "CREATE INDEX rule_purge_by_last ON rule_purge (last)",
         # MessagePack; NULL if claim and value are the only condition.
         "ALTER TABLE binding ADD COLUMN conditions BLOB",
+        # lineage is JSON; see ``access.lineage``.
+        "ALTER TABLE token ADD COLUMN lineage TEXT",
+        "ALTER TABLE share ADD COLUMN lineage TEXT",
+        "ALTER TABLE binding ADD COLUMN lineage TEXT",
+        "ALTER TABLE token ADD COLUMN is_issuer INTEGER",
+        # See ``access.dependents``. restriction is MessagePack. kind is 'temporary' or NULL.
+        "ALTER TABLE token ADD COLUMN parent INTEGER",
+        "ALTER TABLE token ADD COLUMN restriction BLOB",
+        "CREATE INDEX token_by_parent ON token (parent, kind) WHERE parent IS NOT NULL",
+        "CREATE INDEX temporary_by_expiry ON token (expires_at_ms, parent) WHERE kind = 'temporary'",
         # See ``storage.copied_rows``.
         "CREATE TABLE copied_without_ids (path TEXT PRIMARY KEY, revision INTEGER NOT NULL) WITHOUT ROWID",
     ),

@@ -4,7 +4,8 @@
   deleting another token's snapshot requires the admin role for the whole tree.
 - Cluster-wide limits are shared fairly: an *account* gets another lease, lock, share, token, quota or snapshot only
   while it has fewer than remain free, so it gets at most half of a limit. An account is a token together with the
-  tokens that it created as the administrator of a subtree. All sessions and keys of a person are one account.
+  tokens that it created as the administrator of a subtree, and its dependent keys. All sessions and keys of a person
+  are one account.
 - A personal key creates no tokens or bindings, through which its holder could keep access after it has expired.
 
 Objects created before format 5 have no owner, except shares, whose owners are found by name at the format switch.
@@ -17,10 +18,14 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from raftfs import paths
 from raftfs.compatibility.formats import Since
+from raftfs.server.state.access.descendants import load_caller_grants, revoke_descendants
 from raftfs.server.state.access.shares import find_share
 from raftfs.server.state.access.tokens import (
+    EXPORTED_TOKENS,
     find_token,
     grants_allow,
     load_token,
@@ -31,6 +36,7 @@ from raftfs.server.state.access.tokens import (
 )
 from raftfs.server.state.commands import (
     Code,
+    CreateDependentKey,
     Delegate,
     LeaseAcquire,
     LeaseRelease,
@@ -79,7 +85,7 @@ def load_owner(db: sqlite3.Connection, kind: str, key: int | str, now_ms: int) -
     if row is None:
         return None
     token, account = row
-    query = "SELECT id, name FROM token WHERE id IN (?, ?) AND kind IS NOT 'session' AND coalesce(expires_at_ms > ?, 1)"
+    query = f"SELECT id, name FROM token WHERE id IN (?, ?) AND {EXPORTED_TOKENS} AND coalesce(expires_at_ms > ?, 1)"
     names = dict(db.execute(query, (token, account, now_ms)))
     return Owner(names.get(token, ""), names.get(account, ""), min(account, 0))
 
@@ -114,7 +120,7 @@ class OwnershipGuard:
             TokenCreate: self._guard_token_create, TokenRevoke: self._guard_token_revoke,
             SetQuota: self._guard_quota_set, SnapshotCreate: self._guard_snapshot_change,
             SnapshotDelete: self._guard_snapshot_change, SetPolicy: self._guard_share_create,
-            SetBinding: self._guard_binding_set,
+            SetBinding: self._guard_binding_set, CreateDependentKey: self._guard_dependent_key_create,
         }  # fmt: skip
         return {
             **handlers,
@@ -220,14 +226,23 @@ class OwnershipGuard:
         return result
 
     def _guard_token_create(self, command: TokenCreate, handler: CommandHandler) -> Result:
-        self._reject_personal_key("tokens")
-        is_limited = self._is_caller_limited()
         if command.replace:
             self._check_revocation(command.name)
-        if is_limited and find_token(self._db, name=command.name) is None:
+        return self.create_within_token_share(command.name, partial(handler, command))
+
+    def _guard_dependent_key_create(self, command: CreateDependentKey, handler: CommandHandler) -> Result:
+        if command.is_temporary:  # these have a limit of their own
+            return handler(command)
+        return self.create_within_token_share(command.name, partial(handler, command))
+
+    def create_within_token_share(self, name: str, create: Callable[[], Result]) -> Result:
+        """Create an ordinary token within the caller's fair share of the limit, and record its owner."""
+        self._reject_personal_key("tokens")
+        is_limited = self._is_caller_limited()
+        if is_limited and find_token(self._db, name=name) is None:
             self._enforce_fair_share("token", self._meta.rules.tokens_max)
-        result = handler(command)
-        if is_limited and result.code is Code.CREATED and (token := find_token(self._db, name=command.name)):
+        result = create()
+        if is_limited and result.code is Code.CREATED and (token := find_token(self._db, name=name)):
             self._record_owner("token", token.id)
         return result
 
@@ -235,7 +250,17 @@ class OwnershipGuard:
         found = find_token(self._db, name=command.name)
         if found is None or not may_revoke_as_owner(load_token(self._db, self._meta.token), found):
             self._check_revocation(command.name)
-        return handler(command)
+        if not command.descendants:
+            return handler(command)
+        grants = load_caller_grants(self._db, self._meta)  # the caller may be about to revoke itself
+        try:
+            result = handler(replace(command, shares=True))
+        except Rejected:  # the token was revoked earlier
+            if not revoke_descendants(self._db, command.name, grants):
+                raise
+            return Result(Code.OK, self._meta.revision)
+        revoke_descendants(self._db, command.name, grants)
+        return result
 
     def _guard_binding_set(self, command: SetBinding, handler: CommandHandler) -> Result:
         self._reject_personal_key("bindings")
@@ -305,12 +330,19 @@ class OwnershipGuard:
         return caller is not None and caller.is_session and self._owning_account(kind, key) == self._caller_account()
 
     def _caller_account(self) -> int:
-        if (caller := load_token(self._db, self._meta.token)) is not None and caller.person is not None:
+        caller = load_token(self._db, self._meta.token)
+        if caller is not None and caller.parent:
+            caller = load_token(self._db, caller.parent)
+        if caller is not None and caller.person is not None:
             return person_account(caller.person)
-        return self._owning_account("token", self._meta.token) or self._meta.token
+        token = self._meta.token if caller is None else caller.id
+        return self._owning_account("token", token) or token
 
     def _record_owner(self, kind: str, key: int | str) -> None:
-        _store_owner(self._db, kind, key, self._meta.token, self._caller_account())
+        owner = self._meta.token
+        if kind == "share" and (caller := load_token(self._db, owner)) is not None and caller.is_temporary:
+            owner = caller.parent  # by whose name the share is listed and revoked
+        _store_owner(self._db, kind, key, owner, self._caller_account())
 
     def _enforce_fair_share(self, kind: str, limit: int, lease: int | None = None) -> None:
         """Reject the command unless the caller's account has fewer objects of this kind than remain free under

@@ -14,7 +14,7 @@ COMMAND_TAGS = """
     SetQuota SetRetention SetSettings ShareCreate ShareRevoke SnapshotCreate SnapshotDelete SwitchVersion TokenCreate
     RecordTokenUse
     TokenRevoke Transaction TruncateContent Undelete UploadAbort UploadBegin UploadChunk UploadCopy UploadExpire
-    CreatePersonalKey DeleteBinding ReportBackup RevokePerson SetBinding SignIn
+    CreateDependentKey CreatePersonalKey DeleteBinding ReportBackup RevokePerson SetBinding SignIn
     ImportBinding ImportHistoryPolicy ImportLifecycle ImportQuota ImportShare ImportSnapshot ImportToken
     PauseLifecycle SkipCounters AmendVersion ImportDirectory ImportMarker ImportRemoval
     ConfigureBucket SetHistoryPolicy SetPublic TagVersion WithholdVersions ReleaseWithheld

@@ -299,6 +299,7 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
         Row("/v1/tokens/t<n>", MANAGE, 204, None, [("POST", "/v1/tokens", _GRANT)]),
         Row("/v1/tokens/t<n>?shares", MANAGE, 204, None, [("POST", "/v1/tokens", _GRANT)]),
         Row("/v1/tokens/missing?shares", ADMIN, 404),
+        Row("/v1/tokens/t<n>?descendants", MANAGE, 204, None, [("POST", "/v1/tokens", _GRANT)]),
     ],
     ("token/s3", "GET"): [Row("/v1/tokens/missing/s3", ADMIN, 404)],
     ("providers", "GET"): [Row("/v1/providers", anyone)],
@@ -310,6 +311,9 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ("keys", "GET"): [Row("/v1/keys", nobody)],
     ("keys", "POST"): [Row("/v1/keys", nobody, 201, {"label": "a", "sha256": "<n><n>"})],
     ("key", "DELETE"): [Row("/v1/keys/missing", nobody, 404)],
+    ("temporary-keys", "POST"): [
+        Row("/v1/temporary-keys", authenticated, 201, {"s3_secret": "<n>00000000", "expires_s": 60})
+    ],
     ("people", "GET"): [Row("/v1/people", ADMIN), Row("/v1/people?person=a:b", ADMIN)],
     ("person", "DELETE"): [Row("/v1/people/a:b", ADMIN, 404), Row("/v1/people/a:b?shares&tokens", ADMIN, 404)],
     ("bindings", "GET"): [Row("/v1/bindings", ADMIN)],

@@ -115,7 +115,9 @@ class RetentionChecker:
                 self.tokens[token.id] = command.grants
             case c.ImportToken() if token := self.reader.token(name=command.token.name):
                 self.tokens[token.id] = token.grants
-            case c.SignIn() | c.CreatePersonalKey() if token := self.reader.token(digest=command.digest):
+            case c.SignIn() | c.CreatePersonalKey() | c.CreateDependentKey() if token := self.reader.token(
+                digest=command.digest
+            ):
                 self.tokens[token.id] = token.grants
             case c.SetClock(time_ms=now_ms) if now_ms < self._clock_ms:
                 self._clock_ms = now_ms

@@ -74,7 +74,13 @@ def _probe_access(store: MeteredStore) -> None:
     store.probe(c.SetPolicy("policy", "/bucket", c.Policy("{}", ["*"], [])))
     store.probe(c.ShareRevoke("imported"))
     store.probe(c.RevokePerson(person.provider, person.subject, shares=True, created_tokens=True))
+    parent = store.reader.token(name="token")
+    assert parent is not None
+    temporary = c.CreateDependentKey("temporary", hash_chunk(b"t"), "s" * 40, expires_ms=DAY_MS, is_temporary=True)
+    store.probe(temporary, "temporary", token=parent.id)
+    store.probe(c.CreateDependentKey("dependent", hash_chunk(b"d"), "s" * 40, "token"))
     store.probe(c.TokenRevoke("token", shares=True))
+    store.probe(c.TokenRevoke("imported", descendants=True), "with descendants")
     binding = c.SetBinding("binding", "sso", "groups", "value", ADMIN)
     store.probe(binding)
     store.probe(c.ImportBinding(replace(binding, name="imported"), 1))

@@ -535,9 +535,19 @@ def _create_personal_key(s: CommandSource) -> Script:
     yield c.CreatePersonalKey(name, grants, s.rng.randbytes(32), s.pick(None, "s" * 40), s.pick(None, s.duration_ms()))
 
 
+def _create_dependent_key(s: CommandSource) -> Script:
+    parent = _token_create(s)
+    yield parent
+    s.session = found.id if (found := s.reader.token(name=parent.name)) else 0
+    digest = s.rng.randbytes(32)
+    name = s.pick(s.name(), digest.hex()[:8])
+    restriction = s.pick(None, [c.Grant(*s.pick(*_GRANTS))])
+    yield c.CreateDependentKey(name, digest, "s" * 40, "", restriction, s.duration_ms(), s.pick(False, True))
+
+
 def _revoke_person(s: CommandSource) -> Script:
     yield from _sign_in(s)
-    yield c.RevokePerson("provider", s.name(), s.often(), s.often())
+    yield c.RevokePerson("provider", s.name(), s.often(), s.often(), not s.often())
 
 
 def _share_create(s: CommandSource) -> c.ShareCreate:
@@ -658,7 +668,8 @@ GENERATORS: Final[dict[type, Callable[[CommandSource], c.Command | Script]]] = {
     c.SetQuota: lambda s: c.SetQuota(s.directory(), s.rarely(2), s.rarely(50)),
     c.SetPlacement: _set_placement,
     c.TokenCreate: _token_create,
-    c.TokenRevoke: lambda s: c.TokenRevoke(s.name(), s.often()),
+    c.TokenRevoke: lambda s: c.TokenRevoke(s.name(), s.often(), not s.often()),
+    c.CreateDependentKey: _create_dependent_key,
     c.SetBinding: _set_binding,
     c.DeleteBinding: lambda s: c.DeleteBinding(s.pick(s.name(), *(one.name for one in s.reader.bindings()))),
     c.SignIn: _sign_in,

@@ -24,6 +24,7 @@ _LABEL: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,49}")
 _REVOKE_QUERY: Final = (
     Parameter("shares", "Also revoke the shares that the person created.", FLAG_SCHEMA),
     Parameter("tokens", "Also revoke the ordinary tokens that the person created as an administrator.", FLAG_SCHEMA),
+    Parameter("descendants", "Also revoke all credentials that descend from the person.", FLAG_SCHEMA),
 )
 
 
@@ -99,7 +100,9 @@ class PeopleRoutes(RouteGroup):
     )
     async def revoke(self, request: Request, write: WriteOptions) -> Response:
         person, query = _parse_person(request.path), request.query
-        command = RevokePerson(person.provider, person.subject, query.get("shares"), query.get("tokens"))
+        command = RevokePerson(
+            person.provider, person.subject, query.get("shares"), query.get("tokens"), query.get("descendants")
+        )
         await self.service.proposer.write(command, write)
         return Response(status=204)
 

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from raftfs.compatibility.formats import Since
-from raftfs.errors import AlreadyExists, NotFound
+from raftfs.errors import AlreadyExists, NotFound, UpgradeUnfinished
 from raftfs.http import Request, Response, header_names, json_response
 from raftfs.models import S3Secret, TokenEntry, TokenList, TokenRequest, Whoami
+from raftfs.models.temporary_keys import TemporaryKeyRequest
 from raftfs.net.tokens import digest_of, s3_token
 from raftfs.paths import ROOT, normalize
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
@@ -25,6 +26,8 @@ from raftfs.server.service.authorization import (
 from raftfs.server.service.service import Service
 from raftfs.server.service.token_use import last_use_ms
 from raftfs.server.state import Code, Grant, Reader, Token, TokenCreate, TokenRevoke
+from raftfs.server.state.access.ancestors import without_importers
+from raftfs.server.state.commands import Ancestor, CreateDependentKey
 
 _REVOKE_SHARES: Final = Parameter(
     "shares",
@@ -32,6 +35,13 @@ _REVOKE_SHARES: Final = Parameter(
     "shares of all tokens that previously had it.",
     FLAG_SCHEMA,
 )
+_REVOKE_DESCENDANTS: Final = Parameter(
+    "descendants",
+    "Also revoke the tokens, keys, shares and bindings that any token with this name created, directly or through "
+    "others, as far as you are permitted to revoke them. This is atomic, and works after the token was revoked, too.",
+    FLAG_SCHEMA,
+)
+_TEMPORARY_NAME_DIGITS: Final = 20
 
 
 class TokenRoutes(RouteGroup):
@@ -60,6 +70,8 @@ class TokenRoutes(RouteGroup):
             entries = []
             with reader.transaction():
                 for token in revocable_tokens(reader):
+                    if with_hashes and token.has_changing_grants:
+                        continue  # an older replicator would copy it as a token with fixed grants
                     entry = token_json(reader, token, uses)
                     if with_hashes:
                         entry["sha256"] = token.digest and token.digest.hex()
@@ -84,7 +96,8 @@ class TokenRoutes(RouteGroup):
     @json_write_endpoint(
         "POST /v1/tokens",
         "Create an access token, or grant permissions to a client certificate.",
-        text="To create or revoke a token, you need the `admin` role on every path on which the token has permissions.",
+        text="To create or revoke a token, you need the `admin` role on every path on which the token has permissions. "
+        "The new token expires no later than yours, and shares your rate limit, unless yours is an issuer.",
         body=TokenRequest,
         raises=(AlreadyExists, NotFound),
         responses={
@@ -106,12 +119,39 @@ class TokenRoutes(RouteGroup):
             s3_secret=body.s3_secret,
             is_secret_chosen=is_secret_chosen,
             replace=bool(body.replace),
+            is_issuer=bool(body.issuer),
         )
         result = await self.service.proposer.write(command, write)
         found = self.service.reader.token(name=body.name)
         if found is None:
             raise NotFound(f"{body.name} was revoked while the request was in progress", outcome="applied")
         return json_response(token_json(self.service.reader, found), status=201 if result.code is Code.CREATED else 200)
+
+    @json_write_endpoint(
+        "POST /v1/temporary-keys",
+        "Create a temporary S3 key that acts as your token.",
+        text="It never exceeds your token's current permissions, and ends with your token at the latest. Root tokens, "
+        "sessions, service accounts and temporary keys cannot create one.",
+        body=TemporaryKeyRequest,
+        raises=(AlreadyExists, NotFound, UpgradeUnfinished),
+        responses={201: ResponseSpec("The key exists. Its name is the access key ID.", TokenEntry)},
+    )
+    async def create_temporary_key(self, request: Request, write: WriteOptions, body: TemporaryKeyRequest) -> Response:
+        digest = digest_of(s3_token(body.s3_secret))
+        assert digest is not None
+        restriction = None
+        if body.grants is not None:
+            restriction = [Grant(grant.role, normalize(grant.prefix)) for grant in body.grants]
+        command = CreateDependentKey(
+            f"temporary_{digest.hex()[:_TEMPORARY_NAME_DIGITS]}",
+            digest,
+            body.s3_secret,
+            restriction=restriction,
+            expires_ms=round(body.expires_s * 1000),
+            is_temporary=True,
+        )
+        await self.service.proposer.write(command, write)
+        return created_token_response(self.service, request, digest.hex())
 
     @operation(
         "GET /v1/tokens/{name}/s3", "Get the secret of an S3 key, which S3 gateways use to verify signatures.",
@@ -133,11 +173,12 @@ class TokenRoutes(RouteGroup):
         "Revoke an access token.",
         responses={204: ResponseSpec("The token was revoked.")},
         raises=(NotFound,),
-        query=(_REVOKE_SHARES,),
+        query=(_REVOKE_SHARES, _REVOKE_DESCENDANTS),
     )
     async def revoke(self, request: Request, write: WriteOptions) -> Response:
         """Revoke a token. After the response, it works only for stale reads on lagging nodes."""
-        await self.service.proposer.write(TokenRevoke(request.path, request.query.get("shares")), write)
+        command = TokenRevoke(request.path, request.query.get("shares"), request.query.get("descendants"))
+        await self.service.proposer.write(command, write)
         return Response(status=204)
 
 
@@ -152,11 +193,26 @@ def token_json(reader: Reader, token: Token, unrecorded_uses: Mapping[int, int] 
         found["created_by"] = person_id(token.creator)
     if token.person is not None and not token.is_session:
         found["label"] = token.name.rpartition("-")[0]
-    return found | _person_json(token)
+    found |= {"issuer": token.is_issuer, "parent": token.parent_name or None}
+    return found | lineage_json(token.lineage) | _person_json(token)
+
+
+def lineage_json(lineage: Sequence[Ancestor]) -> dict[str, Any]:
+    creators = without_importers(lineage)
+    importers = [one for one in lineage if one.is_importer]
+    return {
+        "creator": creators[-1].id if creators else None,
+        "imported_by": importers[-1].id if importers else None,
+        "ancestors": ancestor_ids(lineage),
+    }
+
+
+def ancestor_ids(lineage: Sequence[Ancestor]) -> list[str]:
+    return list(dict.fromkeys(one.id for one in lineage))
 
 
 def created_token_response(service: Service, request: Request, sha256: str) -> Response:
-    """Return the response to a request that has created the session or personal key with this hash."""
+    """Return the response to a request that has created the session, personal key or temporary key with this hash."""
     if (found := service.reader.token(digest=bytes.fromhex(sha256))) is None:
         raise NotFound("the new token was revoked while the request was in progress", outcome="applied")
     request.subject = found.name

@@ -9,6 +9,7 @@ import msgspec
 from raftfs import buckets, paths
 from raftfs.buckets import MalformedSetting, PublicAccessBlock
 from raftfs.errors import InvalidRequest
+from raftfs.models import Grant
 from raftfs.models import configuration as models
 from raftfs.models.binding_conditions import all_conditions
 from raftfs.models.bucket_policy import parse_policy
@@ -85,6 +86,7 @@ def _binding_fields(found: commands.ImportBinding) -> Fields:
         "conditions": [condition_model(one) for one in binding.conditions],
         "grants": [msgspec.structs.asdict(grant) for grant in binding.grants],
         "created_ms": found.created_ms,
+        "ancestors": _ancestor_records(found.lineage),
     }
 
 
@@ -100,6 +102,10 @@ def _token_fields(found: commands.ImportToken) -> Fields:
         "last_used_ms": found.used_ms or None,
         "requests_per_s": token.requests_per_s,
         "owner": _owner_record(found.owner),
+        "ancestors": _ancestor_records(found.lineage),
+        "issuer": token.is_issuer,
+        "parent": found.parent or None,
+        "restriction": None if found.restriction is None else [*map(msgspec.structs.asdict, found.restriction)],
     }
     person = None if found.person is None else msgspec.structs.asdict(found.person)
     if found.bindings is None:
@@ -114,6 +120,7 @@ def _share_record(found: commands.ImportShare) -> models.LinkRecord | models.Pub
         "created_ms": found.created_ms,
         "expires_ms": found.expires_at_ms,
         "owner": _owner_record(found.owner),
+        "ancestors": _ancestor_records(found.lineage),
     }
     if found.version is not None:
         modified_ms, size = found.version
@@ -145,6 +152,10 @@ def _owner_record(owner: commands.Owner | None) -> models.OwnerRecord | None:
     return models.OwnerRecord(token=owner.token or None, account=owner.account or None, person=person)
 
 
+def _ancestor_records(lineage: list[commands.Ancestor]) -> list[models.AncestorRecord]:
+    return [models.AncestorRecord(id=one.id, requests_per_s=one.requests_per_s) for one in lineage]
+
+
 def _to_hex(digest: bytes | None) -> str | None:
     return None if digest is None else digest.hex()
 
@@ -164,8 +175,8 @@ def import_command(record: models.PathRecord | models.NamedRecord) -> commands.C
             return commands.ImportLifecycle(paths.normalize(record.path), rules, authors, record.paused)
         case models.BindingRecord():
             conditions = all_conditions(record.claim, record.value, record.conditions)
-            binding = binding_command(record.name, record.provider, conditions, _grants(record))
-            return commands.ImportBinding(binding, record.created_ms)
+            binding = binding_command(record.name, record.provider, conditions, _grants(record.grants))
+            return commands.ImportBinding(binding, record.created_ms, _lineage(record.ancestors))
         case models.TokenRecord():
             return _token_command(record)
         case models.LinkRecord() | models.PublicShareRecord():
@@ -181,8 +192,12 @@ def import_command(record: models.PathRecord | models.NamedRecord) -> commands.C
     raise TypeError(f"{type(record).__name__} has no command")
 
 
-def _grants(record: models.BindingRecord | models.TokenRecord) -> list[commands.Grant]:
-    return [commands.Grant(grant.role, paths.normalize(grant.prefix)) for grant in record.grants]
+def _grants(grants: list[Grant]) -> list[commands.Grant]:
+    return [commands.Grant(grant.role, paths.normalize(grant.prefix)) for grant in grants]
+
+
+def _lineage(ancestors: list[models.AncestorRecord]) -> list[commands.Ancestor]:
+    return [commands.Ancestor(one.id, one.requests_per_s) for one in ancestors]
 
 
 def _token_command(record: models.TokenRecord) -> commands.ImportToken:
@@ -190,10 +205,11 @@ def _token_command(record: models.TokenRecord) -> commands.ImportToken:
     person = record.creator if key is None else key.person
     token = commands.TokenCreate(
         record.name,
-        _grants(record),
+        _grants(record.grants),
         digest=_from_hex(record.sha256),
         requests_per_s=record.requests_per_s,
         s3_secret=record.s3_secret,
+        is_issuer=record.issuer,
     )
     return commands.ImportToken(
         token,
@@ -204,6 +220,9 @@ def _token_command(record: models.TokenRecord) -> commands.ImportToken:
         bindings=None if key is None else key.bindings,
         lifetime_ms=None if key is None else key.lifetime_ms,
         owner=_owner(record.owner),
+        lineage=_lineage(record.ancestors),
+        parent=record.parent or "",
+        restriction=None if record.restriction is None else _grants(record.restriction),
     )
 
 
@@ -223,6 +242,7 @@ def _share_command(record: models.LinkRecord | models.PublicShareRecord) -> comm
         policy=None,
         is_suspended=False,
         owner=_owner(record.owner),
+        lineage=_lineage(record.ancestors),
     )
     if isinstance(record, models.LinkRecord):
         return msgspec.structs.replace(command, digest=_from_hex(record.sha256), password=_from_hex(record.password))

@@ -47,7 +47,7 @@ ALLOWED_WHEN_FULL = (
     commands.SetBinding, commands.DeleteBinding, commands.SignIn, commands.CreatePersonalKey, commands.RevokePerson,
     commands.PauseLifecycle, commands.SkipCounters, commands.ImportToken, commands.ImportBinding, commands.ImportShare,
     commands.ImportQuota, commands.ImportHistoryPolicy, commands.ImportLifecycle, commands.ImportSnapshot,
-    commands.WithholdVersions, commands.ReleaseWithheld, commands.ImportRemoval,
+    commands.WithholdVersions, commands.ReleaseWithheld, commands.ImportRemoval, commands.CreateDependentKey,
 )  # fmt: skip
 """These commands free space, are needed to free space safely or to withdraw access, or reference stored data."""
 

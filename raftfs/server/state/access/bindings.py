@@ -12,6 +12,7 @@ from typing import Any
 
 import msgspec
 
+from raftfs.server.state.access.ancestors import decode_lineage
 from raftfs.server.state.access.tokens import check_claim_text, check_grants, check_name, decode_grants, delete_tokens
 from raftfs.server.state.commands import Binding, ClaimCondition, Code, DeleteBinding, Result, SetBinding
 from raftfs.server.state.rejections import Rejected, check_range
@@ -47,6 +48,7 @@ def _binding_from_row(row: dict[str, Any]) -> Binding:
         created_ms=row["created_ms"],
         grants=decode_grants(row["grants"]),
         conditions=conditions,
+        lineage=decode_lineage(row.get("lineage")),
     )
 
 

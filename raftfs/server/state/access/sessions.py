@@ -13,9 +13,18 @@ from typing import Final
 import msgspec
 
 from raftfs import permissions
+from raftfs.compatibility.formats import Since
+from raftfs.server.state.access.ancestors import person_ancestor_id
 from raftfs.server.state.access.bindings import encode_binding_numbers, find_binding
+from raftfs.server.state.access.descendants import (
+    load_caller_grants,
+    remember_person_of_shares,
+    revoke_descendants,
+    revoke_shares_of_former_tokens,
+)
 from raftfs.server.state.access.tokens import (
     check_person,
+    delete_obsolete_tokens,
     delete_tokens,
     find_token,
     list_personal_tokens,
@@ -63,7 +72,7 @@ class SessionCommandHandler:
         check_range("the number of grants of a session", len(token.grants), 1, rules.session_grants_max)
         if self._is_repeated(token, person, is_session=True):
             return Result(Code.OK, self._meta.revision)
-        self._delete_expired_tokens()
+        self._delete_expired_tokens(token)
         self._evict_sessions_for(person)
         self._extend_or_revoke_keys(command, bindings)
         longest_ms = self._setting_ms("session_s")
@@ -100,14 +109,20 @@ class SessionCommandHandler:
                 raise Rejected(Code.INVALID, f"the limit of {limit} personal keys has been reached: revoke some")
         (numbers,) = self._db.execute("SELECT bindings FROM token WHERE id = ?", (session.id,)).fetchone()
         bindings = [found for number in numbers.split() if (found := find_binding(self._db, number=int(number)))]
-        self._delete_expired_tokens()
+        self._delete_expired_tokens(token)
         self._insert(token, session.person, "key", _bindings_behind(token.grants, bindings), expiry_ms)
         return Result(Code.CREATED, self._meta.revision)
 
     def revoke_person(self, command: RevokePerson) -> Result:
         person, revoked = Person(command.provider, command.subject), 0
-        values = (person.provider, person.subject, command.created_tokens)
-        if command.shares:  # those of an ordinary token that the person created share the fate of that token
+        has_lineage = self._meta.format >= Since.LINEAGE
+        with_shares = command.shares or command.descendants
+        with_tokens = command.created_tokens or command.descendants
+        grants = load_caller_grants(self._db, self._meta)  # the caller may be about to revoke itself
+        values = (person.provider, person.subject, with_tokens)
+        if has_lineage and with_tokens:
+            remember_person_of_shares(self._db, person)
+        if with_shares:  # those of an ordinary token that the person created share the fate of that token
             revoked += self._db.execute(
                 "DELETE FROM share WHERE id IN (SELECT key FROM owner WHERE kind = 'share' AND CASE WHEN owner.token IN"
                 " (SELECT id FROM token WHERE token.kind IS NULL AND provider = ? AND subject = ?) THEN ?"
@@ -115,6 +130,10 @@ class SessionCommandHandler:
                 (*values, person_account(person)),
             ).rowcount
         revoked += delete_tokens(self._db, "provider = ? AND subject = ? AND (kind IS NOT NULL OR ?)", values)
+        if has_lineage and with_shares:
+            revoked += revoke_shares_of_former_tokens(self._db, person)
+        if command.descendants:
+            revoked += revoke_descendants(self._db, person_ancestor_id(person), grants)
         if not revoked:
             raise Rejected(Code.NOT_FOUND, f"{person.provider}:{person.subject} has no sessions or personal keys")
         return Result(Code.OK, self._meta.revision)
@@ -187,8 +206,11 @@ class SessionCommandHandler:
         query = f"SELECT count(*) FROM token WHERE {condition} AND expires_at_ms > ?"
         return int(self._db.execute(query, (*values, self._meta.clock_ms)).fetchone()[0])
 
-    def _delete_expired_tokens(self) -> None:
-        delete_tokens(self._db, "expires_at_ms <= ?", (self._meta.clock_ms,))
+    def _delete_expired_tokens(self, new: TokenCreate) -> None:
+        if self._meta.format >= Since.LINEAGE:
+            delete_obsolete_tokens(self._db, self._meta, new.name, new.digest)
+        else:
+            delete_tokens(self._db, "expires_at_ms <= ?", (self._meta.clock_ms,))
 
     def _setting_ms(self, name: str) -> int:
         return load_settings(self._db, self._meta.rules)[name] * 1000

@@ -18,6 +18,7 @@ import msgspec
 
 from raftfs import paths
 from raftfs.compatibility.formats import Since
+from raftfs.server.state.access.ancestors import decode_lineage
 from raftfs.server.state.commands import Code, Policy, Result, SetPolicy, Share, ShareCreate, ShareRevoke
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import Rules
@@ -32,8 +33,10 @@ def _select(db: sqlite3.Connection, condition: str, values: Any = ()) -> list[Sh
 
 
 def _to_share(row: tuple[Any, ...]) -> Share:
-    lists, policy = row[10:] or (True, None)  # format 4 lacks these columns
-    return Share(*(*row[:9], bool(lists), None if policy is None else _policy_decoder.decode(policy)))
+    lists, policy = row[10:12] or (True, None)  # format 4 lacks these columns
+    (lineage,) = row[12:] or (None,)  # and format 5 this one
+    decoded = None if policy is None else _policy_decoder.decode(policy)
+    return Share(*(*row[:9], bool(lists), decoded, decode_lineage(lineage)))
 
 
 def find_share(db: sqlite3.Connection, *, digest: bytes | None = None, name: str | None = None) -> Share | None:
@@ -72,6 +75,9 @@ def shares_of_token(db: sqlite3.Connection, name: str, version: int) -> list[Sha
     token = db.execute("SELECT id, created_ms FROM token WHERE name = ?", (name,)).fetchone()
     if token is None:
         condition, values = "maker = ? AND maker != ''", [name]
+    elif version >= Since.LINEAGE:  # with those of its dependent keys
+        owners = "token = ? OR token IN (SELECT id FROM token WHERE parent = ? AND token.kind IS NULL)"
+        condition, values = f"id IN (SELECT key FROM owner WHERE kind = 'share' AND ({owners}))", [token[0]] * 2
     elif version >= Since.OWNERS:
         condition, values = "id IN (SELECT key FROM owner WHERE kind = 'share' AND token = ?)", [token[0]]
     else:
@@ -197,8 +203,11 @@ class ShareCommandHandler:
     def _capped_expiry_time_ms(self, expires_ms: int | None) -> int | None:
         ends = [] if expires_ms is None else [self._meta.clock_ms + expires_ms]
         if self._meta.format >= Since.OWNERS:
-            query = "SELECT CASE WHEN kind IS NULL THEN expires_at_ms ELSE created_ms + lifetime_ms END FROM token"
-            rows = self._db.execute(f"{query} WHERE id = ?", (self._meta.token,))
+            rows = self._db.execute(
+                "SELECT CASE WHEN kind IN ('session', 'key') THEN created_ms + lifetime_ms ELSE expires_at_ms END"
+                " FROM token WHERE id = ?",
+                (self._meta.token,),
+            )
             ends += [end for (end,) in rows if end is not None]
         return min(ends, default=None)
 

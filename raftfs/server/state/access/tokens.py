@@ -1,15 +1,17 @@
 """Tokens, stored as SHA-256 digests, and entries for client certificates, which are looked up by name.
 
-A token's grants never change, so code that caches them only needs to check that the token is still valid. Expired
-tokens are deleted when the next token is created. Sessions and personal keys are tokens too; see ``sessions``.
+Code that caches a token only needs to check that it is still valid, unless ``Token.has_changing_grants``. Expired
+tokens are deleted when others are created. Sessions, personal keys and dependent keys are tokens too; see ``sessions``
+and ``dependents``.
 """
 
 from __future__ import annotations
 
+import json
 import math
 import sqlite3
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 from blake3 import blake3
@@ -17,14 +19,18 @@ from blake3 import blake3
 from raftfs import permissions
 from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidRequest
+from raftfs.server.state.access.ancestors import decode_lineage, person_ancestor_id, without_importers
 from raftfs.server.state.access.shares import shares_of_token
-from raftfs.server.state.commands import Author, Code, Grant, Person, Result, Token, TokenCreate, TokenRevoke
+from raftfs.server.state.commands import Ancestor, Author, Code, Grant, Person, Result, Token, TokenCreate, TokenRevoke
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import StateMeta
 
 _encode = msgspec.msgpack.Encoder().encode
 decode_grants = msgspec.msgpack.Decoder(list[Grant]).decode
+
+EXPORTED_TOKENS: Final = "coalesce(kind, 'key') = 'key'"
+"""An SQL condition that excludes sessions and temporary keys, which their clients can request again."""
 
 
 def find_token(db: sqlite3.Connection, *, digest: bytes | None = None, name: str | None = None) -> Token | None:
@@ -70,7 +76,33 @@ def _is_ordinary(version: int) -> str:
 
 
 def delete_tokens(db: sqlite3.Connection, condition: str, values: Sequence[object]) -> int:
-    """Delete the tokens that meet an SQL condition, with their S3 secrets, and return their number."""
+    """Delete the tokens that meet an SQL condition, with their S3 secrets and permanent dependent keys, and return the
+    number of the former."""
+    if _has_dependent_keys(db):
+        _delete_rows(db, f"kind IS NULL AND parent IN (SELECT id FROM token WHERE {condition})", values)
+    return _delete_rows(db, condition, values)
+
+
+def delete_tokens_by_id(db: sqlite3.Connection, tokens: Sequence[int]) -> None:
+    if tokens:
+        delete_tokens(db, "id IN (SELECT value FROM json_each(?))", (json.dumps(tokens),))
+
+
+def delete_obsolete_tokens(db: sqlite3.Connection, meta: StateMeta, name: str, digest: bytes | None) -> None:
+    """Make way for a new token: delete those with its name or digest, and some expired ones. Requires format 6."""
+    rows = db.execute("SELECT id FROM token WHERE name = ? OR digest = ?", (name, digest)).fetchall()
+    rows += db.execute(
+        "SELECT id FROM token WHERE expires_at_ms <= ? ORDER BY expires_at_ms, id LIMIT ?",
+        (meta.clock_ms, meta.rules.tokens_pruned_max),
+    )
+    delete_tokens_by_id(db, [token for (token,) in rows])
+
+
+def _has_dependent_keys(db: sqlite3.Connection) -> bool:
+    return int(db.execute("PRAGMA user_version").fetchone()[0]) >= Since.LINEAGE
+
+
+def _delete_rows(db: sqlite3.Connection, condition: str, values: Sequence[object]) -> int:
     db.execute(f"DELETE FROM s3_key WHERE token IN (SELECT id FROM token WHERE {condition})", values)
     return db.execute(f"DELETE FROM token WHERE {condition}", values).rowcount
 
@@ -86,14 +118,22 @@ def is_token_valid(db: sqlite3.Connection, token: int, now_ms: int) -> bool:
 
 def _load_expiry_ms(db: sqlite3.Connection, token: int) -> float:
     """Return the time from which a token is invalid: infinite if it never expires, and negative if it is revoked."""
-    row = db.execute("SELECT expires_at_ms FROM token WHERE id = ?", (token,)).fetchone()
-    return -math.inf if row is None else math.inf if row[0] is None else row[0]
+    rows = _select_rows(db, "id = ?", (token,))
+    if not rows:
+        return -math.inf
+    row = rows[0]
+    expiry_ms: float = math.inf if row["expires_at_ms"] is None else row["expires_at_ms"]
+    if row.get("parent") is None:
+        return expiry_ms
+    return min(expiry_ms, _load_expiry_ms(db, row["parent"]))
 
 
 def load_author(db: sqlite3.Connection, token: int) -> Author:
     """Return the author of the changes that are made with the valid token with this id."""
     found = load_token(db, token)
     assert found is not None, "the state machine has checked the token"
+    if found.is_temporary:
+        return load_author(db, found.parent)
     if (person := found.person) is None:
         return Author("token", found.name)
     return Author("person", person.name, person.provider, person.subject)
@@ -106,13 +146,18 @@ def grants_allow(grants: Sequence[Grant], role: str, path: str) -> bool:
 
 def load_token_grants(db: sqlite3.Connection, token: int) -> list[Grant]:
     """Return the grants of the token with this id; an empty list if it was revoked."""
-    row = db.execute("SELECT grants FROM token WHERE id = ?", (token,)).fetchone()
-    return [] if row is None else decode_grants(row[0])
+    found = load_token(db, token)
+    return [] if found is None else found.grants
 
 
 def may_revoke_as_owner(caller: Token | None, token: Token) -> bool:
-    """Return True if no role is needed: a session may revoke all of its person's tokens, and a personal key itself."""
-    if caller is None or caller.person is None:
+    """Return True if no role is needed: a session may revoke all of its person's tokens, a parent its dependent keys,
+    and a personal or dependent key itself."""
+    if caller is None:
+        return False
+    if token.parent:
+        return caller.id in (token.id, token.parent)
+    if caller.person is None:
         return False
     return caller.id == token.id or (caller.is_session and caller.person.is_same(token.person))
 
@@ -124,21 +169,47 @@ def token_has_role(db: sqlite3.Connection, token: int, role: str, path: str) -> 
 
 
 def _select(db: sqlite3.Connection, condition: str, values: Sequence[object] = ()) -> list[Token]:
+    return [_load_from_row(db, row) for row in _select_rows(db, condition, values)]
+
+
+def _select_rows(db: sqlite3.Connection, condition: str, values: Sequence[object]) -> list[dict[str, Any]]:
     cursor = db.execute(f"SELECT * FROM token WHERE {condition}", values)  # the columns depend on the format
     columns = [column[0] for column in cursor.description]
-    return [_token_from_row(dict(zip(columns, row, strict=True))) for row in cursor.fetchall()]
+    return [dict(zip(columns, row, strict=True)) for row in cursor.fetchall()]
+
+
+def _load_from_row(db: sqlite3.Connection, row: Mapping[str, Any]) -> Token:
+    """Return the token as it takes effect. A dependent key whose parent is gone counts as expired."""
+    token = _token_from_row(row)
+    if row.get("parent") is None:
+        return token
+    restriction = None if row["restriction"] is None else decode_grants(row["restriction"])
+    token = msgspec.structs.replace(
+        token, parent=row["parent"], restriction=restriction, is_temporary=row["kind"] == "temporary"
+    )
+    parent = load_token(db, token.parent)
+    if parent is None:
+        return msgspec.structs.replace(token, expires_at_ms=0)
+    grants = parent.grants
+    if restriction is not None:
+        grants = [Grant(*one) for one in permissions.intersect(parent.grants, restriction)]
+    ends = [end for end in (token.expires_at_ms, parent.expires_at_ms) if end is not None]
+    return msgspec.structs.replace(token, grants=grants, parent_name=parent.name, expires_at_ms=min(ends, default=None))
 
 
 def _token_from_row(row: Mapping[str, Any]) -> Token:
     token = Token(
         row["id"], row["name"], decode_grants(row["grants"]), row["digest"], row["created_ms"], row["expires_at_ms"],
-        row["requests_per_s"],
+        row["requests_per_s"], lineage=decode_lineage(row.get("lineage")), is_issuer=bool(row.get("is_issuer")),
     )  # fmt: skip
     if row.get("provider") is None:
         return token
     person = Person(row["provider"], row["subject"], row["display_name"])
     if row["kind"] is None:
-        return msgspec.structs.replace(token, creator=person)
+        lineage = token.lineage
+        if not without_importers(lineage):  # format 5 recorded only the person
+            lineage = [*lineage, Ancestor(person_ancestor_id(person))]
+        return msgspec.structs.replace(token, creator=person, lineage=lineage)
     return msgspec.structs.replace(
         token, person=person, is_session=row["kind"] == "session", is_workload=bool(row["is_workload"]),
         lifetime_ms=row["lifetime_ms"],
@@ -193,7 +264,10 @@ class Tokens:
         ).fetchone()
         if count - expired >= rules.tokens_max:
             raise Rejected(Code.INVALID, f"the limit of {rules.tokens_max} tokens has been reached: revoke some")
-        self._delete("expires_at_ms <= ? OR name = ?", (self._meta.clock_ms, command.name))
+        if self._meta.format >= Since.LINEAGE:
+            delete_obsolete_tokens(self._db, self._meta, command.name, command.digest)
+        else:
+            self._delete("expires_at_ms <= ? OR name = ?", (self._meta.clock_ms, command.name))
         expiry_ms = None if command.expires_ms is None else self._meta.clock_ms + command.expires_ms
         self._db.execute(
             "INSERT INTO token (name, grants, digest, created_ms, expires_at_ms, requests_per_s)"
@@ -203,6 +277,8 @@ class Tokens:
         )  # fmt: skip
         if command.s3_secret is not None:
             self._db.execute("INSERT INTO s3_key VALUES (last_insert_rowid(), ?)", (command.s3_secret,))
+        if command.is_issuer:
+            self._db.execute("UPDATE token SET is_issuer = 1 WHERE name = ?", (command.name,))
         if caller is not None and (creator := caller.person or caller.creator) is not None:
             self._db.execute(
                 "UPDATE token SET provider = ?, subject = ?, display_name = ? WHERE name = ?",
@@ -284,7 +360,7 @@ def validate_token_create(command: TokenCreate, rules: Rules) -> None:
 
 def _is_same_token(existing: Token, command: TokenCreate) -> bool:
     """Return True if the command would create the same token. The expiry time differs on each retry, and is ignored."""
-    if existing.person is not None:
+    if existing.person is not None or existing.parent or existing.is_issuer != command.is_issuer:
         return False
     return (existing.grants, existing.digest, existing.requests_per_s, existing.expires_at_ms is None) == (
         command.grants, command.digest, command.requests_per_s, command.expires_ms is None,

@@ -13,9 +13,10 @@ from typing import Final, TypeAlias, TypeVar
 
 from raftfs import limits, paths
 from raftfs.server.state import commands
+from raftfs.server.state.access.ancestors import without_importers
 from raftfs.server.state.access.bindings import find_binding, list_bindings
 from raftfs.server.state.access.shares import find_share, is_share_active
-from raftfs.server.state.access.tokens import find_s3_secret, load_token
+from raftfs.server.state.access.tokens import EXPORTED_TOKENS, find_s3_secret, load_token
 from raftfs.server.state.commands import (
     ImportBinding,
     ImportHistoryPolicy,
@@ -95,12 +96,12 @@ def export_bindings(db: sqlite3.Connection, after: str, now_ms: int) -> Export[I
             binding = SetBinding(
                 one.name, one.provider, one.claim, one.value, one.grants, replace=True, conditions=one.conditions
             )
-            yield one.name, ImportBinding(binding, one.created_ms)
+            yield one.name, ImportBinding(binding, one.created_ms, without_importers(one.lineage))
 
 
 def export_tokens(db: sqlite3.Connection, after: str, now_ms: int) -> Export[ImportToken]:
-    """Sessions are left out: people and workloads sign in again."""
-    query = "SELECT name, id, used_ms, bindings FROM token WHERE name > ? AND kind IS NOT 'session' ORDER BY name"
+    """Sessions and temporary keys are left out: their clients request new ones."""
+    query = f"SELECT name, id, used_ms, bindings FROM token WHERE name > ? AND {EXPORTED_TOKENS} ORDER BY name"
     for name, token_id, used_ms, numbers in db.execute(query, (after,)):
         found = load_token(db, token_id)
         if found is None or (found.expires_at_ms is not None and found.expires_at_ms <= now_ms):
@@ -110,8 +111,16 @@ def export_tokens(db: sqlite3.Connection, after: str, now_ms: int) -> Export[Imp
         if found.person is not None:
             stored = [find_binding(db, number=int(number)) for number in numbers.split()]
             bindings = sorted(one.name for one in stored if one is not None)
+        token = TokenCreate(
+            name,
+            [] if found.parent else found.grants,
+            found.digest,
+            requests_per_s=found.requests_per_s,
+            s3_secret=find_s3_secret(db, name),
+            is_issuer=found.is_issuer,
+        )
         command = ImportToken(
-            TokenCreate(name, found.grants, found.digest, None, found.requests_per_s, find_s3_secret(db, name)),
+            token,
             created_ms=found.created_ms,
             expires_at_ms=found.expires_at_ms,
             used_ms=used_ms,
@@ -119,6 +128,9 @@ def export_tokens(db: sqlite3.Connection, after: str, now_ms: int) -> Export[Imp
             bindings=bindings,
             lifetime_ms=found.lifetime_ms,
             owner=load_owner(db, "token", token_id, now_ms),
+            lineage=without_importers(found.lineage),
+            parent=found.parent_name,
+            restriction=found.restriction,
         )
         yield name, command
 
@@ -151,6 +163,7 @@ def _export_shares(db: sqlite3.Connection, condition: str, after: str, now_ms: i
             policy=share.policy,
             is_suspended=share.digest is None and is_share_suspended(db, share, share.path, lists=True),
             owner=load_owner(db, "share", share.id, now_ms),
+            lineage=without_importers(share.lineage),
         )
         yield name, command
 
@@ -206,7 +219,7 @@ def count_access_records(db: sqlite3.Connection, now_ms: int) -> dict[str, int]:
     unexpired = "coalesce(expires_at_ms > :now, 1)"
     queries = {
         "bindings": "SELECT count(*) FROM binding",
-        "tokens": f"SELECT count(*) FROM token WHERE kind IS NOT 'session' AND {unexpired}",
+        "tokens": f"SELECT count(*) FROM token WHERE {EXPORTED_TOKENS} AND {unexpired}",
         "links": f"SELECT count(*) FROM share WHERE digest IS NOT NULL AND {unexpired}",
     }
     return {section: db.execute(query, {"now": now_ms}).fetchone()[0] for section, query in queries.items()}

@@ -14,11 +14,12 @@ import msgspec
 
 from raftfs import paths, permissions
 from raftfs.server.state.access.bindings import BindingCommandHandler, encode_binding_numbers, find_binding
+from raftfs.server.state.access.dependents import check_dependents_limit, check_parent, encode_restriction
 from raftfs.server.state.access.shares import ShareCommandHandler
 from raftfs.server.state.access.tokens import (
     check_grants,
     check_person,
-    delete_tokens,
+    delete_obsolete_tokens,
     find_s3_secret,
     find_token,
     load_token,
@@ -107,8 +108,9 @@ class ConfigurationImporter:
         if self._has_expired(command.expires_at_ms):
             return Result(Code.OK, self._meta.revision)
         bindings = self._find_bindings_of_key(command)
+        parent = self._find_parent(command)
         existing = find_token(self._db, name=command.token.name)
-        if existing is not None and self._is_same_credential(existing, command):
+        if existing is not None and existing.parent == parent and self._is_same_credential(existing, command):
             token_id = existing.id
         else:  # the grants of an id never change
             self._check_new_token(command, existing)
@@ -116,7 +118,8 @@ class ConfigurationImporter:
         person = (None, None, None) if command.person is None else msgspec.structs.astuple(command.person)
         self._db.execute(
             "UPDATE token SET provider = ?, subject = ?, display_name = ?, created_ms = ?, expires_at_ms = ?,"
-            " used_ms = max(used_ms, ?), lifetime_ms = ?, bindings = ? WHERE id = ?",
+            " used_ms = max(used_ms, ?), lifetime_ms = ?, bindings = ?, is_issuer = ?, parent = ?, restriction = ?"
+            " WHERE id = ?",
             (
                 *person,
                 self._creation_time_ms(command.created_ms),
@@ -124,6 +127,9 @@ class ConfigurationImporter:
                 min(command.used_ms, self._meta.clock_ms),
                 command.lifetime_ms,
                 encode_binding_numbers(bindings) or None,
+                command.token.is_issuer or None,
+                parent or None,
+                encode_restriction(command.restriction),
                 token_id,
             ),
         )
@@ -149,6 +155,23 @@ class ConfigurationImporter:
         for grant in token.grants:
             check_grants("personal key", [grant], rules)
 
+    def _find_parent(self, command: ImportToken) -> int:
+        """Return the id of a dependent key's parent, or 0 for another token."""
+        if not command.parent:
+            if command.restriction is not None:
+                raise Rejected(Code.INVALID, "only a dependent key can have a restriction")
+            return 0
+        token = command.token
+        if token.grants or token.is_issuer or token.name == command.parent or command.bindings is not None:
+            raise Rejected(Code.INVALID, "a dependent key has no permissions other than those of its parent")
+        check_grants("key", command.restriction or [], self._meta.rules)
+        parent = find_token(self._db, name=command.parent)
+        if parent is None or self._has_expired(parent.expires_at_ms):
+            raise Rejected(Code.PRECONDITION_FAILED, f"this cluster lacks its parent, {command.parent}")
+        check_parent(parent, is_temporary=False)
+        check_dependents_limit(self._db, self._meta, parent, token.name)
+        return parent.id
+
     def _find_bindings_of_key(self, command: ImportToken) -> list[Binding]:
         """Return the bindings whose deletion revokes a personal key. They must justify it in this cluster, too."""
         if command.bindings is None or command.person is None:
@@ -167,7 +190,8 @@ class ConfigurationImporter:
         else:
             is_same_kind = not existing.is_session and command.person is not None
             is_same_kind = is_same_kind and existing.person is not None and existing.person.is_same(command.person)
-        stored = (existing.grants, existing.digest, existing.requests_per_s, find_s3_secret(self._db, token.name))
+        grants = [] if existing.parent else existing.grants
+        stored = (grants, existing.digest, existing.requests_per_s, find_s3_secret(self._db, token.name))
         return is_same_kind and stored == (token.grants, token.digest, token.requests_per_s, token.s3_secret)
 
     def _check_new_token(self, command: ImportToken, existing: Token | None) -> None:
@@ -190,7 +214,7 @@ class ConfigurationImporter:
 
     def _replace_token(self, command: ImportToken) -> int:
         token = command.token
-        delete_tokens(self._db, "expires_at_ms <= ? OR name = ?", (self._meta.clock_ms, token.name))
+        delete_obsolete_tokens(self._db, self._meta, token.name, token.digest)
         kind = None if command.bindings is None else "key"
         token_id = self._db.execute(
             "INSERT INTO token (name, grants, digest, created_ms, requests_per_s, kind) VALUES (?, ?, ?, 0, ?, ?)",
