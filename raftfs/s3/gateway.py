@@ -125,7 +125,7 @@ class S3Gateway:
             return await sts.respond(request, self._keys.gateway_store, id)
         if request.method == "POST" and request.bucket and not request.key and _has_multipart_form(request):
             return await self._handle_post_form(request, now)
-        is_v2 = signature_v2.is_presigned_with_v2(request)
+        is_v2 = signature_v2.is_signed_with_v2(request)
         if not is_v2 and not _is_signed(request) and request.method in ("GET", "HEAD"):
             return await self._handle_anonymous(request)
         scheme = signature_v2 if is_v2 else signature_v4

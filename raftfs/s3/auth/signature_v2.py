@@ -1,34 +1,74 @@
-"""AWS Signature Version 2, for presigned URLs and forms only: boto3 still uses it for these by default."""
+"""Verification of AWS Signature Version 2 in the Authorization header, a presigned URL or a POST form.
+
+The string to sign joins names and values without escaping them. Whoever holds a URL could therefore regroup its parts
+into another request with the same signature, so requests whose string can be read in two ways are rejected.
+"""
 
 from __future__ import annotations
 
 import hmac
+import re
 from base64 import b64encode
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence, Set
 from datetime import UTC, datetime
-from typing import Final
+from typing import Final, NamedTuple
 
-from raftfs.s3.auth.signature_v4 import UNSIGNED_PAYLOAD, SecretLookup, Signer
+from raftfs.s3.auth.signature_v4 import (
+    UNSIGNED_PAYLOAD,
+    SecretLookup,
+    Signer,
+    check_clock_skew,
+    parse_http_date,
+    unsigned_headers_error,
+)
 from raftfs.s3.protocol.errors import S3Error
-from raftfs.s3.protocol.request import S3Request
+from raftfs.s3.protocol.parameters import SUBRESOURCES
+from raftfs.s3.protocol.request import FORCE_DELETE, PAYLOAD_HASH, S3Request, is_s3_header
 from raftfs.s3.protocol.xml import format_time
 
-_SIGNED_PARAMETERS: Final = frozenset({
-    "accelerate", "acl", "analytics", "cors", "delete", "inventory", "lifecycle", "location", "logging", "metrics",
-    "notification", "object-lock", "partNumber", "policy", "replication", "requestPayment", "response-cache-control",
-    "response-content-disposition", "response-content-encoding", "response-content-language", "response-content-type",
-    "response-expires", "restore", "select", "select-type", "storageClass", "tagging", "torrent", "uploadId", "uploads",
-    "versionId", "versioning", "versions", "website",
-    "legal-hold", "retention",  # botocore leaves them unsigned, but then a URL for an upload could also change locks
-})  # fmt: skip
+_SCHEME: Final = "AWS "
+_SIGNED_PARAMETERS: Final = SUBRESOURCES | {
+    "events", "partNumber", "response-cache-control", "response-content-disposition", "response-content-encoding",
+    "response-content-language", "response-content-type", "response-expires", "select-type", "storageClass",
+    "versionId",
+}  # fmt: skip
+"""Every parameter that selects an operation is signed, or the holder of a URL could turn it into another operation."""
+_SIGNED_PARAMETERS_OF_READS: Final = _SIGNED_PARAMETERS - {
+    "attributes", "encryption", "ownershipControls", "policyStatus", "publicAccessBlock",
+}  # fmt: skip
+"""botocore does not sign these subresources. Reading them reveals no data."""
+_EMBEDDED_PARAMETER: Final = re.compile(rf"&(?:{'|'.join(sorted(_SIGNED_PARAMETERS))})(?:[=&]|$)")
 
 
-def is_presigned_with_v2(request: S3Request) -> bool:
-    return request.query.get("AWSAccessKeyId") is not None and request.query.get("Signature") is not None
+class _UnverifiedSignature(NamedTuple):
+    """``dates`` are the texts that the client may have signed in the place of the Date header."""
+
+    access_key: str
+    signature: str
+    dates: Sequence[str]
+
+
+def is_signed_with_v2(request: S3Request) -> bool:
+    return _is_presigned(request) or request.header("Authorization").startswith(_SCHEME)
+
+
+def _is_presigned(request: S3Request) -> bool:
+    return "AWSAccessKeyId" in request.query and "Signature" in request.query
 
 
 async def authenticate(request: S3Request, get_secret: SecretLookup, now: datetime) -> tuple[Signer, str]:
-    """Verify a presigned URL. Return the signer and the payload hash, like ``signature_v4.authenticate``."""
+    """Verify a request's signature. Return the signer and the payload hash, like ``signature_v4.authenticate``."""
+    parse = _parse_query_signature if _is_presigned(request) else _parse_header_signature
+    claim = parse(request, now)
+    signer = await _look_up_signer(claim.access_key, get_secret)
+    headers = _signed_headers(request)
+    resources = _canonical_resources(request)
+    texts = [_string_to_sign(request.method, headers, date, each) for date in claim.dates for each in resources]
+    _verify_signature(signer, claim.signature, texts)
+    return signer, headers.get(PAYLOAD_HASH, UNSIGNED_PAYLOAD)
+
+
+def _parse_query_signature(request: S3Request, now: datetime) -> _UnverifiedSignature:
     query = request.query
     expires = query.get_text("Expires")
     if not (expires.isascii() and expires.isdigit() and len(expires) < 12):
@@ -36,29 +76,71 @@ async def authenticate(request: S3Request, get_secret: SecretLookup, now: dateti
     if now.timestamp() > int(expires):
         expiry = datetime.fromtimestamp(int(expires), UTC)
         raise S3Error("AccessDenied", "Request has expired", Expires=format_time(expiry), ServerTime=format_time(now))
-    signer = await _look_up_signer(query.get_text("AWSAccessKeyId"), get_secret)
-    _verify_signature(
-        signer, _string_to_sign(request, expires), query.get_text("Signature"), _string_to_sign(request, expires, "/")
-    )
-    return signer, UNSIGNED_PAYLOAD
+    if FORCE_DELETE in request.headers:
+        raise unsigned_headers_error([FORCE_DELETE])
+    return _UnverifiedSignature(query.get_text("AWSAccessKeyId"), query.get_text("Signature"), [expires])
 
 
-def _string_to_sign(request: S3Request, expires: str, suffix: str = "") -> str:
-    """Return the string that the client must have signed. Headers may have been moved into the presigned URL's query.
-    ``suffix`` is appended to a bucket's path, because a client that requests ``/bucket`` may sign ``/bucket/``."""
-    values = {name.lower(): value for name, value in request.query.pairs}
-    values |= {name.lower(): ",".join(map(str.strip, request.headers.getall(name))) for name in request.headers}
-    custom = "".join(f"{name}:{values[name]}\n" for name in sorted(values) if name.startswith("x-amz-"))
-    resource = request.raw_path if request.is_path_style else f"/{request.bucket}{request.raw_path}"
-    parts = sorted(
-        name if not value and name not in request.query.names_with_value else f"{name}={value}"
-        for name, value in request.query.pairs if name in _SIGNED_PARAMETERS
-    )  # fmt: skip
-    if request.is_path_style and resource == f"/{request.bucket}":
-        resource += suffix
-    query = f"?{'&'.join(parts)}" if parts else ""
-    standard = (request.method, values.get("content-md5", ""), values.get("content-type", ""), expires)
-    return "\n".join((*standard, f"{custom}{resource}{query}"))
+def _parse_header_signature(request: S3Request, now: datetime) -> _UnverifiedSignature:
+    access_key, _, signature = request.header("Authorization").removeprefix(_SCHEME).rpartition(":")
+    if not access_key or not signature:
+        raise S3Error("InvalidArgument", "The Authorization header must have the form AWS KEY:SIGNATURE")
+    date = request.header("Date")
+    time_text = request.headers.get("x-amz-date", date)
+    time = parse_http_date(time_text)
+    if time.timestamp() < 0:
+        raise S3Error("AccessDenied", "The date of the request is before 1970")
+    check_clock_skew(time, time_text, now)
+    if "x-amz-date" not in request.headers:
+        return _UnverifiedSignature(access_key, signature, [date])
+    dates = [""]
+    if not date.isdigit():  # botocore signs both dates. A number is the expiry of a presigned URL, which must apply.
+        dates.append(date)
+    return _UnverifiedSignature(access_key, signature, dates)
+
+
+def _signed_headers(request: S3Request) -> dict[str, str]:
+    """Return the headers that the signature covers, including those in the query, by lower-case name."""
+    found = request.headers_in_query()
+    for name, value in found.items():
+        if ":" in name or "\n" in name + value:
+            raise S3Error("InvalidArgument", f"The query parameter {name!r} is not a valid header")
+    for name in filter(is_s3_header, map(str.lower, request.headers)):
+        value = ",".join(map(str.strip, request.headers.getall(name)))
+        if found.setdefault(name, value) != value:
+            raise S3Error("SignatureDoesNotMatch", f"The header {name} differs from its value in the URL")
+    return found
+
+
+def _canonical_resources(request: S3Request) -> list[str]:
+    """Return the forms of the path and the query that the client may have signed."""
+    paths = [request.raw_path]
+    if not request.is_path_style:
+        paths = [f"/{request.bucket}{request.raw_path}"]
+    elif request.raw_path == f"/{request.bucket}":
+        paths.append(f"{request.raw_path}/")
+    queries = [_canonical_query(request, _SIGNED_PARAMETERS)]
+    if request.method == "GET":
+        queries.append(_canonical_query(request, _SIGNED_PARAMETERS_OF_READS))
+    return [path + query for path in paths for query in queries]
+
+
+def _canonical_query(request: S3Request, signed_names: Set[str]) -> str:
+    parts = list[str]()
+    names_with_value = request.query.names_with_value
+    for name, value in request.query.pairs:
+        if name not in signed_names:
+            continue
+        if _EMBEDDED_PARAMETER.search(value):
+            raise S3Error("InvalidArgument", f"The value of {name} is ambiguous. Use Signature Version 4")
+        parts.append(f"{name}={value}" if value or name in names_with_value else name)
+    return f"?{'&'.join(sorted(parts))}" if parts else ""
+
+
+def _string_to_sign(method: str, headers: Mapping[str, str], date: str, resource: str) -> str:
+    standard = [method, headers.get("content-md5", ""), headers.get("content-type", ""), date]
+    custom = [f"{name}:{headers[name]}" for name in sorted(headers) if name.startswith("x-amz-")]
+    return "\n".join([*standard, *custom, resource])
 
 
 async def authenticate_form(fields: Mapping[str, str], get_secret: SecretLookup) -> Signer:
@@ -67,7 +149,7 @@ async def authenticate_form(fields: Mapping[str, str], get_secret: SecretLookup)
         if not fields.get(name):
             raise S3Error("InvalidArgument", f"Bucket POST must contain a field named '{name}'.")
     signer = await _look_up_signer(fields["awsaccesskeyid"], get_secret)
-    _verify_signature(signer, fields["policy"], fields["signature"])
+    _verify_signature(signer, fields["signature"], [fields["policy"]])
     return signer
 
 
@@ -78,13 +160,13 @@ async def _look_up_signer(access_key: str, get_secret: SecretLookup) -> Signer:
     return Signer(access_key, secret, b"", "", "", "")
 
 
-def _verify_signature(signer: Signer, text: str, signature: str, *others: str) -> None:
-    """Raise S3Error unless ``signature`` is valid for ``text`` or for one of ``others``."""
+def _verify_signature(signer: Signer, signature: str, texts: Sequence[str]) -> None:
+    """Raise S3Error unless ``signature`` is valid for one of ``texts``."""
     given = signature.encode("utf-8", "surrogateescape")
-    digests = [
-        hmac.digest(signer.secret.encode(), one.encode("utf-8", "surrogateescape"), "sha1") for one in (text, *others)
-    ]
-    if not any(hmac.compare_digest(b64encode(digest), given) for digest in digests):
-        raise S3Error(
-            "SignatureDoesNotMatch", AWSAccessKeyId=signer.access_key, SignatureProvided=signature, StringToSign=text
-        )
+    for text in texts:
+        digest = hmac.digest(signer.secret.encode(), text.encode("utf-8", "surrogateescape"), "sha1")
+        if hmac.compare_digest(b64encode(digest), given):
+            return
+    raise S3Error(
+        "SignatureDoesNotMatch", AWSAccessKeyId=signer.access_key, SignatureProvided=signature, StringToSign=texts[0]
+    )

@@ -21,7 +21,7 @@ import msgspec
 
 from raftfs.http.proxies import Headers
 from raftfs.s3.protocol.errors import S3Error
-from raftfs.s3.protocol.request import S3Query, S3Request
+from raftfs.s3.protocol.request import FORCE_DELETE, PAYLOAD_HASH, S3Query, S3Request
 from raftfs.s3.protocol.xml import format_time
 
 ALGORITHM: Final = "AWS4-HMAC-SHA256"
@@ -36,7 +36,8 @@ _AUTHORIZATION_PATTERN: Final = re.compile(
 )
 _UNRESERVED_CHARS: Final = "-_.~"
 _uri_encode: Final = lru_cache(1024)(partial(quote, safe=_UNRESERVED_CHARS))  # names and credentials recur
-_PAYLOAD_HEADER: Final = "x-amz-content-sha256"
+_INFORMATIONAL_HEADERS: Final = ("x-amz-cf-id", "x-amz-user-agent")
+"""Headers that CloudFront and some SDKs add after signing. They have no effect."""
 _PRESIGN_PARAMETERS: Final = tuple(
     f"X-Amz-{name}" for name in ("Algorithm", "Credential", "Date", "Expires", "SignedHeaders", "Signature")
 )
@@ -168,19 +169,36 @@ def _parse_header_signature(request: S3Request, text: str, now: datetime) -> Unv
         raise S3Error("AuthorizationHeaderMalformed") if text.startswith(ALGORITHM) else _unsupported_scheme_error()
     credential = _parse_credential(match[1], "AuthorizationHeaderMalformed")
     time, time_text, day = _signing_time(request.headers)
+    check_clock_skew(time, time_text, now)
+    if day != credential.date:
+        raise S3Error(
+            "AuthorizationHeaderMalformed", "the date in the credential does not match the date of the request"
+        )
+    payload = request.headers.get(PAYLOAD_HASH)
+    if payload is None:
+        raise S3Error("InvalidRequest", f"Missing required header for this request: {PAYLOAD_HASH}")
+    return UnverifiedSignature(credential, time_text, match[3], match[2], payload)
+
+
+def check_clock_skew(time: datetime, time_text: str, now: datetime) -> None:
     if abs(now - time) > CLOCK_SKEW_MAX:
         raise S3Error(
             "RequestTimeTooSkewed", RequestTime=time_text, ServerTime=format_time(now),
             MaxAllowedSkewMilliseconds=str(CLOCK_SKEW_MAX // timedelta(milliseconds=1)),
         )  # fmt: skip
-    if day != credential.date:
-        raise S3Error(
-            "AuthorizationHeaderMalformed", "the date in the credential does not match the date of the request"
-        )
-    payload = request.headers.get(_PAYLOAD_HEADER)
-    if payload is None:
-        raise S3Error("InvalidRequest", f"Missing required header for this request: {_PAYLOAD_HEADER}")
-    return UnverifiedSignature(credential, time_text, match[3], match[2], payload)
+
+
+def parse_http_date(text: str) -> datetime:
+    """Parse the time of a request in the format of the Date header, and return it in UTC."""
+    try:
+        date = parsedate_to_datetime(text)
+        return date.replace(tzinfo=UTC) if date.tzinfo is None else date.astimezone(UTC)
+    except (ValueError, TypeError, IndexError, OverflowError):
+        raise _invalid_date_error() from None
+
+
+def _invalid_date_error() -> S3Error:
+    return S3Error("AccessDenied", "AWS authentication requires a valid Date or x-amz-date header")
 
 
 @lru_cache(256)
@@ -189,13 +207,13 @@ def _parse_time(text: str) -> _SigningTime:
 
 
 def _signing_time(headers: Mapping[str, str]) -> _SigningTime:
+    text = headers.get("X-Amz-Date")
+    if text is None:
+        return _SigningTime.of(parse_http_date(headers.get("Date", "")))
     try:
-        if (text := headers.get("X-Amz-Date")) is not None:
-            return _parse_time(text)
-        date = parsedate_to_datetime(headers.get("Date", ""))
-        return _SigningTime.of(date.replace(tzinfo=UTC) if date.tzinfo is None else date.astimezone(UTC))
-    except (ValueError, TypeError, IndexError, OverflowError):
-        raise S3Error("AccessDenied", "AWS authentication requires a valid Date or x-amz-date header") from None
+        return _parse_time(text)
+    except ValueError:
+        raise _invalid_date_error() from None
 
 
 def _parse_query_signature(request: S3Request, now: datetime) -> UnverifiedSignature:
@@ -221,16 +239,18 @@ def _parse_query_signature(request: S3Request, now: datetime) -> UnverifiedSigna
     expiry = time + timedelta(seconds=lifetime_s)
     if now > expiry:
         raise S3Error("AccessDenied", "Request has expired", Expires=format_time(expiry), ServerTime=format_time(now))
-    payload = request.headers.get(_PAYLOAD_HEADER) or request.query.get("X-Amz-Content-Sha256") or UNSIGNED_PAYLOAD
+    payload = request.query.get("X-Amz-Content-Sha256") or UNSIGNED_PAYLOAD
+    if payload == UNSIGNED_PAYLOAD:  # the header need not be signed, so it must not replace a hash in the URL
+        payload = request.header(PAYLOAD_HASH) or UNSIGNED_PAYLOAD
     return UnverifiedSignature(credential, date, seed, signed, payload, is_presigned=True)
 
 
 def _verify_signature(request: S3Request, signer: Signer, claim: UnverifiedSignature) -> None:
     """Raise S3Error unless the request's signature is correct and covers all required headers."""
     if unsigned := _headers_lacking_signature(tuple(request.headers), claim.signed_headers, claim.is_presigned):
-        raise S3Error(
-            "AccessDenied", "There were headers present in the request which were not signed", HeadersNotSigned=unsigned
-        )
+        in_query = request.headers_in_query()  # a header may repeat a parameter, which is signed
+        if unsigned := tuple(name for name in unsigned if in_query.get(name) != request.header(name)):
+            raise unsigned_headers_error(unsigned)
     canonical = _canonical_request(request, request.raw_path, claim.signed_headers, claim.payload)
     if _is_signed_by(signer, canonical):
         return
@@ -246,14 +266,20 @@ def _verify_signature(request: S3Request, signer: Signer, claim: UnverifiedSigna
     )  # fmt: skip
 
 
+def unsigned_headers_error(names: Iterable[str]) -> S3Error:
+    message = "There were headers present in the request which were not signed"
+    return S3Error("AccessDenied", message, HeadersNotSigned=", ".join(names))
+
+
 @lru_cache(1024)
-def _headers_lacking_signature(headers: tuple[str, ...], signed: str, in_url: bool) -> str:
-    """Return the comma-separated names of the headers that must be signed but are not listed in ``signed``."""
-    included = set(signed.split(";"))
+def _headers_lacking_signature(headers: tuple[str, ...], signed: str, in_url: bool) -> tuple[str, ...]:
+    """Return the lower-case names of the headers that must be signed but are not listed in ``signed``."""
+    required = {name for name in map(str.lower, headers) if name.startswith("x-amz-") or name == FORCE_DELETE}
+    required.add("host")
+    required.difference_update(_INFORMATIONAL_HEADERS, signed.split(";"))
     if in_url:
-        included.add(_PAYLOAD_HEADER)
-    unsigned = {name for name in map(str.lower, headers) if name.startswith("x-amz-") and name not in included}
-    return ", ".join(sorted(unsigned or {"host"} - included))
+        required.discard(PAYLOAD_HASH)
+    return tuple(sorted(required))
 
 
 def _canonical_headers(headers: Headers, signed: str) -> str:
@@ -296,7 +322,7 @@ def sign_request(
     is not encoded. The header names must be in lower case, and include ``host``."""
     now = _SigningTime.of(datetime.now(UTC))
     headers["x-amz-date"] = now.text
-    headers[_PAYLOAD_HEADER] = EMPTY_SHA256
+    headers[PAYLOAD_HASH] = EMPTY_SHA256
     names = sorted(headers)
     signed = ";".join(names)
     encoded_path = quote(path, safe=f"/{_UNRESERVED_CHARS}")

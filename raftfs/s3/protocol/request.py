@@ -22,9 +22,11 @@ from raftfs.s3.protocol import checksums
 from raftfs.s3.protocol.errors import S3Error
 
 SESSION_TOKEN: Final = "x-amz-security-token"
+PAYLOAD_HASH: Final = "x-amz-content-sha256"
+FORCE_DELETE: Final = "x-minio-force-delete"
 SIGV4_PARAMETERS: Final = frozenset({
     "x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-expires", "x-amz-signedheaders", "x-amz-signature",
-    "x-amz-content-sha256", SESSION_TOKEN,
+    PAYLOAD_HASH, SESSION_TOKEN,
 })  # fmt: skip
 _CACHED_QUERY_BYTES_MAX: Final = 1024
 """Longer queries are not cached, because even unauthenticated clients can send them."""
@@ -98,22 +100,36 @@ class S3Request:
         else:
             self.bucket, _, self.key = self.path[1:].partition("/")
 
+    def headers_in_query(self) -> dict[str, str]:
+        """Return the query parameters that are named like S3's headers, by lower-case name. Raise S3Error if a name has
+        two values, because the one that is signed could differ from the one that is used."""
+        found = dict[str, str]()
+        for name, value in self.query.pairs:
+            lower = name.lower()
+            if is_s3_header(lower) and found.setdefault(lower, value) != value:
+                raise S3Error("InvalidArgument", f"The query has conflicting values for {name}", ArgumentName=name)
+        return found
+
     def copy_headers_from_query(self) -> None:
-        """Copy the headers that a presigned URL carries in its query back into the headers. Skip the checksum of an
-        empty body, which SDKs add when they sign a URL before the body is known."""
-        found = [
-            (name, value) for name, value in self.query.pairs
-            if _is_header_parameter(name) and not checksums.is_empty_body_checksum(name, value)
-        ]  # fmt: skip
+        """Copy the headers that a presigned URL carries in its query back into the headers. The query is always signed,
+        so it replaces a header of the same name. Skip the checksum of an empty body, which SDKs add when they sign a
+        URL before the body is known."""
+        found = {
+            name: value
+            for name, value in self.headers_in_query().items()
+            if not _is_signature_parameter(name) and not checksums.is_empty_body_checksum(name, value)
+        }
         if found:
             headers = CIMultiDict(self.headers)
-            for name, value in found:
-                headers.setdefault(name, value)
+            headers.update(found)
             self.headers = headers
 
     def header(self, name: str) -> str:
-        """Return a header's value, or "" if it is missing."""
-        return self.headers.get(name, "")
+        """Return a header's value, or "" if it is missing. Different values are joined, as they are in a signature."""
+        values = self.headers.getall(name, ("",))
+        if len(values) == 1:
+            return values[0]
+        return ",".join(dict.fromkeys(values))
 
     def without_headers(self, prefix: str) -> S3Request:
         """Return a copy without the headers whose names start with ``prefix``."""
@@ -123,13 +139,13 @@ class S3Request:
         return other
 
 
-@lru_cache(1024)
-def _is_header_parameter(parameter: str) -> bool:
-    """Return True if a presigned URL's query parameter carries a request header, as opposed to signature data."""
-    lower = parameter.lower()
-    if lower in SIGV4_PARAMETERS or lower.startswith("x-amz-sdk-"):
-        return False
-    return lower.startswith("x-amz-") or lower in ("content-type", "content-md5")
+def is_s3_header(lower_name: str) -> bool:
+    """Return True for the headers that a presigned URL can carry in its query. Signature Version 2 signs just these."""
+    return lower_name.startswith("x-amz-") or lower_name in ("content-type", "content-md5")
+
+
+def _is_signature_parameter(lower_name: str) -> bool:
+    return lower_name in SIGV4_PARAMETERS or lower_name.startswith("x-amz-sdk-")
 
 
 def new_request_id() -> str:

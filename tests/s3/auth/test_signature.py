@@ -94,7 +94,7 @@ async def test_wrong_expired_or_missing_signatures_are_rejected() -> None:
     assert await rejection_code(EXAMPLES[0], NOW + timedelta(minutes=16)) == "RequestTimeTooSkewed"
     assert await rejection_code(EXAMPLES[4], NOW + timedelta(days=2)) == "AccessDenied"
     assert await rejection_code(request("GET", "/", {"host": HOST})) == "AccessDenied"
-    assert await rejection_code(request("GET", "/", {"host": HOST, "Authorization": "AWS a:b"})) == "InvalidRequest"
+    assert await rejection_code(request("GET", "/", {"host": HOST, "Authorization": "Basic YQ=="})) == "InvalidRequest"
     altered = signed("GET", "/test.txt", correct, range="bytes=0-9")
     altered.headers = CIMultiDict({**altered.headers, "x-amz-acl": "private"})
     assert await rejection_code(altered) == "AccessDenied"
