@@ -248,7 +248,7 @@ async def get_tagging(call: S3Call) -> Response:
 
 async def put_tagging(call: S3Call) -> Response:
     await _configure(call, tags=parse_tagging(await call.read_xml_body("Tagging"), limits.S3_BUCKET_TAGS_MAX))
-    return Response(status=204)
+    return Response()  # AWS sends 204, but documents 200, and minio-js accepts nothing else
 
 
 async def delete_tagging(call: S3Call) -> Response:

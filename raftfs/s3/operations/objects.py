@@ -100,7 +100,7 @@ def object_headers(request: S3Request, entry: StoredObject, settings: BucketSett
     if request.query_text and not _RESPONSE_OVERRIDES.keys().isdisjoint(request.query):
         for parameter, name in _RESPONSE_OVERRIDES.items():
             if value := request.query.get(parameter):
-                headers[name] = attributes.encode_header_value(value)
+                headers[name] = attributes.encode_standard_header(name, value)
     headers |= settings.version_header(entry)
     if settings.lifecycle.version and not (isinstance(entry, Version) and entry.until is not None):
         headers |= settings.lifecycle.expiration_header(request.key, entry.size, entry.metadata, entry.modified_ms)

@@ -17,9 +17,9 @@ from multidict import CIMultiDict
 from raftfs import limits
 from raftfs.errors import IncompleteBody
 from raftfs.http import RequestBody, Response
-from raftfs.s3.call import PUBLIC_READ, S3Call, xml_response
+from raftfs.s3.call import S3Call, xml_response
 from raftfs.s3.operations.objects import parse_tagging, put_object_from_body
-from raftfs.s3.protocol import lock_headers, parameters, xml
+from raftfs.s3.protocol import attributes, lock_headers, parameters, xml
 from raftfs.s3.protocol.documents import SCHEMAS
 from raftfs.s3.protocol.errors import S3Error
 from raftfs.s3.protocol.ignored_names import log_ignored
@@ -226,9 +226,10 @@ def apply_form_to_request(request: S3Request, form: PostForm) -> S3Request:
     request.key = form.fields["key"]
     headers = CIMultiDict(request.headers)
     headers.popall("Content-Type", None)
-    if headers.get("x-amz-acl") == PUBLIC_READ:  # the policy covers only fields; a header must not publish the object
-        del headers["x-amz-acl"]
-        log_ignored("header", "x-amz-acl", "PostObject")
+    for name in set(map(str.lower, headers)):
+        if name == "x-amz-acl" or attributes.is_attribute_header(name):  # the policy covers only fields
+            del headers[name]
+            log_ignored("header", name, "PostObject")
     for name in lock_headers.NAMES:
         if name in headers:
             raise S3Error("AccessDenied", f"Send {name} as a form field: the policy does not cover headers")

@@ -45,6 +45,7 @@ _AWS_CHUNKED_PATTERN: Final = re.compile(
 _USER_META_PREFIX: Final = "x-amz-meta-"
 _USER_META_BYTES_MAX: Final = 2048
 _HEADER_NAME_PATTERN: Final = re.compile(r"[a-z0-9!#$&'*+.^_`|~-]+")
+_CONTROL_CHARACTER_PATTERN: Final = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 _STORED_HEADERS: Final = (
     "Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Expires",
     "x-amz-website-redirect-location",
@@ -92,6 +93,13 @@ def build_checksums(md5: bytes, checksum: tuple[str, bytes] | None) -> Checksums
     if checksum is None:
         return Checksums(md5.hex())
     return Checksums(md5.hex(), checksum[0], checksums.encode(checksum[1]), "FULL_OBJECT")
+
+
+def is_attribute_header(lower_name: str) -> bool:
+    """Return True if ``requested_metadata`` stores this header."""
+    if lower_name.startswith(_USER_META_PREFIX) or lower_name == "x-amz-tagging":
+        return True
+    return lower_name in map(str.lower, _STORED_HEADERS)
 
 
 def requested_metadata(request: S3Request) -> dict[str, str]:
@@ -277,7 +285,7 @@ def headers_from_metadata(entry: StoredObject) -> dict[str, str]:
             found[_USER_META_PREFIX + key] = encode_header_value(value)
     for name, key in _STORED_HEADER_KEYS:
         if stored := entry.metadata.get(key):
-            found[name] = encode_header_value(stored)
+            found[name] = encode_standard_header(name, stored)
     if missing:
         found["x-amz-missing-meta"] = str(missing)
     if count := len(stored_tags(entry)):
@@ -288,6 +296,14 @@ def headers_from_metadata(entry: StoredObject) -> dict[str, str]:
 def drop_checksum_headers(headers: dict[str, str]) -> None:
     for name in [name for name in headers if name.startswith(checksums.HEADER_PREFIX)]:
         del headers[name]
+
+
+def encode_standard_header(name: str, text: str) -> str:
+    """Return ``text`` as the value of the header ``name``. Browsers read the file name in a Content-Disposition as
+    UTF-8, but would not find its type and parameters inside an RFC 2047 word."""
+    if name == "Content-Disposition" and _CONTROL_CHARACTER_PATTERN.search(text) is None:
+        return text
+    return encode_header_value(text)
 
 
 def encode_header_value(text: str) -> str:

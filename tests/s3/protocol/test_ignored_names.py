@@ -76,8 +76,12 @@ def test_form_with_conflicting_values_for_a_field_is_rejected(s3: Any, bucket: s
         assert urllib3.request("POST", form["url"], fields=fields).status == status
 
 
-def test_acl_header_cannot_bypass_the_policy_of_a_form(endpoint: Endpoint, s3: Any, bucket: str) -> None:
+def test_headers_cannot_bypass_the_policy_of_a_form(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     form = s3.generate_presigned_post(bucket, "k")
     fields = {**form["fields"], "file": ("f", b"x")}
-    assert urllib3.request("POST", form["url"], fields=fields, headers={"x-amz-acl": "public-read"}).status == 204
+    headers = {"X-Amz-Acl": "public-read", "X-Amz-Meta-A": "b", "x-amz-tagging": "a=b", "Cache-Control": "no-cache"}
+    assert urllib3.request("POST", form["url"], fields=fields, headers=headers).status == 204
+    found = s3.head_object(Bucket=bucket, Key="k")
+    assert found["Metadata"] == {}
+    assert not {"CacheControl", "TagCount"} & found.keys()
     assert urllib3.request("GET", f"{endpoint.url}/{bucket}/k").status == 403

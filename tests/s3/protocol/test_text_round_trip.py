@@ -63,7 +63,7 @@ def test_tags_round_trip_with_whitespace_and_special_characters(s3: Any, bucket:
     assert s3.get_object_tagging(Bucket=bucket, Key="k")["TagSet"] == tags
     s3.put_object_tagging(Bucket=bucket, Key="k", Tagging={"TagSet": tags[::-1]})
     assert s3.get_object_tagging(Bucket=bucket, Key="k")["TagSet"] == tags[::-1]
-    s3.put_bucket_tagging(Bucket=bucket, Tagging={"TagSet": tags})
+    assert s3.put_bucket_tagging(Bucket=bucket, Tagging={"TagSet": tags})["ResponseMetadata"]["HTTPStatusCode"] == 200
     assert s3.get_bucket_tagging(Bucket=bucket)["TagSet"] == tags
 
 
@@ -76,6 +76,18 @@ def test_stored_headers_round_trip_through_put_and_copy(s3: Any, bucket: str, te
     for key in ("k", "copied"):
         found = s3.head_object(Bucket=bucket, Key=key)
         assert {name: found[name] for name in sent} == sent
+
+
+def test_file_name_in_a_content_disposition_is_returned_as_utf_8(s3: Any, bucket: str) -> None:
+    def disposition(**arguments: str) -> str:
+        url = s3.generate_presigned_url("get_object", {"Bucket": bucket, "Key": "k", **arguments})
+        return urllib3.request("GET", url).headers["Content-Disposition"].encode("latin-1").decode()
+
+    stored, requested = 'attachment; filename="größe\u202f1.pdf"', 'inline; filename="報告.pdf"'
+    s3.put_object(Bucket=bucket, Key="k", ContentDisposition=stored)
+    assert disposition() == stored
+    assert disposition(ResponseContentDisposition=requested) == requested
+    assert disposition(ResponseContentDisposition="ä\r\nSet-Cookie: a").startswith("=?UTF-8?B?")
 
 
 def send(endpoint: Endpoint, target: str, headers: list[tuple[str, str]]) -> int:
