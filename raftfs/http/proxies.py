@@ -77,6 +77,15 @@ def _forwarded_host(headers: Headers) -> str | None:
     return next((hop["host"] for hop in _parse_forwarded(headers) if "host" in hop), None)
 
 
+def is_forwarded_from_https(headers: Headers) -> bool:
+    """Return True if the proxies report that the client used TLS. This is not verified, so use it only for URLs that
+    are returned to the same client."""
+    scheme = headers.get("X-Forwarded-Proto")
+    if scheme is None:
+        scheme = next((hop["proto"] for hop in _parse_forwarded(headers) if "proto" in hop), "")
+    return scheme.partition(",")[0].strip().lower() == "https"
+
+
 def _parse_forwarded(headers: Headers) -> list[dict[str, str]]:
     """Return each proxy's parameters in the ``Forwarded`` header. After a malformed one, skip to the next comma."""
     text, at = ",".join(headers.getall("Forwarded", ())), 0

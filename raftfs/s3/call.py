@@ -13,6 +13,7 @@ from raftfs import errors, limits, paths
 from raftfs.client.gateway_client import AnonymousClient, GatewayClient
 from raftfs.errors import InvalidPath, RaftfsError
 from raftfs.http import Response
+from raftfs.http.proxies import is_forwarded_from_https
 from raftfs.limits import COMPONENT_BYTES_MAX
 from raftfs.models import Entry, ObjectLockRequest
 from raftfs.s3.auth.signature_v4 import Signer
@@ -44,6 +45,7 @@ class S3GatewaySettings(NamedTuple):
     region: str = "us-east-1"
     domains: tuple[str, ...] = ("localhost",)
     lifecycle_day_s: int = DAY_S  # shorter in tests
+    uses_tls: bool = False  # set by the server
 
 
 class S3Call:
@@ -98,7 +100,9 @@ class S3Call:
     @property
     def object_url(self) -> str:
         bucket_prefix = f"/{self.bucket}" if self.request.is_path_style else ""
-        return f"http://{self.request.host}{quote(f'{bucket_prefix}/{self.key}')}"
+        is_https = self.settings.uses_tls or is_forwarded_from_https(self.request.headers)
+        scheme = "https" if is_https else "http"
+        return f"{scheme}://{self.request.host}{quote(f'{bucket_prefix}/{self.key}')}"
 
     @property
     def part_number(self) -> int:

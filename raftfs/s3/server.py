@@ -45,8 +45,9 @@ class S3Server(GatewayServer):
         store.track_members()
         notifiers = [Notifier(store, name, hook, config.settings.region) for name, hook in config.receivers.items()]
         stack.push_async_callback(_cancel_tasks, [asyncio.create_task(each.run()) for each in notifiers])
+        settings = config.settings._replace(uses_tls=config.tls is not None)
         gateway = S3Gateway(
-            self._keys, config.settings, config.deadline_s, {each.name: each.position_file for each in notifiers}
+            self._keys, settings, config.deadline_s, {each.name: each.position_file for each in notifiers}
         )
         stack.push_async_callback(gateway.close)
         self.fast_path = gateway.fast_path
