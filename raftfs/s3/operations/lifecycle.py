@@ -18,14 +18,15 @@ async def get_lifecycle(call: S3Call) -> Response:
     if not (rules := await _load_rules(call)):
         raise S3Error("NoSuchLifecycleConfiguration", BucketName=call.bucket)
     content = {"Rule": [lifecycle.rule_to_xml(rule, call.settings.lifecycle_day_s) for rule in rules]}
-    return xml_response("LifecycleConfiguration", content)
+    return xml_response("LifecycleConfiguration", content, headers=lifecycle.minimum_size_header(rules))
 
 
 async def put_lifecycle(call: S3Call) -> Response:
     document, stored = await call.read_xml_body("LifecycleConfiguration"), await _load_rules(call)
     rules = await asyncio.to_thread(lifecycle.parse_rules, document, stored, call.settings.lifecycle_day_s)
+    rules = lifecycle.with_minimum_size(rules, call.request.header(lifecycle.MINIMUM_SIZE_HEADER))
     await _store_rules(call, rules)
-    return Response()
+    return Response(headers=lifecycle.minimum_size_header(rules))
 
 
 async def delete_lifecycle(call: S3Call) -> Response:

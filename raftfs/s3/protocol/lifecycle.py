@@ -1,7 +1,7 @@
 """Translates between the ``Rule`` elements of a LifecycleConfiguration and the store's lifecycle rules.
 
 ``day_s`` is the length of a day, which tests shorten. A rule's ``s3_form`` lists the optional elements around its
-filter, so that a client reads back the document that it wrote.
+filter, and a non-default minimum size for transitions, so that a client reads back the configuration that it wrote.
 """
 
 from __future__ import annotations
@@ -20,6 +20,10 @@ from raftfs.s3.protocol.xml import Element, Value, format_time_ms
 
 DAY_S: Final = 86_400
 _DAY_MS: Final = DAY_S * 1000
+MINIMUM_SIZE_HEADER: Final = "x-amz-transition-default-minimum-object-size"
+"""This setting has no effect without transitions, but Terraform waits until it reads back the value that it has set."""
+_DEFAULT_MINIMUM_SIZE: Final = "all_storage_classes_128K"
+_VARYING_MINIMUM_SIZE: Final = "varies_by_storage_class"
 _AGES: Final = {"expire_s": "expire", "noncurrent_s": "history", "abort_uploads_s": "abort uploads"}
 """Field of a rule → its label in the ID of a rounded rule."""
 
@@ -44,6 +48,25 @@ def parse_rules(document: Element, stored: Sequence[LifecycleRule], day_s: int) 
         if found.setdefault(rule.id, rule) is not rule:
             raise S3Error("InvalidArgument", f"More than one lifecycle rule has the ID {rule.id}")
     return list(found.values())
+
+
+def with_minimum_size(rules: Sequence[LifecycleRule], value: str) -> list[LifecycleRule]:
+    """Return the rules with the value of ``MINIMUM_SIZE_HEADER``, which is empty if the request has none."""
+    if value not in ("", _DEFAULT_MINIMUM_SIZE, _VARYING_MINIMUM_SIZE):
+        raise S3Error(
+            "InvalidArgument", f"{MINIMUM_SIZE_HEADER} must be {_DEFAULT_MINIMUM_SIZE} or {_VARYING_MINIMUM_SIZE}"
+        )
+    suffix = [value] if value == _VARYING_MINIMUM_SIZE else []
+    return [rule.model_copy(update={"s3_form": " ".join(_filter_form(rule) + suffix)}) for rule in rules]
+
+
+def minimum_size_header(rules: Sequence[LifecycleRule]) -> dict[str, str]:
+    is_varying = any(_VARYING_MINIMUM_SIZE in rule.s3_form.split() for rule in rules)
+    return {MINIMUM_SIZE_HEADER: _VARYING_MINIMUM_SIZE if is_varying else _DEFAULT_MINIMUM_SIZE}
+
+
+def _filter_form(rule: LifecycleRule) -> list[str]:
+    return [word for word in rule.s3_form.split() if word != _VARYING_MINIMUM_SIZE]
 
 
 def _restore_rule(sent: LifecycleRule, exact: LifecycleRule, shown: LifecycleRule) -> LifecycleRule:
@@ -189,7 +212,7 @@ def rule_to_xml(exact: LifecycleRule, day_s: int) -> Value:
 
 
 def _filter_to_xml(rule: LifecycleRule) -> dict[str, Value]:
-    form = rule.s3_form.split() or ["Filter", "Prefix"]
+    form = _filter_form(rule) or ["Filter", "Prefix"]
     others = len(rule.tags) + (rule.larger_than is not None) + (rule.smaller_than is not None)
     needs_and = "And" in form or others + bool(rule.prefix) > 1
     has_prefix = rule.prefix or ("Prefix" in form and (needs_and or not others))

@@ -74,7 +74,7 @@ SUPPORTED_NAMES: Final[Mapping[str, str]] = {
     "PutBucketAccelerateConfiguration": _CHECKSUMS,
     "PutBucketAcl": f"{_ACL_HEADERS} {_CHECKSUMS}",
     "PutBucketCors": _CHECKSUMS,
-    "PutBucketLifecycleConfiguration": _CHECKSUMS,
+    "PutBucketLifecycleConfiguration": f"{_CHECKSUMS} x-amz-transition-default-minimum-object-size",
     "PutBucketLogging": _CHECKSUMS,
     "PutBucketNotificationConfiguration": _CHECKSUMS,
     "PutBucketOwnershipControls": _CHECKSUMS,

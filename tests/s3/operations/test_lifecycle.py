@@ -65,6 +65,17 @@ def test_rules_are_read_back_as_they_were_written(s3: Any, bucket: str) -> None:
     assert get_rules(s3, bucket) == rules
 
 
+def test_minimum_size_for_transitions_is_read_back_as_terraform_expects(s3: Any, bucket: str) -> None:
+    name, rules = "TransitionDefaultMinimumObjectSize", [rule(Prefix="a/", **ONE_DAY)]
+    put = partial(s3.put_bucket_lifecycle_configuration, Bucket=bucket, LifecycleConfiguration={"Rules": rules})
+    for sent in ({name: "all_storage_classes_128K"}, {name: "varies_by_storage_class"}, {}):
+        expected = sent.get(name, "all_storage_classes_128K")
+        assert put(**sent)[name] == expected
+        found = s3.get_bucket_lifecycle_configuration(Bucket=bucket)
+        assert (found[name], found["Rules"]) == (expected, rules)
+    assert failure(put, **{name: "other"})[:2] == (400, "InvalidArgument")
+
+
 def test_rules_without_an_id_get_distinct_ones(s3: Any, bucket: str) -> None:
     unnamed = {"Status": "Enabled", "Prefix": "a", **ONE_DAY}
     s3.put_bucket_lifecycle(Bucket=bucket, LifecycleConfiguration={"Rules": [unnamed, unnamed]})

@@ -70,7 +70,6 @@ IGNORABLE_HEADERS = {
     "x-amz-optional-object-attributes",  # no object is archived
     "x-amz-request-payer",  # no request costs anything
     "x-amz-skip-destination-validation",  # no test event is sent
-    "x-amz-transition-default-minimum-object-size",  # no rule has a transition
 }
 """Headers that the model defines for an operation but that are safe to ignore."""
 
