@@ -126,6 +126,11 @@ def format_role(actions: Iterable[str], *, below: bool = False) -> str:
     return ",".join(words)
 
 
+def smallest_role(needed: str) -> str:
+    """Return the smallest built-in role that includes a role or a list of actions."""
+    return next(role for role in reversed(_ROLE_ACTIONS) if actions_of(needed) <= _ROLE_ACTIONS[role])
+
+
 def normalize_role(role: str) -> str:
     """Return the canonical spelling of a role. Raise InvalidRequest if it is invalid."""
     return format_role(actions_of(role), below=_is_below(role))

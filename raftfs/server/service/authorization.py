@@ -16,7 +16,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from raftfs import limits, paths
+from raftfs import buckets, limits, paths, permissions
 from raftfs.errors import (
     Forbidden,
     InvalidPath,
@@ -30,17 +30,18 @@ from raftfs.errors import (
 from raftfs.http.rate_limits import RateLimiter
 from raftfs.net.tokens import HOLD_PREFIX
 from raftfs.revisions import StoreRevision
-from raftfs.server.service import public_shares
+from raftfs.server.service import public_shares, required_actions
 from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.required_actions import Need
 from raftfs.server.service.workers import DatabaseReaderThread
-from raftfs.server.state import Lease, Reader, Share, Snapshot, Token, commands
-from raftfs.server.state.access.tokens import grants_allow, may_revoke_as_owner
+from raftfs.server.state import Lease, Reader, Share, Snapshot, Stat, Token, commands
+from raftfs.server.state.access.tokens import may_revoke_as_owner
 from raftfs.server.state.commands import Command, Grant
 from raftfs.server.state.files.standby import FORGET_ADVICE, read_only_reason
 
 T = TypeVar("T")
-_Permission = tuple[str, str] | tuple[str, str, str]
-"""The arguments of ``Caller.require_role``: a role, a path and, optionally, a label that hides the path in errors."""
+_Permission = tuple[Need, str] | tuple[Need, str, str]
+"""The arguments of ``Caller.require_role``: a need, a path and, optionally, a label that hides the path in errors."""
 _UPLOAD_PATH_LABEL: Final = "at the upload's destination"
 _TOKENS_CACHED_MAX: Final = 1024
 ALL_PERMISSIONS: Final = (Grant("admin", paths.ROOT),)
@@ -66,24 +67,32 @@ class Caller(msgspec.Struct):
         if len(self.touched) < limits.AUDIT_PATHS_MAX:
             self.touched[path] = None
 
-    def has_role(self, role: str, path: str) -> bool:
-        return grants_allow(self.grants, role, path)
+    def has_role(self, role: Need, path: str, *, is_directory: bool = False) -> bool:
+        allowed = permissions.actions_at(self.grants, path, is_directory=is_directory)
+        if isinstance(role, str):
+            return permissions.actions_of(role) <= allowed
+        return any(permissions.actions_of(option) <= allowed for option in role)
 
     def has_access_below(self, path: str) -> bool:
-        """Return True if the caller can read anything at or below the path."""
+        """Return True if the caller has any grant at or below the path."""
         return any(paths.is_inside(grant.prefix, path) for grant in self.grants)
 
-    def require_role(self, role: str, path: str, path_label: str = "") -> None:
+    def require_role(self, role: Need, path: str, path_label: str = "") -> None:
         """Raise Forbidden unless the caller has ``role`` for the path. ``path_label`` replaces the path in the message
         when the caller did not supply the path and must not learn it."""
         self.record_path_for_audit(path)
-        if not self.has_role(role, path):
-            granted = ", ".join(f"{one.role}:{one.prefix}" for one in self.grants) or "no permissions"
-            needed = f"the role {role} {path_label}" if path_label else f"{role}:{path}"
-            raise Forbidden(
-                f"permission denied: this request requires {needed}, but {self.name} has {granted}",
-                outcome="not_applied",
-            )
+        if self.has_role(role, path):
+            return
+        missing = role if isinstance(role, str) else role[0]
+        kind = "permission"
+        if not any(map(permissions.is_restricted, self.grants)):  # use the terms of the caller's own grants
+            missing = permissions.smallest_role(missing)
+            kind = "role"
+        needed = f"the {kind} {missing} {path_label}" if path_label else f"{missing}:{path}"
+        granted = ", ".join(f"{one.role}:{one.prefix}" for one in self.grants) or "no permissions"
+        raise Forbidden(
+            f"permission denied: this request requires {needed}, but {self.name} has {granted}", outcome="not_applied"
+        )
 
 
 _caller: ContextVar[Caller | None] = ContextVar("caller", default=None)
@@ -94,22 +103,22 @@ def current_caller() -> Caller | None:
     return _caller.get()
 
 
-def require_role(role: str, path: str) -> None:
+def require_role(role: Need, path: str) -> None:
     caller = _caller.get()
     if caller is not None:
         caller.require_role(role, path)
 
 
-def has_role(role: str, path: str) -> bool:
+def has_role(role: Need, path: str) -> bool:
     caller = _caller.get()
     return caller is None or caller.has_role(role, path)
 
 
 def require_upload_access(path: str) -> None:
-    """Raise Forbidden unless the current caller can write to an upload's path. The message does not reveal the path."""
+    """Raise Forbidden unless the current caller can use an upload to this path, which the message does not reveal."""
     caller = _caller.get()
     if caller is not None:
-        caller.require_role("writer", path, _UPLOAD_PATH_LABEL)
+        caller.require_role(required_actions.ABORT_UPLOAD, path, _UPLOAD_PATH_LABEL)
 
 
 def require_upload_lease_access(name: str) -> None:
@@ -117,7 +126,7 @@ def require_upload_lease_access(name: str) -> None:
     started. The message does not reveal the lease's name."""
     caller = _caller.get()
     if caller is not None:
-        caller.require_role("writer", name, "for the lease under which the upload was started")
+        caller.require_role("lock", name, "for the lease under which the upload was started")
 
 
 def is_share_visitor() -> bool:
@@ -139,6 +148,33 @@ def require_revision_access(reader: Reader, path: str, revision: StoreRevision) 
     now, then = reader.stat(path), reader.stat(path, revision)
     if now is None or then is None or (now.inode, now.revision) != (then.inode, then.revision):
         require_history_access()
+
+
+def require_version_access(reader: Reader, found: Stat, needed: Need) -> None:
+    """Raise Forbidden if a version that was looked up at a revision is not the current one, and the caller lacks
+    ``needed``. Clients also name a revision to read consistently, or to resume a download."""
+    if has_role(needed, found.path):
+        return
+    with suppress(NotADirectory):
+        current = reader.stat(found.path)
+        if current is not None and (current.inode, current.revision) == (found.inode, found.revision):
+            return
+    require_role(needed, found.path)
+
+
+def require_stat_access(path: str, *, is_past: bool) -> bool:
+    """Raise Forbidden unless the current caller can look up the path. Return True if it can see only a directory there,
+    because that leads to its grants or it may write into it."""
+    caller = _caller.get()
+    if caller is None:
+        return False
+    if caller.has_role(required_actions.STAT, path) or (is_past and caller.has_role(required_actions.PAST_STAT, path)):
+        caller.record_path_for_audit(path)
+        return False
+    if not caller.has_access_below(path) and not caller.has_role(required_actions.EXISTENCE, path):
+        caller.require_role(required_actions.STAT, path)
+    caller.record_path_for_audit(path)
+    return True
 
 
 def require_listing_access(path: str, prefix: str) -> None:
@@ -171,25 +207,32 @@ def require_visible_entry(reader: Reader, path: str) -> None:
     raise NotFound(f"{path} does not exist")
 
 
-def readable_roots() -> list[str]:
-    """Return the topmost paths that the current caller can read. None of them is inside another."""
+def readable_roots(needed: Need = "reader") -> list[str]:
+    """Return the topmost paths at which the current caller has ``needed``. None of them is inside another."""
     caller = _caller.get()
-    prefixes = {grant.prefix for grant in (ALL_PERMISSIONS if caller is None else caller.grants)}
-    return [one for one in prefixes if not any(one != top and paths.is_inside(one, top) for top in prefixes)]
+    if caller is None:
+        return [paths.ROOT]
+    prefixes = {
+        grant.prefix
+        for grant in caller.grants
+        if not permissions.is_restricted(grant) or caller.has_role(needed, grant.prefix, is_directory=True)
+    }
+    return [one for one in prefixes if prefixes.isdisjoint(paths.ancestors(one))]
 
 
-def readable_subtrees(path: str) -> list[str]:
-    """Return the subtrees of a normalized path that the current caller can read, or [] if it can read the whole path.
-    Above these subtrees, the caller sees only their ancestor directories. Raise Forbidden if nothing is readable."""
+def readable_subtrees(path: str, needed: Need = "reader") -> list[str]:
+    """Return the subtrees of a normalized path in which the current caller has ``needed``, which the reader role must
+    include, or [] if it has that for the whole path. Above these subtrees, the caller sees only their ancestor
+    directories. Raise Forbidden if there are none."""
     caller = _caller.get()
     if caller is None:
         return []
-    if caller.has_role("reader", path):
+    if caller.has_role(needed, path):
         caller.record_path_for_audit(path)
         return []
-    tops = [top for top in readable_roots() if paths.is_inside(top, path)]
+    tops = [top for top in readable_roots(needed) if paths.is_inside(top, path)]
     if not tops:
-        caller.require_role("reader", path)
+        caller.require_role(needed, path)
     caller.record_path_for_audit(path)
     return tops
 
@@ -200,7 +243,7 @@ def visible_snapshots(reader: Reader) -> list[Snapshot]:
     found = reader.snapshots()
     if has_role("reader", paths.ROOT):
         return found
-    tops = readable_roots()
+    tops = readable_roots("list-versions")
     return [
         one
         for one in found
@@ -210,7 +253,7 @@ def visible_snapshots(reader: Reader) -> list[Snapshot]:
 
 
 def visible_leases(now_ms: int, reader: Reader) -> list[Lease]:
-    return [one for one in reader.leases(now_ms) if has_role("reader", one.name)]
+    return [one for one in reader.leases(now_ms) if has_role(("reader", "lock"), one.name)]
 
 
 def revocable_shares(token: str | None, now_ms: int, reader: Reader) -> list[Share]:
@@ -221,7 +264,7 @@ def revocable_shares(token: str | None, now_ms: int, reader: Reader) -> list[Sha
             created = {share.id for share in reader.shares_created_by_token(token)}
             found = [share for share in found if share.id in created]
     found.sort(key=lambda share: (share.path, share.created_ms))  # the ids of imported shares are in no order
-    return [share for share in found if has_role("writer", share.path)]
+    return [share for share in found if has_role("publish", share.path)]
 
 
 def revocable_tokens(reader: Reader) -> list[Token]:
@@ -297,7 +340,8 @@ class AccessControl:
             path = paths.normalize(read.path)
         except InvalidPath:
             return caller
-        if caller is not None and caller.has_role("reader", path):
+        needed = "get" if read.listing_prefix is None else "list"
+        if caller is not None and caller.has_role(needed, path):
             return caller
         read = read._replace(path=path)
         share = await self._find_public_access(read)
@@ -428,23 +472,10 @@ class AccessControl:
         match command:
             case commands.CommitFile() if command.imported is not None:
                 yield "admin", paths.ROOT
-            case commands.MakeDirectory() | commands.SetMetadata() | commands.ConfigureBucket():
-                yield "writer", command.path
-            case commands.Forget(as_replicator=False):
-                yield "writer", command.path
-                self._reject_if_standby(command.path, FORGET_ADVICE)
-            case commands.TagVersion():
-                yield "writer", command.path
-                self._reject_if_standby(command.path)
-            case commands.UploadBegin():
-                yield "writer", command.path
-                self._reject_standby_upload(command.path)
-            case commands.Remove(kind="file"):  # cannot remove a quota, so none needs to be looked up
-                yield "writer", command.path
-            case commands.Remove():
-                yield from self._permissions_to_remove(command.path)
             case commands.CommitFile() | commands.Append():
-                yield "writer", command.path
+                is_public = isinstance(command, commands.CommitFile) and command.public
+                yield required_actions.to_write(command.lock, is_public=is_public), command.path
+                yield from self._permissions_for_parents(command.path, command.parents)
                 if command.upload is not None:
                     yield from self._permissions_to_upload(command.upload)
             case commands.CommitChunk():
@@ -452,44 +483,114 @@ class AccessControl:
             case commands.PatchFile():
                 yield from self._required_permissions(command.file)
                 for source in command.file.sources:
-                    yield "reader", source.path
-            case commands.Rename():
-                yield from self._permissions_to_remove(command.source)
-                yield from self._permissions_to_remove(command.target)
-            case commands.Copy():
-                yield "reader", command.source
-                yield from self._permissions_to_remove(command.target)
-            case commands.Undelete():
-                yield "reader", command.path
-                yield from self._permissions_to_remove(command.target or command.path)
-            case commands.SetLockConfiguration() | commands.SetHistoryPolicy() | commands.PauseLifecycle():
-                yield "admin", command.path
-            case commands.SetRetention() | commands.SetLegalHold():
-                # Whether the change also needs an administrator depends on the version's lock, so the state machine
-                # decides that. The same holds for ``Forget.bypass_governance``.
-                yield "writer", command.path
-            case commands.SetLifecycle():
-                yield "writer", command.path
-                if not has_role("admin", paths.ROOT):  # as for ``Forget``: rules also delete a standby's history
-                    self._reject_if_standby(command.path)
-            case commands.SetQuota():
-                yield "admin", paths.split(command.path)[0]
+                    yield "get", source.path
+            case commands.Remove(kind="file"):  # cannot remove a quota, so none needs to be looked up
+                yield "delete", command.path
+            case commands.Remove():
+                needed = required_actions.to_remove(command, self._reader)
+                if command.kind == "directory":
+                    yield from _permissions_for_directory(needed, command.path)
+                else:
+                    yield needed, command.path
+                yield from self._permissions_to_remove_quota(command.path)
+            case commands.MakeDirectory():
+                yield from self._permissions_to_make_directory(command)
+            case commands.SetMetadata():
+                yield required_actions.to_set_metadata(command), command.path
+            case commands.Rename() | commands.Copy() | commands.Undelete():
+                yield from self._permissions_to_place_tree(command)
+            case commands.UploadBegin():
+                yield required_actions.to_write(command.plan and command.plan.lock), command.path
+                self._reject_standby_upload(command.path)
+            case commands.UploadChunk() | commands.UploadCopy():
+                yield from self._permissions_to_upload(command.upload)
+            case commands.UploadAbort():
+                yield from self._permissions_to_upload(command.upload, required_actions.ABORT_UPLOAD)
             case commands.Transaction() if command.authors or command.version_ids or command.revision_floor:
                 yield "admin", paths.ROOT
                 plain = msgspec.structs.replace(command, authors=[], version_ids=[], revision_floor=0)
                 yield from self._required_permissions(plain)
             case commands.Transaction(conditions=[], operations=[], marker=None):
-                yield (
-                    "reader",
-                    min(readable_roots(), default=paths.ROOT),
-                )  # it names no path, but still uses a log entry
+                yield from _any_permission()  # it names no path, but still uses a log entry
             case commands.Transaction(marker=None):
-                for condition in command.conditions:
-                    yield "reader", condition.path
-                for operation in command.operations:
+                yield from self._permissions_for_transaction(command)
+            case _:
+                yield from self._permissions_for_versions_and_settings(command)
+
+    def _permissions_for_transaction(self, command: commands.Transaction) -> Iterator[_Permission]:
+        for condition in command.conditions:
+            yield required_actions.EXISTENCE, condition.path
+        created = None  # the preceding operation, if it makes a directory
+        for operation in command.operations:
+            match operation:
+                case commands.ConfigureBucket() if created and created.path == operation.path and not created.exist_ok:
+                    yield required_actions.to_configure(operation.names, is_new_bucket=True), operation.path
+                case commands.SetMetadata() if created and created.path == operation.path:
+                    yield from _permissions_for_directory(required_actions.to_set_metadata(operation), operation.path)
+                case _:
                     yield from self._required_permissions(operation)
-            case commands.UploadChunk() | commands.UploadCopy() | commands.UploadAbort():
-                yield from self._permissions_to_upload(command.upload)
+            created = operation if isinstance(operation, commands.MakeDirectory) else None
+
+    def _permissions_to_make_directory(self, command: commands.MakeDirectory) -> Iterator[_Permission]:
+        if not buckets.is_bucket_path(command.path):
+            yield from _permissions_for_directory("put", command.path)
+            yield from self._permissions_for_parents(command.path, command.parents)
+        elif command.exist_ok and not required_actions.is_bucket_missing(command.path, self._reader):
+            yield from _permissions_for_directory(("put", "create-bucket"), command.path)
+        else:
+            yield "create-bucket", command.path
+
+    def _permissions_for_parents(self, path: str, parents: bool) -> Iterator[_Permission]:
+        """Yield the permission to create the path's bucket, if that is missing. It is checked at the path itself, since
+        a writer of a subdirectory may create all of its parents."""
+        if not parents or has_role("create-bucket", path):
+            return
+        if required_actions.is_bucket_missing(paths.split(path)[0], self._reader):
+            yield "create-bucket", path, f"because {buckets.bucket_of(path)} does not exist"
+
+    def _permissions_to_place_tree(
+        self, command: commands.Rename | commands.Copy | commands.Undelete
+    ) -> Iterator[_Permission]:
+        to_write = "put"
+        if isinstance(command, commands.Rename):
+            target = command.target
+            yield required_actions.to_move_from(command.source), command.source
+            yield from self._permissions_to_remove_quota(command.source)
+        elif isinstance(command, commands.Copy):
+            target = command.target
+            to_write = required_actions.to_write(command.lock, is_public=command.public)
+            yield required_actions.READ_TREE, command.source
+        else:
+            target = command.target or command.path
+            yield required_actions.READ_PAST_TREE, command.path
+        yield required_actions.to_place_tree(target, to_write, replace=command.replace), target
+        yield from self._permissions_to_remove_quota(target)
+        yield from self._permissions_for_parents(target, command.parents)
+
+    def _permissions_for_versions_and_settings(self, command: Command) -> Iterator[_Permission]:
+        match command:
+            case commands.Forget(as_replicator=False):
+                yield "delete-versions", command.path
+                self._reject_if_standby(command.path, FORGET_ADVICE)
+            case commands.TagVersion():
+                yield "tag", command.path
+                self._reject_if_standby(command.path)
+            # Whether a change of a version's lock also needs an administrator depends on that lock, so the state
+            # machine decides that. The same holds for ``Forget.bypass_governance``.
+            case commands.SetRetention():
+                yield "set-retention", command.path
+            case commands.SetLegalHold():
+                yield "set-legal-hold", command.path
+            case commands.ConfigureBucket():
+                yield required_actions.to_configure(command.names), command.path
+            case commands.SetLockConfiguration() | commands.SetHistoryPolicy() | commands.PauseLifecycle():
+                yield "admin", command.path
+            case commands.SetLifecycle():
+                yield "set-lifecycle", command.path
+                if not has_role("admin", paths.ROOT):  # as for ``Forget``: rules also delete a standby's history
+                    self._reject_if_standby(command.path)
+            case commands.SetQuota():
+                yield "admin", paths.split(command.path)[0]
             case _:
                 yield from self._permissions_outside_the_tree(command)
 
@@ -497,17 +598,22 @@ class AccessControl:
         """Yield the permissions for leases, file locks, shares, snapshots and tokens, and for all unlisted commands."""
         match command:
             case commands.LeaseAcquire() | commands.LeaseRenew() | commands.LeaseRelease():
-                yield "writer", command.name
+                yield "lock", command.name
             case commands.LockSet():
                 yield from self._permissions_to_lock(command)
             case commands.Delegate() | commands.ReturnDelegation():
-                yield "writer", command.path
-                yield "writer", command.lease.name
-            case commands.ShareCreate() | commands.SetPolicy() | commands.SetPublic():
-                yield "writer", command.path
+                yield "lock", command.path
+                yield "lock", command.lease.name
+            case commands.ShareCreate():
+                yield required_actions.to_publish(lists=command.lists and command.revision is None), command.path
+            case commands.SetPolicy(policy=None) | commands.SetPublic(public=False):
+                yield required_actions.to_unpublish(command.path, self._reader), command.path
+            case commands.SetPolicy() | commands.SetPublic():
+                yield required_actions.to_publish(lists=isinstance(command, commands.SetPolicy)), command.path
             case commands.ShareRevoke():
                 shared = self._reader.share(name=command.name)
-                yield "writer", paths.ROOT if shared is None else shared.path, "at the shared path"
+                path = paths.ROOT if shared is None else shared.path
+                yield required_actions.to_unpublish(path, self._reader), path, "at the shared path"
             case commands.SnapshotCreate() | commands.SnapshotDelete() if self._targets_backup_snapshot(command):
                 yield "reader", paths.ROOT
             case commands.ReportReplicationLag() | commands.ReportBackup():
@@ -525,20 +631,20 @@ class AccessControl:
 
     def _permissions_to_lock(self, command: commands.LockSet) -> Iterator[_Permission]:
         """Yield the permissions to set a lock. A read lock or an unlock replaces the owner's write locks, so it needs
-        the writer role if any exist. Since format 5, the state machine also protects read locks (``ownership``)."""
-        yield ("writer" if command.kind == "write" else "reader"), command.path
-        yield "writer", command.lease.name
-        if not has_role("writer", command.path):
+        the action ``lock`` if any exist. Since format 5, the state machine also protects read locks (``ownership``)."""
+        yield required_actions.to_lock(command.kind), command.path
+        yield "lock", command.lease.name
+        if not has_role("lock", command.path):
             locks = self._reader.locks(command.path, self.lease_time_ms())
             if any(one.is_write and one.token == command.lease.token for one in locks):
-                yield "writer", command.path
+                yield "lock", command.path
 
     def _permissions_to_revoke(self, command: commands.TokenRevoke) -> Iterator[_Permission]:
         """Yield the permissions to revoke a token. If only its shares remain, permission to revoke one of them is
         enough, because the state machine revokes only the shares that the caller may revoke."""
         found, caller = self._reader.token(name=command.name), _caller.get()
         if found is not None and caller is not None and may_revoke_as_owner(caller.record, found):
-            yield "reader", caller.grants[0].prefix
+            yield from _any_permission()
             return
         if found is None and command.shares:
             for share in self._reader.shares_created_by_token(command.name):
@@ -565,19 +671,18 @@ class AccessControl:
                 return False
         return lasts_ms is not None and lasts_ms <= longest_ms
 
-    def _permissions_to_remove(self, path: str) -> Iterator[tuple[str, str]]:
-        """Yield the permissions to remove or replace a path. A directory with a quota requires an administrator of its
-        parent; otherwise a client could evade the quota by deleting and recreating the directory."""
-        yield "writer", path
+    def _permissions_to_remove_quota(self, path: str) -> Iterator[_Permission]:
+        """Yield the permission to remove or replace a directory with a quota, which requires an administrator of its
+        parent. Otherwise a client could evade the quota by deleting and recreating the directory."""
         found = self._reader.quota(path) if self._reader.has_quotas() else None
         if found is not None and (found.files_max, found.bytes_max) != (None, None):
             yield "admin", paths.split(path)[0]
 
-    def _permissions_to_upload(self, upload: int) -> Iterator[_Permission]:
-        """Yield write permission for the upload's destination, because an upload's id can be guessed."""
+    def _permissions_to_upload(self, upload: int, needed: Need = "put") -> Iterator[_Permission]:
+        """Yield the permission for the upload's destination, because an upload's id can be guessed."""
         found = self._reader.upload(upload)
         if found is not None:
-            yield "writer", found.path, _UPLOAD_PATH_LABEL
+            yield needed, found.path, _UPLOAD_PATH_LABEL
             self._reject_standby_upload(found.path)
 
     def _reject_standby_upload(self, path: str) -> None:
@@ -614,6 +719,25 @@ def _caller_from_token(token: Token) -> Caller:
 
 def person_id(person: commands.Person) -> str:
     return f"{person.provider}:{person.subject}"
+
+
+def _permissions_for_directory(needed: Need, path: str) -> Iterator[_Permission]:
+    """Yield the permission for a command that cannot affect a file at the path, unless the caller has it for a
+    directory there; see ``permissions.BELOW``."""
+    caller = _caller.get()
+    if caller is not None and caller.has_role(needed, path, is_directory=True):
+        caller.record_path_for_audit(path)
+    else:
+        yield needed, path
+
+
+def _any_permission() -> Iterator[_Permission]:
+    """Yield a permission that the current caller has if it has any grant."""
+    caller = _caller.get()
+    if caller is None or not caller.grants:
+        yield "reader", paths.ROOT
+    else:
+        yield from _permissions_for_directory(caller.grants[0].role, caller.grants[0].prefix)
 
 
 def _permissions_to_grant(grants: Sequence[Grant]) -> Iterator[tuple[str, str]]:

@@ -33,9 +33,9 @@ class Row:
 
 
 def fill_in(template: str | Body, values: Mapping[str, Any]) -> Any:
-    """Replace the placeholders. In JSON, the fencing token becomes a number."""
+    """Replace the placeholders. In JSON, the fencing token and the revision ``<old>`` become numbers."""
     if isinstance(template, dict):
-        return json.loads(fill_in(json.dumps(template).replace('"<lease>"', "<lease>"), values))
+        return json.loads(fill_in(re.sub(r'"(<lease>|<old>)"', r"\1", json.dumps(template)), values))
     return re.sub(r"<(\w+)>", lambda found: str(values[found[1]]), template) if isinstance(template, str) else template
 
 

@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from raftfs.config import AuthConfig
 
 _BEARER_PREFIX: Final = "bearer "
-_REQUIRED_ROLES: Final = ("reader", "writer")  # for a file, indexed by ``request.write``
 _ROOT_AUTHOR: Final = Author("root", "root")
 _DOWNLOAD_ROUTES: Final = ("files", "archive")
 _PUBLIC_ROUTES: Final = ("files", "dirs", "archive")  # routes that serve publicly shared paths without a token
@@ -72,7 +71,11 @@ class Authenticator:
         return None, and the request must go through ``run_authenticated``."""
         header = request.headers.get("Authorization")
         caller = None if header is None else self._lookup_token(_bearer_token_digest(header))
-        return caller if caller is not None and caller.has_role(_REQUIRED_ROLES[request.write], request.path) else None
+        if request.write:
+            needed = "delete" if request.method == "DELETE" else "put"
+        else:
+            needed = "get,get-versions" if "revision=" in request.target else "get"
+        return caller if caller is not None and caller.has_role(needed, request.path) else None
 
     def rate_limit_and_record_caller(self, request: Request, caller: Caller) -> None:
         """Apply the rate limit, and record the caller and path for the audit log. Raises TooManyRequests."""

@@ -60,7 +60,7 @@ class ShareRoutes(RouteGroup):
             expires_s = limits.SHARE_S_DEFAULT
         name = public_share_name(path) if digest is None else share_name(digest)
         request.subject = name
-        require_role("writer", path)  # before the slow password hashing
+        require_role("publish", path)  # before the slow password hashing
         password = None
         if body.password is not None and digest is not None:
             password = await asyncio.to_thread(hash_password, body.password, digest)

@@ -22,6 +22,7 @@ from raftfs.server.api.protocol.entry_fields import content_disposition
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import READ_HEADERS, READ_QUERY, SKIP_PRUNED
+from raftfs.server.service import required_actions
 from raftfs.server.service.authorization import Caller, current_caller
 from raftfs.server.service.files.download_limit import ActiveZipDownload
 from raftfs.server.service.files.operations import Files
@@ -76,7 +77,8 @@ async def archive_response(
     """Return a ZIP download of the normalized ``path``, or only of ``names`` below it. Raises NotFound, InvalidPath,
     TooLarge and read errors. The response body may raise Overloaded before its first piece."""
     selected = [path] if names is None else [_join_path(path, name) for name in names.split(_NAME_SEPARATOR)]
-    number, info = await files.query(path, read, partial(_count_files, selected, read.revision))
+    needed = required_actions.READ_TREE if read.revision is None else required_actions.READ_PAST_TREE
+    number, info = await files.query(path, read, partial(_count_files, selected, read.revision), needed=needed)
     if number > ARCHIVE_ENTRIES_MAX:
         raise errors.TooLarge(
             f"a ZIP download is limited to {ARCHIVE_ENTRIES_MAX:,} files, but this one would have {number:,}: download "

@@ -31,7 +31,10 @@ class PolicyRoutes(RouteGroup):
     async def get(self, request: Request) -> Response:
         path, now_ms = bucket_path(request), self.service.context.consensus.clocks.time_ms()
         document, _ = await self.service.files.query(
-            path, parse_read_options(request), partial(render_policy, path, now_ms)
+            path,
+            parse_read_options(request),
+            partial(render_policy, path, now_ms),
+            needed=("get-settings", "get-policy"),
         )
         return json_response({"document": document})
 
@@ -45,7 +48,7 @@ class PolicyRoutes(RouteGroup):
     )
     async def set(self, request: Request, write: WriteOptions, body: PolicyRequest) -> Response:
         path = bucket_path(request)
-        require_role("writer", path)
+        require_role("publish", path)
         try:
             access = parse_policy(body.document, path[1:])
         except ValueError as error:

@@ -20,7 +20,7 @@ from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import parse_read_options
 from raftfs.server.api.protocol.parameters import CURSOR, FLAG_SCHEMA, FRESHNESS_QUERY, int_schema
-from raftfs.server.service import ReadOptions, WriteOptions, public_shares
+from raftfs.server.service import ReadOptions, WriteOptions, public_shares, required_actions
 from raftfs.server.service.authorization import has_role, readable_subtrees, require_role
 from raftfs.server.service.files.bucket_compatibility import for_active_format
 from raftfs.server.service.proposals import request_fingerprint
@@ -70,7 +70,7 @@ class BucketRoutes(RouteGroup):
     async def get(self, request: Request) -> Response:
         path = bucket_path(request)
         read = partial(_read_bucket, path, self._now_ms())
-        bucket, _ = await self.service.files.query(path, parse_read_options(request), read)
+        bucket, _ = await self.service.files.query(path, parse_read_options(request), read, needed="get-settings")
         if bucket is None:
             raise errors.NotFound(f"there is no bucket {path[1:]}")
         return json_response(bucket)
@@ -89,7 +89,7 @@ class BucketRoutes(RouteGroup):
         if not models.is_new_bucket_name(path[1:]):
             detail = f"{path[1:]!r} is not a valid name for a bucket: use {models.NEW_NAME_RULE}"
             raise errors.InvalidRequest(detail, outcome="not_applied")
-        require_role("writer", path)
+        require_role("create-bucket", path)
         steps: list[Operation] = [MakeDirectory(path)]
         if body.setting_names:
             steps.append(configure_command(path, body, None))
@@ -122,8 +122,8 @@ class BucketRoutes(RouteGroup):
     )
     async def configure(self, request: Request, write: WriteOptions, body: models.BucketPatch) -> Response:
         path = bucket_path(request)
-        require_role("writer", path)
         command = configure_command(path, body, body.if_match)
+        require_role(required_actions.to_configure(command.names), path)
         await self.service.proposer.read_barrier_as_leader(write)
         if body.ownership == "BucketOwnerEnforced" and self._has_own_acl(path):
             detail = f"BucketOwnerEnforced disables ACLs, but {path} has the ACL public-read: make it private first"
@@ -186,7 +186,8 @@ class BucketRoutes(RouteGroup):
         page = KeyHistoryPage([], [], after="")
         while page.after is not None:
             read = partial(_read_next_versions, path, page)
-            page, _ = await self.service.files.query(path, ReadOptions(timeout_s=request.remaining_s()), read)
+            options = ReadOptions(timeout_s=request.remaining_s())
+            page, _ = await self.service.files.query(path, options, read, needed="delete-bucket")
             if any(one.until is None or not versioning.predates(one.until) for one in page.entries):
                 return True
         return False
@@ -225,10 +226,10 @@ def _read_next_versions(path: str, previous: KeyHistoryPage, reader: Reader) -> 
 
 
 def read_bucket_page(cursor: str | None, limit: int, now_ms: int, reader: Reader) -> models.BucketList:
-    page = reader.list(paths.ROOT, limit=limit, cursor=cursor, tops=readable_subtrees(paths.ROOT))
+    page = reader.list(paths.ROOT, limit=limit, cursor=cursor, tops=readable_subtrees(paths.ROOT, "get-settings"))
     found = []
     for stat in page.entries:
-        if not (stat.is_directory and models.is_bucket_name(stat.path[1:]) and has_role("reader", stat.path)):
+        if not (stat.is_directory and models.is_bucket_name(stat.path[1:]) and has_role("get-settings", stat.path)):
             continue
         if (bucket := _read_bucket(stat.path, now_ms, reader)) is not None:  # later pages list an earlier revision
             found.append(bucket)

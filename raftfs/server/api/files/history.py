@@ -41,6 +41,7 @@ from raftfs.server.api.protocol.parameters import (
     RECURSIVE,
     int_schema,
 )
+from raftfs.server.service import required_actions
 from raftfs.server.service.authorization import visible_snapshots
 from raftfs.server.service.options import ReadOptions, WriteOptions
 from raftfs.server.state import (
@@ -141,8 +142,9 @@ class HistoryRoutes(RouteGroup):
             locks.extend(self.service.files.object_lock(reader, one.stat) for one in page[0])
             return page
 
+        needed = "list-versions" if version_id is None else required_actions.FIND_VERSION
         (found, ends, next_before, after_key), info = await self.service.files.query(
-            path, parse_read_options(request), read_with_details
+            path, parse_read_options(request), read_with_details, needed=needed
         )
 
         info = replace(info, bucket_stamp=self.service.bucket_cache.state_of(path).stamp)

@@ -42,7 +42,9 @@ class HistoryPolicyRoutes(RouteGroup):
     )
     async def get(self, request: Request) -> Response:
         path = paths.normalize(request.path)
-        status, _ = await self.service.files.query(path, parse_read_options(request), partial(_read_status, path))
+        status, _ = await self.service.files.query(
+            path, parse_read_options(request), partial(_read_status, path), needed="get-settings"
+        )
         if not (status.exists or status.set_on == path or status.kept_files):
             raise NotFound(f"{path} does not exist")
         return json_response(status)
@@ -84,7 +86,9 @@ def policy_model(stored: StoredPolicy | None) -> models.HistoryPolicy | None:
 
 
 def read_policy_page(after: str, limit: int, reader: Reader) -> models.HistoryPolicyList:
-    found = [one for one in reader.history_policies(paths.ROOT) if one.path > after and has_role("reader", one.path)]
+    found = [
+        one for one in reader.history_policies(paths.ROOT) if one.path > after and has_role("get-settings", one.path)
+    ]
     policies = [_describe(one.path, one, reader) for one in found[:limit]]
     return models.HistoryPolicyList(policies=policies, next=policies[-1].path if len(found) > limit else None)
 

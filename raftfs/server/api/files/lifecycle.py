@@ -46,7 +46,9 @@ class LifecycleRoutes(RouteGroup):
         require_history_access()
         path = normalize(request.path)
         get = partial(_read_lifecycle, path, self._now_ms())
-        return json_response((await self.service.files.query(path, parse_read_options(request), get))[0])
+        needed = ("get-settings", "get-lifecycle")
+        found, _ = await self.service.files.query(path, parse_read_options(request), get, needed=needed)
+        return json_response(found)
 
     @json_write_endpoint(
         "PUT /v1/lifecycle/{path}", "Replace all lifecycle rules of a directory.", body=models.LifecycleRequest,
@@ -88,7 +90,8 @@ class LifecycleRoutes(RouteGroup):
             )  # fmt: skip
 
         self.service.proposer.require_data_format(Since.LIFECYCLE)
-        return json_response((await self.service.files.query(path, ReadOptions(timeout_s=write.timeout_s), scan))[0])
+        found, _ = await self.service.files.query(path, ReadOptions(timeout_s=write.timeout_s), scan, needed="list")
+        return json_response(found)
 
     def _now_ms(self) -> int:
         return self.service.context.consensus.clocks.time_ms()
@@ -121,7 +124,7 @@ def _read_lifecycle(path: str, now_ms: int, reader: Reader) -> models.Lifecycle:
 def read_lifecycle_page(after: str, now_ms: int, reader: Reader) -> models.LifecycleList:
     found, rules = list[models.Lifecycle](), 0
     for path in reader.run_query(list_lifecycle_paths, after):
-        if has_role("reader", path):
+        if has_role("get-settings", path):
             if rules >= limits.LIFECYCLE_RULES_MAX:
                 return models.LifecycleList(directories=found, next=found[-1].path)
             found.append(_read_lifecycle(path, now_ms, reader))

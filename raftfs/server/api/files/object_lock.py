@@ -41,7 +41,8 @@ class ObjectLockRoutes(RouteGroup):
             found = _visible_configurations(reader) if path is None else [reader.lock_configuration(path)]
             return json_response({"directories": [lock_configuration_json(one) for one in found if one is not None]})
 
-        return (await self.service.files.query(path, parse_read_options(request), read))[0]
+        needed = ("get-settings", "get-object-lock", "get-retention", "set-retention", "set-legal-hold")
+        return (await self.service.files.query(path, parse_read_options(request), read, needed=needed))[0]
 
     @json_write_endpoint(
         "PUT /v1/object-lock/{path}", "Enable object lock for a directory, and set its default retention.",
@@ -74,7 +75,7 @@ class ObjectLockRoutes(RouteGroup):
             found, next_cursor = reader.locked_versions(path, limit=limit, cursor=cursor)
             return json_response({"versions": list(map(_locked_version_json, found)), "next": next_cursor})
 
-        return (await self.service.files.query(path, parse_read_options(request), read))[0]
+        return (await self.service.files.query(path, parse_read_options(request), read, needed="list,get-retention"))[0]
 
     @json_write_endpoint(
         "POST /v1/retention", "Set, extend or remove the retention of a version.",
@@ -104,7 +105,7 @@ def lock_configuration_command(path: str, body: shapes.ObjectLockConfigRequest) 
 
 
 def _visible_configurations(reader: Reader) -> list[LockConfiguration]:
-    tops = readable_roots()
+    tops = readable_roots("get-settings")
     return [
         one
         for one in reader.lock_configurations()

@@ -33,7 +33,7 @@ class QuotaRoutes(RouteGroup):
         after, limit = request.query.get("after"), request.query.get("limit")
         last = normalize(after) if after else ""
         (found, next_after), _ = await self.service.files.query(
-            None, parse_read_options(request), lambda reader: reader.quotas(readable_roots(), last, limit)
+            None, parse_read_options(request), lambda reader: reader.quotas(readable_roots("get-settings"), last, limit)
         )
         return json_response({"quotas": [quota_json(one) for one in found], "next": next_after})
 
@@ -43,7 +43,9 @@ class QuotaRoutes(RouteGroup):
     )  # fmt: skip
     async def get(self, request: Request) -> Response:
         path = normalize(request.path)
-        return (await self.service.files.query(path, parse_read_options(request), partial(_quota_response, path)))[0]
+        read = partial(_quota_response, path)
+        response, _ = await self.service.files.query(path, parse_read_options(request), read, needed="get-settings")
+        return response
 
     @json_write_endpoint(
         "PUT /v1/quotas/{path}", "Set the quota of a directory.",

@@ -49,7 +49,7 @@ from raftfs.server.api.protocol.parameters import (
     enum_schema,
     int_schema,
 )
-from raftfs.server.service import Service
+from raftfs.server.service import Service, required_actions
 from raftfs.server.service.authorization import (
     has_role,
     is_share_visitor,
@@ -104,8 +104,8 @@ class ReadRoutes(RouteGroup):
     )  # fmt: skip
     async def get_file(self, request: Request) -> Response:
         read, path = parse_read_options(request), normalize(request.path)
-        if has_role("reader", path) and exceeds_frame(request, path, self.service.reader):
-            require_role("reader", path)  # records that permissions were checked
+        if has_role("get", path) and exceeds_frame(request, path, self.service.reader):
+            require_role("get", path)  # records that permissions were checked
             return Response(status=0)
         return file_response(await self.service.files.open(path, read), request)
 
@@ -177,12 +177,13 @@ class ReadRoutes(RouteGroup):
     )
     async def get_directory(self, request: Request) -> Response:
         path, read, query = normalize(request.path), parse_read_options(request), request.query
-        tops = readable_subtrees(path)
+        tops = readable_subtrees(path, "list")
         list_page = _build_listing_reader(path, query, read.revision, tops)
         is_compact = request.headers.get("Accept") == key_listing.MEDIA_TYPE and not query.get("skip_pruned")
         page, info = await self.service.files.query(
             None if tops else path, read, list_page if is_compact else partial(_list_with_version_ids, list_page),
             cursor=None if is_share_visitor() else query.get("cursor"), prefix=query.get("prefix") or "",
+            needed="list",
         )  # fmt: skip
         info = replace(info, bucket_stamp=self.service.bucket_cache.state_of(path).stamp)
         if is_compact:
@@ -196,7 +197,9 @@ class ReadRoutes(RouteGroup):
         return respond()
 
     @operation(
-        "GET /v1/uploads", "List incomplete uploads.", text="Requires the `writer` role on `path`.", query=(
+        "GET /v1/uploads", "List incomplete uploads.",
+        text="Requires `list-uploads` on `path`. If `beginning` is as long as a generated name, `put` is enough.",
+        query=(
             *FRESHNESS_QUERY, LIMIT,
             Parameter("path", "List only uploads to this path or below it.", {"type": "string", "default": "/"}),
             Parameter("beginning", "List only uploads whose names start with this prefix."),
@@ -207,9 +210,12 @@ class ReadRoutes(RouteGroup):
     async def get_uploads(self, request: Request) -> Response:
         query, path = request.query, normalize(request.query.get("path") or ROOT)
         beginning, after, limit = query.get("beginning") or "", query.get("after") or "", query.get("limit")
-        require_role("writer", path)
+        needed = required_actions.to_list_uploads(beginning)
         found, _ = await self.service.files.query(
-            path, parse_read_options(request), lambda reader: reader.uploads(path, beginning, after, limit)
+            path,
+            parse_read_options(request),
+            lambda reader: reader.uploads(path, beginning, after, limit),
+            needed=needed,
         )
         next_after = found[-1].name if len(found) == limit else None
         return json_response({"uploads": list(map(_upload_json, found)), "next": next_after})

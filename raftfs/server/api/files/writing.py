@@ -51,8 +51,8 @@ from raftfs.server.api.protocol.parameters import (
     WRITE_QUERY,
     int_schema,
 )
-from raftfs.server.service import Service, WriteOptions
-from raftfs.server.service.authorization import Caller, current_caller
+from raftfs.server.service import Service, WriteOptions, required_actions
+from raftfs.server.service.authorization import Caller, current_caller, has_role
 from raftfs.server.service.bucket_cache import BucketCache
 from raftfs.server.service.files.body import UploadBody
 from raftfs.server.service.files.bucket_compatibility import from_older_gateway
@@ -143,7 +143,7 @@ class WriteRoutes(RouteGroup):
             raise InvalidRequest("If-Match is not supported when creating a directory")
         command = MakeDirectory(normalize(request.path), request.query.get("parents"), exist_ok=not if_absent)
         try:
-            return entry_response(await self.service.proposer.write(command, write))
+            return entry_response(_without_unreadable_metadata(await self.service.proposer.write(command, write)))
         except errors.AlreadyExists as error:
             if not if_absent:
                 raise
@@ -211,7 +211,8 @@ class WriteRoutes(RouteGroup):
             requested = set_metadata_command(request.path, await read_json(request, models.MetadataPatch), if_match)
             command = from_older_gateway(requested, self.service.reader)
             with not_found_as_412(must_exist):
-                return entry_response(await self.service.proposer.write(command, parse_write_options(request)))
+                result = await self.service.proposer.write(command, parse_write_options(request))
+            return entry_response(_without_unreadable_metadata(result))
 
         return run
 
@@ -234,9 +235,8 @@ class WriteRoutes(RouteGroup):
             )  # fmt: skip
             body = UploadBody(request.body.bytes_or_stream(), request.body.size, size_max=limits.APPEND_BYTES_MAX)
             with not_found_as_412(must_exist):
-                return entry_response(
-                    await self.service.uploads.put(command, body, parse_write_options(request), sha256=sha256)
-                )
+                result = await self.service.uploads.put(command, body, parse_write_options(request), sha256=sha256)
+            return entry_response(_without_unreadable_metadata(result))
 
         return run
 
@@ -290,12 +290,19 @@ def entry_response(result: Result, *, status: int | None = None) -> Response:
     return json_response(entry_json(result.stat), status=status, headers=headers)
 
 
+def _without_unreadable_metadata(result: Result) -> Result:
+    """Omit the metadata of an entry that existed before the write, if the caller may only write."""
+    if result.stat is None or has_role(required_actions.STAT, result.stat.path):
+        return result
+    return replace(result, stat=replace(result.stat, metadata={}))
+
+
 def file_deleted_response(service: Service, path: str, result: Result, caller: Caller | None) -> Response:
     """Return the response to a file's deletion. It reports whether the parent directory is now empty, which saves the
     S3 gateway a listing."""
     headers = revision_headers(result) | bucket_headers(service.bucket_cache, path, result.marker_id)
     parent = split(path)[0]
-    if caller is None or caller.has_role("reader", parent):
+    if caller is None or caller.has_role(("list", "delete"), parent, is_directory=True):
         # The file is already deleted, so a failure to read the hint must not be reported as a failure of the write.
         with suppress(errors.RaftfsError):
             if (is_empty := service.reader.is_empty_since(parent, result.revision)) is not None:

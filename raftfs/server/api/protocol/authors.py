@@ -44,7 +44,9 @@ class VisibleAuthors:
 
     def fields(self, path: str, **revisions: int | None) -> dict[str, Any]:
         """Return a JSON field for each of the loaded ``revisions`` that has an author."""
-        if not self._authors or not (self._caller is None or self._caller.has_role("reader", path)):
+        if not self._authors or not (
+            self._caller is None or self._caller.has_role(("get", "list", "list-versions"), path)
+        ):
             return {}
         return {name: author_json(self._authors[at]) for name, at in revisions.items() if at in self._authors}
 

@@ -16,7 +16,7 @@ from raftfs import limits
 from raftfs.compatibility.formats import Since
 from raftfs.errors import Conflict, InvalidRequest, Pruned, TooLarge, UploadNotFound
 from raftfs.server.chunks import hash_chunk
-from raftfs.server.service.authorization import require_role
+from raftfs.server.service.authorization import require_role, require_version_access
 from raftfs.server.service.files.copy_ranges import RangeCopier, SourceRange
 from raftfs.server.service.files.patch_compaction import PatchCompactor, patch_series_fill_ratio
 from raftfs.server.service.files.slices import Slice, open_slice, require_unambiguous
@@ -208,8 +208,10 @@ class FileComposer:
             self._proposer.access.authorize(UploadAbort(upload.id))
             staged.append(upload.id)
             return SourceRange.whole(upload.id, upload.offset)
-        require_role("reader", part.path)
+        require_role("get" if part.revision is None else ("get", "get-versions"), part.path)
         version = open_slice(self._reader, part)
+        if part.revision is not None:
+            require_version_access(self._reader, version.stat, "get-versions")
         if write.may_confuse_revisions:
             require_unambiguous(self._reader, part, version)
         size = version.stat.size

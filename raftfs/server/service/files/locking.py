@@ -17,10 +17,12 @@ from raftfs import limits, paths
 from raftfs.errors import DeadlineExceeded, InvalidRequest, NotFound, Pruned, RaftfsError
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.revisions import StoreRevision
+from raftfs.server.service import required_actions
 from raftfs.server.service.authorization import current_caller, has_role, require_role
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
+from raftfs.server.service.required_actions import Need
 from raftfs.server.state import Claim, Delegate, Delegation, Lock, LockSet, Result
 
 _RECALLS_RPC: Final = "locks.recalls"
@@ -41,9 +43,7 @@ class LockService:
         self._proposer.require_leader()
         self._access.authorize(command)
         if command.kind != "none":
-            self._require_inode_at_path(
-                "writer" if command.kind == "write" else "reader", command.path, command.inode, revision
-            )
+            self._require_inode_at_path(required_actions.to_lock(command.kind), command.path, command.inode, revision)
             await self._recall_delegation(command.path, command.inode, self._proposer.timeout_s(write.timeout_s))
         return await self._proposer.write(command, write)
 
@@ -53,16 +53,16 @@ class LockService:
         """Delegate the locks of a file to a lease, on the leader. Raises NotFound, and the errors of any write."""
         self._proposer.require_leader()
         self._access.authorize(command)
-        self._require_inode_at_path("writer", command.path, command.inode, revision)
+        self._require_inode_at_path("lock", command.path, command.inode, revision)
         return await self._proposer.write(command, write)
 
     async def list_locks(
         self, path: str, timeout_s: float, inode: int | None = None, revision: StoreRevision | None = None
     ) -> list[Lock]:
         """Return the locks on a file. Raises Forbidden, NotFound, and the errors of a linearizable read."""
-        require_role("reader", path)
+        require_role(required_actions.to_lock("read"), path)
         await self._access.require_valid_caller(timeout_s)
-        self._require_inode_at_path("reader", path, inode, revision)
+        self._require_inode_at_path(required_actions.to_lock("read"), path, inode, revision)
         while True:
             await self._recall_delegation(path, inode, timeout_s)
             with self._reader.transaction():
@@ -70,7 +70,7 @@ class LockService:
                 if self._reader.delegation(path, now_ms, inode) is None:
                     return self._reader.locks(path, now_ms, inode)
 
-    def _require_inode_at_path(self, role: str, path: str, inode: int | None, revision: StoreRevision | None) -> None:
+    def _require_inode_at_path(self, role: Need, path: str, inode: int | None, revision: StoreRevision | None) -> None:
         """Raise NotFound unless the inode is at ``path``, now or at ``revision``. Permissions apply to paths, so
         without this check a caller could lock files outside its scope by inode number."""
         if inode is None or has_role(role, paths.ROOT):
@@ -83,12 +83,12 @@ class LockService:
 
     async def list_delegations(self, lease: Claim, timeout_s: float) -> list[tuple[Delegation, bool]]:
         """Return a lease's delegations, each with whether it is recalled. The read is linearizable."""
-        require_role("writer", lease.name)
+        require_role("lock", lease.name)
         await self._access.require_valid_caller(timeout_s)
         recalled, caller = await self._exchange_recalls_with_leader(lease.token, None), current_caller()
         return [
             (one, one.number in recalled) for one in self._reader.delegations(lease, self._access.lease_time_ms())
-            if caller is None or one.inode is not None or caller.has_role("reader", one.path)
+            if caller is None or one.inode is not None or caller.has_role(("reader", "lock"), one.path)
         ]  # fmt: skip
 
     async def _recall_delegation(self, path: str, inode: int | None, timeout_s: float) -> None:

@@ -13,14 +13,18 @@ from raftfs.errors import ChunkUnavailable, DeadlineExceeded, NotFound
 from raftfs.paths import normalize
 from raftfs.revisions import StoreRevision
 from raftfs.server.chunks import hash_chunk
+from raftfs.server.service import required_actions
 from raftfs.server.service.authorization import (
     can_list,
+    has_role,
     is_share_visitor,
     readable_subtrees,
     require_history_access,
     require_listing_access,
     require_revision_access,
     require_role,
+    require_stat_access,
+    require_version_access,
     require_visible_entry,
 )
 from raftfs.server.service.chunk_replication.replicas import Replicas
@@ -33,6 +37,7 @@ from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import ReadInfo, ReadOptions, WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.repair.content_repair import ContentRepair
+from raftfs.server.service.required_actions import Need
 from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import ChunkRef, ExportedEntry, ExportPage, ObjectLock, Page, Reader, cursor_revision
 from raftfs.server.state.commands import FileVersion, Remove, Result, Stat
@@ -66,16 +71,21 @@ class Files:
 
     async def stat(self, path: str, read: ReadOptions) -> tuple[Stat, ReadInfo]:
         """Return the entry at the path, or raise NotFound. Metadata is omitted for a directory that the caller sees
-        only as an ancestor of readable paths."""
-        found, info = await self._authorize_and_look_up(path, read, self._reader.stat)
+        only as an ancestor of its grants, or because it may write into it."""
+        path = normalize(path)
+        only_directory = require_stat_access(path, is_past=read.revision is not None)
+        found, info = await self._look_up(path, read, self._reader.stat, required_actions.PAST_STAT, only_directory)
         if found.names_changed_ms and not can_list(found.path):
             found = msgspec.structs.replace(found, names_changed_ms=0)
         found, info = self.with_bucket_state(found, info)
-        return msgspec.structs.replace(found, metadata={}) if readable_subtrees(found.path) else found, info
+        return msgspec.structs.replace(found, metadata={}) if only_directory else found, info
 
     async def open(self, path: str, read: ReadOptions) -> OpenFile:
         """Open a version of the file for reading. Raises NotFound, IsADirectory."""
-        version, info = await self._authorize_and_look_up(path, read, self._reader.open)
+        path = normalize(path)
+        needed = "get" if read.revision is None else ("get", "get-versions")
+        is_ancestor = bool(readable_subtrees(path, needed))
+        version, info = await self._look_up(path, read, self._reader.open, "get-versions", is_ancestor)
         return self._open_version(version, info, read.revision)
 
     def open_unchecked(self, path: str, info: ReadInfo, revision: StoreRevision | None) -> OpenFile:
@@ -107,31 +117,42 @@ class Files:
         hold = partial(self.holds.hold_for_download, info.revision if revision is None else revision, "file")
         return OpenFile(version, info, self._reader, self._replicas, self._read_memory, self._repair, hold)
 
-    async def _authorize_and_look_up(
-        self, path: str, read: ReadOptions, get: Callable[[str, StoreRevision | None], Found | None]
+    async def _look_up(
+        self,
+        path: str,
+        read: ReadOptions,
+        get: Callable[[str, StoreRevision | None], Found | None],
+        for_earlier_version: Need,
+        only_directory: bool,
     ) -> tuple[Found, ReadInfo]:
-        path = normalize(path)
-        is_ancestor = bool(readable_subtrees(path))
-        age_ms = await self._read_gate.authorize_and_wait(None if is_ancestor else path, read)
+        """Look up a path for which the caller was authorized, if ``only_directory`` then only to see a directory."""
+        age_ms = await self._read_gate.authorize_and_wait(None, read)
         with self._reader.transaction():
             info = self._read_gate.build_read_info(self._reader, read, age_ms)
             require_visible_entry(self._reader, path)
             if read.revision is not None:
                 require_revision_access(self._reader, path, read.revision)
             found = get(path, read.revision)
-            if found is not None:
-                info = self.with_object_lock(info, found if isinstance(found, Stat) else found.stat)
-        if found is None or (is_ancestor and not (isinstance(found, Stat) and found.is_directory)):
-            raise NotFound(f"{path} does not exist")
+            if found is None:
+                raise NotFound(f"{path} does not exist")
+            stat = found if isinstance(found, Stat) else found.stat
+            if only_directory and not stat.is_directory:
+                if has_role(required_actions.EXISTENCE, path):  # it must not mistake the file for a missing one
+                    require_role("get", path)
+                raise NotFound(f"{path} does not exist")
+            if read.revision is not None and not only_directory:
+                require_version_access(self._reader, stat, for_earlier_version)
+            info = self.with_object_lock(info, stat)
         return found, info
 
     async def query(
         self, path: str | None, read: ReadOptions, get: Callable[[Reader], T], *, cursor: str | None = None,
-        prefix: str = "",
+        prefix: str = "", needed: Need = "reader",
     ) -> tuple[T, ReadInfo]:  # fmt: skip
         """Run ``get``, a query on the normalized path or its subtree, in the thread for long reads. If ``path`` is
         None, ``get`` must itself omit whatever the caller may not read. ``cursor`` comes from the previous page.
-        ``get`` returns only names that start with ``prefix``. Raises the errors of ``get``, and DeadlineExceeded."""
+        ``get`` returns only names that start with ``prefix``. ``needed``: the permission for the path. Raises the
+        errors of ``get``, and DeadlineExceeded."""
         if path is not None:
             require_listing_access(path, prefix)
         # A cursor pins the revision of the first page, which this node may not have reached yet.
@@ -140,7 +161,7 @@ class Files:
         if shown.revision is not None:
             require_history_access()
         deadline_s = asyncio.get_running_loop().time() + self._read_gate.timeout_s(read)
-        age_ms = await self._read_gate.authorize_and_wait(path, read)
+        age_ms = await self._read_gate.authorize_and_wait(path, read, needed)
 
         def work(reader: Reader) -> tuple[T, ReadInfo]:
             with reader.transaction():
@@ -170,6 +191,8 @@ class Files:
     ) -> tuple[ExportPage, ReadInfo]:
         """Return a page of ``Reader.export`` with all digests. Raises ChunkUnavailable, and the errors of ``query``."""
         path, lost = normalize(path), set[int]()
+        if not has_role("get-versions", path):  # a cursor can name any revision
+            since = None
 
         def get(reader: Reader) -> ExportPage:
             return reader.export(
@@ -182,7 +205,7 @@ class Files:
                 placeholders=placeholders,
             )
 
-        query = partial(self.query, path, read, get, cursor=cursor)
+        query = partial(self.query, path, read, get, cursor=cursor, needed=required_actions.READ_TREE)
         page, info = await self._repair.read_with_repair(query, f"a file in {path}", lost)
         return await self._with_all_digests(page, info), info
 
@@ -192,7 +215,7 @@ class Files:
         """Like ``export``, for ``Reader.export_entries`` and normalized paths."""
         require_history_access()
         for path in paths:
-            require_role("reader", path)
+            require_role(required_actions.READ_PAST_TREE, path)
         lost = set[int]()
         query = partial(self.query, None, read, lambda reader: reader.export_entries(paths, read.revision, since, lost))
         page, info = await self._repair.read_with_repair(query, "an exported file", lost)
@@ -202,7 +225,7 @@ class Files:
         """Return the bytes of each range, or None if it needs an ordinary read; see ``batch_reads``."""
         require_history_access()
         for wanted in ranges:
-            require_role("reader", wanted.path)
+            require_role("get-versions", wanted.path)
         pieces, _ = await self.query(None, read, lambda reader: [find_piece(reader, wanted) for wanted in ranges])
         return await self._workers.run(read_ranges, self._replicas.store, ranges, pieces)
 

@@ -19,6 +19,7 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.piece_reader import DownloadMemoryLimits, PieceRange, PieceReader
 from raftfs.server.service.options import ReadInfo, ReadOptions
 from raftfs.server.service.repair.content_repair import ContentRepair
+from raftfs.server.service.required_actions import Need
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import FileVersion, Stat
 
@@ -36,7 +37,7 @@ class ReadGate:
         """Return the read's timeout, or the node's default."""
         return self._timeout_s if read.timeout_s is None else read.timeout_s
 
-    async def authorize_and_wait(self, path: str | None, read: ReadOptions) -> int | None:
+    async def authorize_and_wait(self, path: str | None, read: ReadOptions, needed: Need = "reader") -> int | None:
         """Prepare a read at or below a normalized path. If ``path`` is None, the query checks permissions itself.
         Return the maximum staleness of the state in milliseconds; None if it is unknown or the read is linearizable.
 
@@ -44,7 +45,7 @@ class ReadGate:
         bounded read, or if this node is still restoring corrupt data.
         """
         if path is not None:
-            require_role("reader", path)
+            require_role(needed, path)
         if self._consensus.rejoin_reason is not None:
             raise Unavailable(
                 f"this node is restoring corrupt or lost data ({self._consensus.rejoin_reason}); send the request to "

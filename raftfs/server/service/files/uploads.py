@@ -375,7 +375,7 @@ class UploadService:
     async def stage_many(self, name: str, path: str, contents: Sequence[bytes], write: WriteOptions) -> None:
         """Stage several small contents in separate uploads, named ``part_name(name, 0)`` and so on. Idempotent."""
         path = paths.normalize(path)
-        require_role("writer", path)
+        require_role("put", path)
         async with self.take_exclusive_access(name):
             await self._proposer.read_barrier_as_leader(write)
             await self.verifier.verify((part_name(name, number) for number in range(len(contents))), write)

@@ -53,7 +53,7 @@ class WatchRegistry:
         does not exist yet), Unavailable, DeadlineExceeded.
         """
         prefix = normalize(prefix)
-        watch = Watch(self, readable_subtrees(prefix) or [prefix], current_caller(), progress=progress)
+        watch = Watch(self, readable_subtrees(prefix, "list") or [prefix], current_caller(), progress=progress)
         if len(self.open_watches) >= limits.WATCHERS_MAX:
             raise Overloaded(
                 f"this node already has {len(self.open_watches)} open watches, which is the limit", retry_after_s=1.0
