@@ -48,6 +48,12 @@ def run_python(run: Shell, package: str, job: str = "") -> str:
     return run(f'python "$JOBS/{job or package}_job.py"')
 
 
+def run_javascript(run: Shell, job: str) -> str:
+    if not (CLIENTS_DIR / "javascript.installed").exists():
+        skip_unsupported("the SDKs for JavaScript are not installed: scripts/clients.sh needs npm")
+    return run(f'node "$JOBS/{job}_job.cjs"')
+
+
 def use_s3cmd(run: Shell) -> None:
     found = run.environment
     host = found["AWS_ENDPOINT_URL"].removeprefix("http://")
@@ -85,14 +91,14 @@ def test_aws(run: Shell, fs: Client) -> None:
 
 @client("s3cmd", "Python")
 def test_s3cmd(run: Shell, fs: Client) -> None:
-    """`sync --preserve` in both directions, keeping modes and times; `del --recursive`"""
+    """`sync --preserve` in both directions, keeping modes and times; `del --recursive` with Signature Version 2"""
     use_s3cmd(run)
     run("s3cmd mb s3://$BUCKET")
     run("s3cmd sync --preserve --no-progress source/ s3://$BUCKET/tree/")
     assert stored_files(fs, f"/{run.bucket}/tree") == FILES
     run("s3cmd sync --preserve --no-progress s3://$BUCKET/tree/ back/")
     assert (local_files(run.directory / "back"), modes_and_mtimes(run.directory / "back")) == (FILES, {(MODE, MTIME)})
-    run("s3cmd del --recursive --force s3://$BUCKET && s3cmd rb s3://$BUCKET")
+    run("s3cmd --signature-v2 del --recursive --force s3://$BUCKET && s3cmd --signature-v2 rb s3://$BUCKET")
     assert not fs.exists(f"/{run.bucket}")
 
 
@@ -177,12 +183,19 @@ def test_deltalake(run: Shell, fs: Client) -> None:
 @client("AWS SDK for JavaScript v3", "JavaScript")
 def test_javascript(run: Shell, fs: Client) -> None:
     """streamed multipart upload with metadata and checksums, copy, paginated list, presigned URLs, batch delete"""
-    if not (CLIENTS_DIR / "javascript.installed").exists():
-        skip_unsupported("the AWS SDK for JavaScript is not installed: scripts/clients.sh needs npm")
-    run('node "$JOBS/javascript_job.cjs"')
+    run_javascript(run, "javascript")
     assert stored_files(fs, f"/{run.bucket}") == {"presigned": b"by URL"} | {
         f"copy/{k}": data for k, data in FILES.items()
     }
+    assert local_files(run.directory / "back") == FILES
+
+
+@client("MinIO SDK for JavaScript", "JavaScript")
+def test_minio_js(run: Shell, fs: Client) -> None:
+    """multipart upload with metadata, copy, list, tags, presigned URLs and forms, batch delete"""
+    run_javascript(run, "minio")
+    copies = {f"copy/{name}": data for name, data in FILES.items()}
+    assert stored_files(fs, f"/{run.bucket}") == copies | {"presigned": b"by form"}
     assert local_files(run.directory / "back") == FILES
 
 
