@@ -199,6 +199,10 @@ async def put_versioning(call: S3Call) -> Response:
     document = await call.read_xml_body("VersioningConfiguration")
     if document.stripped_text("MfaDelete") not in (None, "Disabled"):
         raise not_implemented_error("MFA delete")
+    if any(each.children for each in document.find_all("ExcludedPrefixes")):
+        raise not_implemented_error("MinIO's ExcludedPrefixes")
+    if document.stripped_text("ExcludeFolders") not in (None, "", "false"):
+        raise not_implemented_error("MinIO's ExcludeFolders (omit it: keys that end in / never have versions)")
     status = document.stripped_text("Status")
     if status not in ("Enabled", "Suspended"):
         raise S3Error("MalformedXML", "Status must be Enabled or Suspended")

@@ -212,7 +212,8 @@ async def delete_objects(call: S3Call) -> Response:
             one.stripped_text("ETag"), one.stripped_text("Size"), one.stripped_text("LastModifiedTime")
         )
         key = one.required_text("Key")
-        by_key[key.removeprefix("/")].append(_DeleteItem(key, one.stripped_text("VersionId"), condition))
+        version = one.stripped_text("VersionId") or None  # minio-js sends an empty one for a listed object
+        by_key[key.removeprefix("/")].append(_DeleteItem(key, version, condition))
     has_versioning = await _has_versioning(call)
     semaphore = asyncio.Semaphore(_CONCURRENCY)
 

@@ -64,6 +64,8 @@ SCHEMAS: Final[Mapping[str, Schema]] = {
     "RequestPaymentConfiguration": {"Payer": TEXT},
     "Retention": {"Mode": TEXT, "RetainUntilDate": TEXT, "EventHold": UNSUPPORTED, "EventHoldDuration": UNSUPPORTED},
     "Tagging": {"TagSet": _TAG_SET_SCHEMA},
-    "VersioningConfiguration": {"MfaDelete": TEXT, "Status": TEXT},
+    "VersioningConfiguration": {
+        "MfaDelete": TEXT, "Status": TEXT, "ExcludeFolders": TEXT, "ExcludedPrefixes*": {"Prefix": TEXT},
+    },
 }  # fmt: skip
 """Root element → its child elements in the S3 API model. Unlisted elements are ignored."""

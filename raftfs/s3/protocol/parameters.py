@@ -98,6 +98,7 @@ SUPPORTED_NAMES: Final[Mapping[str, str]] = {
 _SSE_HEADER: Final = "x-amz-server-side-encryption"
 _SSE_C_PREFIX: Final = f"{_SSE_HEADER}-customer-"
 _COPY_SOURCE_PREFIX: Final = "x-amz-copy-source-"
+_EXTRACT_HEADER: Final = "x-minio-extract"  # MinIO then reads the files inside ZIP archives
 _GRANT_PREFIX: Final = "x-amz-grant-"
 _PROTECTION_PREFIXES: Final = f"{_SSE_HEADER} {_GRANT_PREFIX} x-amz-object-lock-"
 _SPECIAL_WRITE_HEADERS: Final = "content-range x-amz-write-offset-bytes x-amz-rename-source"
@@ -106,9 +107,10 @@ _REJECTED_PREFIXES: Final[Mapping[str, str]] = {
     "CopyObject": f"{_PROTECTION_PREFIXES} {_SPECIAL_WRITE_HEADERS} {_COPY_SOURCE_PREFIX}",
     "CreateBucket": f"{_GRANT_PREFIX} x-amz-bucket-namespace",
     "CreateMultipartUpload": _PROTECTION_PREFIXES,
-    "GetObject": _SSE_C_PREFIX,
+    "GetObject": f"{_SSE_C_PREFIX} {_EXTRACT_HEADER}",
     "GetObjectAttributes": _SSE_C_PREFIX,
-    "HeadObject": _SSE_C_PREFIX,
+    "HeadObject": f"{_SSE_C_PREFIX} {_EXTRACT_HEADER}",
+    "ListObjectsV2": _EXTRACT_HEADER,
     "ListParts": _SSE_C_PREFIX,
     "PostObject": f"{_PROTECTION_PREFIXES} {_SPECIAL_WRITE_HEADERS}",
     "PutBucketAcl": _GRANT_PREFIX,

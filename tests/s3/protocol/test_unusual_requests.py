@@ -15,6 +15,9 @@ from botocore.auth import S3SigV4QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
+from minio import Minio
+from minio.error import MinioException
+from minio.versioningconfig import VersioningConfig
 
 from tests.s3.conftest import Endpoint
 from tests.s3.operations.test_objects import error_code
@@ -186,3 +189,26 @@ def test_impossible_prefixes_list_nothing(s3: Any, bucket: str) -> None:
     for prefix in ("a//b", "/", "//x/", "../", "x" * 300 + "/"):
         for call in (s3.list_objects, s3.list_objects_v2, s3.list_object_versions, s3.list_multipart_uploads):
             assert not {"Contents", "Versions", "Uploads"} & call(Bucket=bucket, Prefix=prefix).keys()
+
+
+def test_empty_version_id_in_a_bulk_delete_names_no_version(s3: Any, bucket: str) -> None:
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    version = s3.put_object(Bucket=bucket, Key="k", Body=b"x")["VersionId"]
+    (deleted,) = s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": "k", "VersionId": ""}]})["Deleted"]
+    assert deleted["DeleteMarker"]
+    assert s3.get_object(Bucket=bucket, Key="k", VersionId=version)["Body"].read() == b"x"
+
+
+def test_unsupported_extensions_of_minio_are_rejected(endpoint: Endpoint, s3: Any, bucket: str) -> None:
+    client = Minio(endpoint.url.removeprefix("http://"), endpoint.key, endpoint.secret, secure=False)
+    for options in ({"exclude_folders": True}, {"excluded_prefixes": ["tmp/", "cache/"]}):
+        with pytest.raises(MinioException, match=r"NotImplemented.*MinIO's Exclude"):
+            client.set_bucket_versioning(bucket, VersioningConfig("Enabled", **options))
+    assert "Status" not in s3.get_bucket_versioning(Bucket=bucket)
+    client.set_bucket_versioning(bucket, VersioningConfig("Enabled", exclude_folders=False, excluded_prefixes=[]))
+
+    extract = {"x-minio-extract": "true"}
+    with pytest.raises(MinioException, match=r"NotImplemented.*x-minio-extract"):
+        client.get_object(bucket, "a.zip/b", request_headers=extract)
+    with pytest.raises(MinioException, match=r"NotImplemented.*x-minio-extract"):
+        list(client.list_objects(bucket, "a.zip/", extra_headers=extract))
