@@ -69,6 +69,12 @@ AFTER_IMPORT = [
         "MinIO does not repeat the ID null, or the ID of a version whose retention it returns.",
         only_in="copy",
     ),
+    Exclusion(
+        "S3 get_bucket_lifecycle_configuration .*",
+        r"TransitionDefaultMinimumObjectSize|headers\.x-amz-transition-default-minimum-object-size",
+        "raftfs returns this default as AWS does, because Terraform waits for it.",
+        only_in="copy",
+    ),
     Exclusion("S3 list_object_versions .*", "NextVersionIdMarker", "It is empty on the last page.", only_in="original"),
     Exclusion(
         r"S3 get_object \S+ \S+/ null",
