@@ -112,9 +112,10 @@ class Author(_Response):
         return self.name if self.type == "token" else f"{self.type}:{self.name}"
 
     def __str__(self) -> str:
-        """Return a label for people. Only that of a token has no space, so a token cannot pose as anything else."""
+        """Return a label for people. Only that of a token has no space, so a token cannot pose as anything else.
+        That of a person ends with ``PROVIDER:SUB``, because people choose their display names."""
         if self.type == "person":
-            return f"{self.name or self.subject} ({self.provider})"
+            return f"{self.name or 'person'} ({self.provider}:{self.subject})"
         return {"token": self.name, "root": "root token"}.get(self.type, f"{self.type} {self.name}")
 
 

@@ -150,6 +150,7 @@ class Binding(_Response):
     - ``conditions``: all of them must hold.
     - ``claim``, ``value``: the condition, if there is only one and it has a value. Otherwise both are empty.
     - ``warnings``: why the binding probably matches nobody, or more than was intended.
+    - ``creator``, ``imported_by``, ``ancestors``: as in ``TokenEntry``.
     """
 
     name: str
@@ -159,6 +160,9 @@ class Binding(_Response):
     conditions: list[Condition] = Field(default_factory=list)
     grants: list[Grant]
     warnings: list[str] = Field(default_factory=list)
+    creator: str | None = None
+    imported_by: str | None = None
+    ancestors: list[str] = Field(default_factory=list)
 
     @model_validator(mode="after")
     def _add_short_form(self) -> Self:

@@ -9,7 +9,7 @@ import typer
 
 from raftfs.errors import AlreadyExists
 from raftfs_cli.arguments import connection
-from raftfs_cli.commands.admin.tokens import grants_text
+from raftfs_cli.commands.admin.tokens import creator_text, grants_text
 from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
@@ -86,8 +86,8 @@ def create(
 def list_bindings() -> None:
     """List the bindings."""
     found = connection.run_with_client(lambda client: client.binding_list())
-    rows = [(one.name, _match_text(one), grants_text(one)) for one in found]
-    output.result(found, *output.align_columns([("NAME", "MATCH", "PERMISSIONS"), *rows]))
+    rows = [(one.name, _match_text(one), grants_text(one), creator_text(one)) for one in found]
+    output.result(found, *output.align_columns([("NAME", "MATCH", "PERMISSIONS", "CREATOR"), *rows]))
     for binding in found:
         _print_warnings(binding)
 

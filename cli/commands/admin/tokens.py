@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
@@ -12,7 +13,8 @@ import typer
 
 from raftfs.amounts import accept_minutes, parse_duration
 from raftfs.disk import text_files
-from raftfs.errors import ConfigError
+from raftfs.errors import ConfigError, Forbidden, RaftfsError
+from raftfs.wording import plural
 from raftfs_cli.arguments import connection
 from raftfs_cli.arguments.amounts import parsing_option
 from raftfs_cli.terminal import output
@@ -81,8 +83,13 @@ def create(
     rate: Annotated[
         int, typer.Option(metavar="N", min=0, help="Rate limit in requests per second per node; 0 means no limit.")
     ] = 0,
+    issuer: Annotated[
+        bool,
+        typer.Option("--issuer", help="Let the tokens that this one creates outlive it and exceed its rate limit."),
+    ] = False,
 ) -> None:
-    """Create an access token or an S3 access key, or authorize a client certificate. The secret is shown only once."""
+    """Create an access token or an S3 access key, or authorize a client certificate. The secret is shown only once.
+    It expires no later than your own token and shares its rate limit, unless yours is an issuer."""
     if certificate and file is not None:
         raise typer.BadParameter("cannot be combined with --certificate, which creates no token", param_hint="--file")
     if certificate and (s3 or replace):
@@ -93,13 +100,24 @@ def create(
     given = _read_s3_secret(file, secret_env) if s3 else None if file is None else _load_or_create_token(file)[0]
 
     async def work(client: AsyncClient) -> tuple[str | None, bool]:
+        has_auth = await _has_access_control(client)  # first, because the caller may replace its own token
+        created = None
         if certificate:
-            await client.certificate_allow(name, grants or [], expires_s=expires_s, requests_per_s=rate)
-            return None, await _has_access_control(client)
-        created = await client.token_create(
-            name, grants or [], token=given, expires_s=expires_s, requests_per_s=rate, s3=s3, replace=replace
-        )
-        return created, await _has_access_control(client)
+            await client.certificate_allow(name, grants or [], expires_s=expires_s, requests_per_s=rate, issuer=issuer)
+        else:
+            created = await client.token_create(
+                name,
+                grants or [],
+                token=given,
+                expires_s=expires_s,
+                requests_per_s=rate,
+                s3=s3,
+                replace=replace,
+                issuer=issuer,
+            )
+        if has_auth and not output.is_json_mode():
+            await _report_inherited_limits(client, name, expires_s, rate)
+        return created, has_auth
 
     token, has_auth = connection.run_with_client(work)
     where = {} if certificate else {"secret" if s3 else "token": token} if file is None else {"file": str(file)}
@@ -112,6 +130,23 @@ def create(
     _warn_if_auth_disabled(has_auth)
 
 
+async def _report_inherited_limits(client: AsyncClient, name: str, expires_s: float | None, rate: int) -> None:
+    found = []
+    with suppress(RaftfsError):  # the new secret must be printed in any case
+        found = [one for one in await client.token_list() if one.name == name]
+    for token in found:
+        if token.expires_ms is not None and _is_shorter(token.expires_ms - token.created_ms, expires_s):
+            output.say(
+                f"raftfs: {name} cannot outlive its creator, so it expires {output.local_time(token.expires_ms)}"
+            )
+        if token.requests_per_s != rate:
+            output.say(f"raftfs: {name} shares its creator's limit of {token.requests_per_s} requests per second")
+
+
+def _is_shorter(lifetime_ms: int, requested_s: float | None) -> bool:
+    return requested_s is None or lifetime_ms < round(requested_s * 1000)
+
+
 @app.command("list")
 @connection.with_client_options
 def list_tokens(
@@ -119,6 +154,12 @@ def list_tokens(
         bool, typer.Option("--people", help="Instead, list the sessions and personal keys of single sign-on.")
     ] = False,
     person: Annotated[str | None, typer.Option(metavar="PROVIDER:SUB", help="Like --people, for one person.")] = None,
+    descendants_of: Annotated[
+        str | None,
+        typer.Option(
+            metavar="CREATOR", help="List only what this token or person:PROVIDER:SUB created, also through others."
+        ),
+    ] = None,
 ) -> None:
     """List the tokens and certificates that you have permission to revoke."""
     people = people or person is not None
@@ -129,16 +170,18 @@ def list_tokens(
         )
 
     found, has_auth = connection.run_with_client(work)
+    if descendants_of is not None:
+        found = [one for one in found if descendants_of in one.ancestors]
     rows = [
         (
             one.name,
-            (one.kind or one.type).replace("_", " "),
+            _type_text(one),
             grants_text(one),
             output.utc_date(one.created_ms),
             output.utc_date(one.expires_ms),
             one.requests_per_s or "unlimited",
             output.format_local_time_or_dash(one.last_used_ms or 0),
-            person_text(one),
+            person_text(one) if people else creator_text(one),
         )
         for one in found
     ]
@@ -150,7 +193,7 @@ def list_tokens(
         "EXPIRES",
         "REQUESTS/S",
         "LAST USED",
-        "PERSON" if people else "",
+        "PERSON" if people else "CREATOR",
     )
     output.result(found, *output.align_columns([headings, *rows], right=[5]))
     _warn_if_auth_disabled(has_auth)
@@ -178,20 +221,61 @@ def revoke(
             show_default=False,
         ),
     ] = None,
+    descendants: Annotated[
+        bool,
+        typer.Option(
+            "--descendants",
+            help="Also revoke the tokens, keys, shares and bindings that it created, directly or through others.",
+        ),
+    ] = False,
 ) -> None:
-    """Revoke tokens and certificates, effective from the next request. Use --shares if a token was stolen; it also
-    works after the token has been revoked. Files with the ACL public-read stay public: find them with `raftfs find
+    """Revoke tokens and certificates, effective from the next request. Use --descendants if a token was stolen; it
+    also works after the token has been revoked. Files with the ACL public-read stay public: find them with `raftfs find
     --public`, and make them private with `raftfs share --revoke-acls`."""
+    if descendants and shares is False:
+        raise typer.BadParameter("cannot be combined with --keep-shares", param_hint="--descendants")
     if person is not None:
         if names:
             raise typer.BadParameter("cannot be combined with NAME", param_hint="--person")
-        _revoke_person(person, shares, tokens)
+        _revoke_person(person, shares, tokens, descendants)
         return
     if not names or tokens:
         raise typer.BadParameter("--tokens requires --person" if tokens else "specify the NAME of a token, or --person")
+    if descendants:
+        _revoke_with_descendants(names)
+    else:
+        _revoke_tokens(names, shares)
+
+
+def _revoke_with_descendants(names: list[str]) -> None:
+    async def work(name: str, client: AsyncClient) -> dict[str, list[str]]:
+        found = await _list_descendants(name, client)
+        await client.token_revoke(name, descendants=True)
+        return found
+
+    revoked = {name: connection.run_with_client(partial(work, name)) for name in names}
+    lines = []
+    for name, found in revoked.items():
+        lines.append(f"{name}: revoked, with its descendants")
+        lines += [f"  {kind}: {' '.join(listed)}" for kind, listed in found.items() if listed]
+    output.result({"revoked": names, "descendants": revoked}, *lines)
+
+
+async def _list_descendants(name: str, client: AsyncClient) -> dict[str, list[str]]:
+    is_admin = any((one.role, one.prefix) == ("admin", "/") for one in (await client.whoami()).grants)
+    bindings = await client.binding_list() if is_admin else []
+    return {
+        "tokens": [one.name for one in await client.token_list() if name in one.ancestors and one.name != name],
+        "shares": [one.name for one in await client.shares() if name in one.ancestors],
+        "bindings": [one.name for one in bindings if name in one.ancestors],
+    }
+
+
+def _revoke_tokens(names: list[str], shares: bool | None) -> None:
     should_prompt = shares is None and sys.stdin.isatty() and sys.stderr.isatty() and not output.is_json_mode()
     # Checked first, because the caller may revoke its own token.
     has_auth = connection.run_with_client(_has_access_control)
+    tokens = [] if output.is_json_mode() else connection.run_with_client(_list_tokens_if_permitted)
     revoked: dict[str, list[ShareEntry]] = {}
     kept: dict[str, list[ShareEntry]] = {}
     for name in names:
@@ -212,15 +296,31 @@ def revoke(
                 f"raftfs: {_share_count_text(found)} created by {name} can still be used. "
                 f"If the token was stolen, run: raftfs token revoke --shares {name}"
             )
+        left = [one for one in tokens if name in one.ancestors and one.name not in names and one.parent not in names]
+        if left:
+            output.say(
+                f"raftfs: {plural(len(left), 'token')} created by {name} can still be used. "
+                f"If it was stolen, run: raftfs token revoke --descendants {name}"
+            )
     _warn_if_auth_disabled(has_auth)
 
 
-def _revoke_person(person: str, shares: bool | None, tokens: bool) -> None:
-    connection.run_with_client(lambda client: client.person_revoke(person, shares=bool(shares), tokens=tokens))
-    revoked = ["sessions", "personal keys", *(["shares"] if shares else []), *(["tokens"] if tokens else [])]
+def _revoke_person(person: str, shares: bool | None, tokens: bool, descendants: bool) -> None:
+    connection.run_with_client(
+        lambda client: client.person_revoke(person, shares=bool(shares), tokens=tokens, descendants=descendants)
+    )
+    extras = {"shares": shares, "tokens": tokens, "descendants": descendants}
+    revoked = ["sessions", "personal keys", *(name for name, is_set in extras.items() if is_set)]
     output.result({"person": person, "revoked": revoked}, f"{person}: revoked {', '.join(revoked)}")
-    if shares is None and not output.is_json_mode():
+    if shares is None and not descendants and not output.is_json_mode():
         output.say("raftfs: share links that this person created stay valid; add --shares to revoke them")
+
+
+async def _list_tokens_if_permitted(client: AsyncClient) -> list[TokenEntry]:
+    try:
+        return await client.token_list()
+    except Forbidden:
+        return []
 
 
 async def _list_token_share_links(name: str, client: AsyncClient) -> list[ShareEntry]:
@@ -307,6 +407,18 @@ def parse_expiry(text: str | None) -> float | None:
 def person_text(principal: TokenEntry | Whoami) -> str:
     """Return the owner of a session or personal key. The display name alone could pose as someone else."""
     return f"{principal.display_name} ({principal.person})" if principal.display_name else principal.person or ""
+
+
+def creator_text(credential: TokenEntry | Binding) -> str:
+    creator = "root token" if credential.creator == "root:root" else credential.creator or "unknown"
+    return creator if credential.imported_by is None else f"{creator} (imported by {credential.imported_by})"
+
+
+def _type_text(token: TokenEntry) -> str:
+    if token.parent is not None:
+        return f"key of {token.parent}"
+    text = (token.kind or token.type).replace("_", " ")
+    return f"{text} (issuer)" if token.issuer else text
 
 
 def grants_text(principal: TokenEntry | Whoami | Binding) -> str:

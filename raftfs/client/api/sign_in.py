@@ -181,17 +181,26 @@ class SignInMixin(BaseClientMixin):
             return []
 
     async def person_revoke(
-        self, person: str, *, shares: bool = False, tokens: bool = False, timeout: float | None = None
+        self,
+        person: str,
+        *,
+        shares: bool = False,
+        tokens: bool = False,
+        descendants: bool = False,
+        timeout: float | None = None,
     ) -> None:
         """Revoke all sessions and personal keys of a person, given as ``PROVIDER:SUB``. The person can sign in again
         for as long as the provider and a binding allow it.
 
         - ``shares``: also revoke the share links and public paths that the person created.
         - ``tokens``: also revoke the ordinary tokens that the person created as an administrator.
+        - ``descendants``: also revoke all tokens, keys, shares and bindings that descend from the person. This needs
+          data format 6.
 
         Raises NotFound, Forbidden.
         """
-        query = {name: "true" for name, is_set in (("shares", shares), ("tokens", tokens)) if is_set}
+        flags = {"shares": shares, "tokens": tokens, "descendants": descendants}
+        query = {name: "true" for name, is_set in flags.items() if is_set}
         await self._delete_sign_in(_url_path("people", person), timeout, query=query)
 
     async def _sign_in(self, timeout: float | None, *, s3: bool = False, **fields: Any) -> Credential:

@@ -26,11 +26,17 @@ const formatLastUse = ms => ms ? formatTimeAgo(ms) : ms === null ? "no use recor
 
 const nameCell = name => hasRole("admin", "/") ? make("a", {href: `#changes/${encodeURIComponent(name)}`, title: `Changes by ${name}`}, name) : name;
 
-function makeRow(credential) {
+function formatCreator({creator, imported_by: importer}) {
+  const text = creator === "root:root" ? "root token" : creator ?? "unknown";
+  return importer ? `${text} (imported by ${importer})` : text;
+}
+
+function makeRow(credential, _index, all) {
   const kind = credential.s3 ? "s3" : credential.type;
   return make("tr", {}, make("th", {scope: "row"}, nameCell(credential.name)), make("td", {}, KIND_LABELS[kind]), make("td", {}, formatGrants(credential.grants)),
     make("td", {}, formatLastUse(credential.last_used_ms)), make("td", {}, credential.expires_ms === null ? "never" : formatTime(credential.expires_ms)),
-    make("td", {}, make("button", {"aria-label": `Revoke ${credential.name}`, onclick: () => askToRevoke(credential.name, kind)}, "Revoke")));
+    make("td", {}, formatCreator(credential)),
+    make("td", {}, make("button", {"aria-label": `Revoke ${credential.name}`, onclick: () => askToRevoke(credential.name, kind, all)}, "Revoke")));
 }
 
 const reload = () => loadTable(body, "Could not load the tokens", async () => {
@@ -38,18 +44,27 @@ const reload = () => loadTable(body, "Could not load the tokens", async () => {
   fillTable(body, (await getJson("v1/tokens")).tokens.map(makeRow));
 });
 
-async function askToRevoke(name, kind) {
+async function askToRevoke(name, kind, all) {
   const id = encodeURIComponent(name);
   // A token must be revocable even if its shares cannot be listed.
   const shares = await getJson(`v1/shares?token=${id}`, {retryMs: 0}).then(found => found.shares.length, () => 0);
   const sharesText = shares === 1 ? "1 share" : `${formatCount(shares)} shares`;
   const box = shares ? make("input", {type: "checkbox", checked: true}) : null;
+  const tokens = all.filter(one => one.ancestors?.includes(name) && one.name !== name).length;
+  const descendantsBox = tokens ? make("input", {type: "checkbox"}) : null;
   showForm(`Revoke ${name}?`, "Revoke", async () => {
-    await request("DELETE", `v1/tokens/${id}${box?.checked ? "?shares" : ""}`);
-    notify(`Revoked ${name}${box?.checked ? ` and ${sharesText}` : ""}`);
+    if (descendantsBox?.checked) {
+      await request("DELETE", `v1/tokens/${id}?descendants`);
+      notify(`Revoked ${name} and its descendants`);
+    } else {
+      await request("DELETE", `v1/tokens/${id}${box?.checked ? "?shares" : ""}`);
+      notify(`Revoked ${name}${box?.checked ? ` and ${sharesText}` : ""}`);
+    }
     await reload();
   }, make("p", {}, `All further requests with this ${KIND_NOUNS[kind]} will be rejected. This cannot be undone.`),
-  box && make("label", {}, box, ` Also revoke the ${sharesText} that it created (do this if it was stolen)`));
+  box && make("label", {}, box, ` Also revoke the ${sharesText} that it created (do this if it was stolen)`),
+  descendantsBox && make("label", {}, descendantsBox,
+    ` Also revoke all its descendants: ${tokens === 1 ? "1 token" : `${formatCount(tokens)} tokens`}, and any shares and bindings (do this if it was stolen)`));
 }
 
 /** Show a new secret. It cannot be displayed again later. */
@@ -80,7 +95,7 @@ function askNewCredential() {
 }
 
 export const tokensView = tableView("tokens", "Access tokens", make("button", {class: "main", onclick: askNewCredential}, "New token"),
-  ["Name", "Type", "Permissions", "Last used", "Expires", ""], body,
+  ["Name", "Type", "Permissions", "Last used", "Expires", "Creator", ""], body,
   emptyState("key", "No tokens yet",
     "An access token gives a person or a program permissions on the paths that you choose, until it expires or you revoke it.",
     make("button", {onclick: askNewCredential}, "Create token")));

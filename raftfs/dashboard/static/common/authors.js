@@ -2,7 +2,7 @@
 
 import {make, nameElement} from "./dom.js";
 
-/** Return the same label as the command-line client. */
+/** Return the label of the command-line client, without the subject of a person. */
 export function authorLabel({type, name, provider, subject}) {
   if (type === "person") return `${name || subject} (${provider})`;
   return type === "token" ? name : type === "root" ? "root token" : `${type} ${name}`;

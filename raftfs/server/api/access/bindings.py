@@ -21,7 +21,7 @@ from raftfs.models.binding_conditions import (
 )
 from raftfs.models.sign_in import Binding, BindingList, BindingRequest
 from raftfs.paths import ROOT, normalize
-from raftfs.server.api.access.tokens import grants_json
+from raftfs.server.api.access.tokens import grants_json, lineage_json
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
 from raftfs.server.service import Service, WriteOptions
@@ -57,7 +57,8 @@ class BindingRoutes(RouteGroup):
         grants = [Grant(grant.role, normalize(grant.prefix)) for grant in body.grants]
         command = binding_command(request.path, body.provider, conditions, grants)
         result = await self.service.proposer.write(command, write)
-        return json_response(binding_json(self.service, command), status=201 if result.code is Code.CREATED else 200)
+        stored = next((one for one in self.service.reader.bindings(body.provider) if one.name == command.name), command)
+        return json_response(binding_json(self.service, stored), status=201 if result.code is Code.CREATED else 200)
 
     def _claims_in_use(self, provider: str) -> AbstractSet[str]:
         return {one.claim for binding in self.service.reader.bindings(provider) for one in binding.all_conditions}
@@ -99,4 +100,5 @@ def binding_json(service: Service, binding: commands.Binding | commands.SetBindi
         "conditions": [one.model_dump() for one in conditions],
         "grants": grants_json(binding.grants),
         "warnings": binding_warnings(conditions, None if provider is None else provider.config.issuer),
+        **lineage_json(binding.lineage if isinstance(binding, commands.Binding) else []),
     }
