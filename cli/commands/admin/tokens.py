@@ -296,7 +296,7 @@ def _revoke_tokens(names: list[str], shares: bool | None) -> None:
                 f"raftfs: {_share_count_text(found)} created by {name} can still be used. "
                 f"If the token was stolen, run: raftfs token revoke --shares {name}"
             )
-        left = [one for one in tokens if name in one.ancestors and one.name not in names and one.parent not in names]
+        left = [one for one in tokens if name in one.ancestors and not revoked.keys() & {one.name, one.parent}]
         if left:
             output.say(
                 f"raftfs: {plural(len(left), 'token')} created by {name} can still be used. "

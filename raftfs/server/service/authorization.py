@@ -4,7 +4,8 @@ The HTTP layer handles each request inside ``AccessControl.acting_as``, which st
 Reads check permissions at the read barrier. Commands are looked up in ``AccessControl._required_permissions``; an
 unlisted command requires an administrator. Work without a caller is the node's own and is unrestricted.
 
-A token's permissions never change. Its validity is checked against an up-to-date state (docs/design/security.md).
+A token's validity, and its permissions if those can change, are checked against an up-to-date state
+(docs/design/security.md).
 """
 
 from __future__ import annotations
@@ -43,6 +44,7 @@ T = TypeVar("T")
 _Permission = tuple[Need, str] | tuple[Need, str, str]
 """The arguments of ``Caller.require_role``: a need, a path and, optionally, a label that hides the path in errors."""
 _UPLOAD_PATH_LABEL: Final = "at the upload's destination"
+_REVOKED: Final = "the token or certificate was revoked, or has expired"
 _TOKENS_CACHED_MAX: Final = 1024
 ALL_PERMISSIONS: Final = (Grant("admin", paths.ROOT),)
 
@@ -297,12 +299,21 @@ class AccessControl:
         """Run the ``with`` block as the caller. If ``counted``, apply the caller's rate limit (TooManyRequests)."""
         self.note_use(caller)
         if counted:
-            self._rates.take(caller.token, caller.name, caller.requests_per_s, self._clock.monotonic())
+            self._count_request(caller)
         before = _caller.set(caller)
         try:
             yield
         finally:
             _caller.reset(before)
+
+    def _count_request(self, caller: Caller) -> None:
+        """Apply the caller's own rate limit, and those that it shares with its ancestors."""
+        rates = {(caller.name, caller.requests_per_s): None} if caller.requests_per_s else {}
+        for ancestor in () if caller.record is None else caller.record.lineage:
+            if ancestor.requests_per_s:
+                rates[ancestor.id, ancestor.requests_per_s] = None
+        for name, per_s in rates:
+            self._rates.take((name, per_s), name, per_s, self._clock.monotonic())
 
     def note_use(self, caller: Caller | None) -> None:
         if caller is not None and caller.token:
@@ -424,6 +435,8 @@ class AccessControl:
             return None
         if found.expires_at_ms is not None and found.expires_at_ms <= self._consensus.clocks.time_ms():
             return None
+        if found.has_changing_grants and not self._reader.is_token_valid(found.id, self._consensus.clocks.time_ms()):
+            return None
         return found
 
     def _cached_token(self, digest: bytes) -> Token | None:
@@ -443,7 +456,9 @@ class AccessControl:
         if caller is None:
             return
         if caller.token and not reader.is_token_valid(caller.token, self._consensus.clocks.time_ms()):
-            raise Unauthorized("the token or certificate was revoked, or has expired")
+            raise Unauthorized(_REVOKED)
+        if caller.record is not None and caller.record.has_changing_grants:
+            _require_unchanged(caller.record, reader.token_by_id(caller.token))
         if caller.member and caller.member not in self.member_ids:
             raise Unauthorized(f"{caller.member} is no longer a member")
         if (share := caller.share) is None:
@@ -464,9 +479,23 @@ class AccessControl:
         caller = _caller.get()
         if caller is None:
             return 0
+        self._refresh_grants(caller)
         for needed in self._required_permissions(command):
             caller.require_role(*needed)
         return caller.token
+
+    def _refresh_grants(self, caller: Caller) -> None:
+        """Give the caller its current grants, which may have changed during a long upload. The state machine rejects
+        the command if they change again before it is applied (``Envelope.grants_digest``)."""
+        record = caller.record
+        if record is None or not record.has_changing_grants or record.digest is None:
+            return
+        current = self._cached_token(record.digest)
+        if current is None or current.id != record.id:
+            raise Unauthorized(_REVOKED, outcome="not_applied")
+        if current.grants != record.grants:
+            caller.record = current
+            caller.grants = current.grants
 
     def _required_permissions(self, command: Command) -> Iterator[_Permission]:
         match command:
@@ -624,6 +653,8 @@ class AccessControl:
                     yield from self._permissions_to_revoke(commands.TokenRevoke(command.name))
             case commands.TokenRevoke():
                 yield from self._permissions_to_revoke(command)
+            case commands.CreateDependentKey():
+                pass  # the state machine checks the caller's relation to the parent
             case commands.CreatePersonalKey():
                 pass  # the state machine requires a session that has the key's permissions
             case _:
@@ -640,12 +671,17 @@ class AccessControl:
                 yield "lock", command.path
 
     def _permissions_to_revoke(self, command: commands.TokenRevoke) -> Iterator[_Permission]:
-        """Yield the permissions to revoke a token. If only its shares remain, permission to revoke one of them is
-        enough, because the state machine revokes only the shares that the caller may revoke."""
+        """Yield the permissions to revoke a token. If only its descendants or shares remain, permission to revoke
+        some of them is enough, because the state machine revokes only those that the caller may revoke."""
         found, caller = self._reader.token(name=command.name), _caller.get()
         if found is not None and caller is not None and may_revoke_as_owner(caller.record, found):
             yield from _any_permission()
             return
+        if found is None and command.descendants and caller is not None:
+            for grant in caller.grants:
+                if caller.has_role("admin", grant.prefix):
+                    yield "admin", grant.prefix
+                    return
         if found is None and command.shares:
             for share in self._reader.shares_created_by_token(command.name):
                 if has_role("writer", share.path):
@@ -710,8 +746,17 @@ class AccessControl:
             return self._reader.s3_secret(name) if is_valid else None
 
 
+def _require_unchanged(token: Token, current: Token | None) -> None:
+    """A request is authorized with the grants that it started with, so it must start again if they have changed."""
+    if current is None or current.digest != token.digest:
+        raise Unauthorized(_REVOKED)
+    if current.grants != token.grants:
+        detail = "the token's permissions changed during the request: try again"
+        raise Unavailable(detail, outcome="not_applied", retry_after_s=0.0)
+
+
 def _caller_from_token(token: Token) -> Caller:
-    name = token.name
+    name = token.parent_name if token.is_temporary else token.name
     if token.person is not None:  # shortened to what a share can record as its creator
         name = person_id(token.person).encode()[: limits.LEASE_HOLDER_BYTES_MAX].decode(errors="ignore")
     return Caller(name, token.grants, token.id, requests_per_s=token.requests_per_s, record=token)

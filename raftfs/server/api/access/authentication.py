@@ -53,18 +53,26 @@ class Authenticator:
         request.claim_connection_share(caller.name)
         # Forwarders often poll the progress of an upload; polls do not count toward the client's rate limit.
         with self._access.acting_as(caller, counted=not request.has_parameter("peek")):
-            if need is RequiredAccess.ADMIN:
-                caller.require_role("admin", ROOT)
-                await self._access.require_valid_caller(request.remaining_s())
-            if need is RequiredAccess.RIGHTS and not caller.grants:
-                raise Forbidden(
-                    f"permission denied: this request requires a permission on at least one path, and {caller.name} "
-                    "has none (its token or certificate grants no role, such as reader, on any path)"
-                )
-            response = await handler(request)
+            try:
+                await self._require_route_access(request, caller)
+                response = await handler(request)
+            except Forbidden:
+                if caller.record is not None and caller.record.has_changing_grants:
+                    await self._access.require_valid_caller(request.remaining_s())  # this node may lack a new grant
+                raise
         if need is RequiredAccess.PATHS and not caller.touched and not request.relayed and response.status < 400:
             raise RaftfsError(f"internal server error: {request.method} {request.route} did not check permissions")
         return response
+
+    async def _require_route_access(self, request: Request, caller: Caller) -> None:
+        if request.required_access is RequiredAccess.ADMIN:
+            caller.require_role("admin", ROOT)
+            await self._access.require_valid_caller(request.remaining_s())
+        if request.required_access is RequiredAccess.RIGHTS and not caller.grants:
+            raise Forbidden(
+                f"permission denied: this request requires a permission on at least one path, and {caller.name} "
+                "has none (its token or certificate grants no role, such as reader, on any path)"
+            )
 
     def authorize_from_local_state(self, request: Request) -> Caller | None:
         """Return the caller if its token is already in this node's state and permits this file request. Otherwise
@@ -173,7 +181,7 @@ class Authenticator:
 
 def _record_for_audit(request: Request, caller: Caller) -> None:
     request.client.name, request.client.touched = caller.name, caller.touched
-    if (token := caller.record) is not None and token.person is not None:
+    if (token := caller.record) is not None and (token.person is not None or token.is_temporary):
         request.client.token = token.name
 
 

@@ -13,6 +13,7 @@ from raftfs.models import ShareEntry, ShareList, ShareRequest
 from raftfs.net.tokens import public_share_name, share_name
 from raftfs.paths import normalize
 from raftfs.server.api.access.passwords import hash_password
+from raftfs.server.api.access.tokens import ancestor_ids
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.service import WriteOptions
@@ -93,4 +94,5 @@ def _share_json(share: Share) -> dict[str, Any]:
         "name": share.name, "path": share.path, "type": "public" if share.digest is None else "link",
         "maker": share.creator or None, "created_ms": share.created_ms, "expires_ms": share.expires_at_ms,
         "password": share.password is not None, "listing": share.lists, "policy": share.policy is not None,
+        "ancestors": ancestor_ids(share.lineage),
     }  # fmt: skip

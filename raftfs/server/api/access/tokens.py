@@ -87,6 +87,8 @@ class TokenRoutes(RouteGroup):
     )
     async def whoami(self, request: Request) -> Response:
         caller = current_caller()
+        if caller is not None and caller.record is not None and caller.record.has_changing_grants:
+            await self.service.access.require_valid_caller(request.remaining_s())
         name, grants = (None, ALL_PERMISSIONS) if caller is None else (caller.name, caller.grants)
         found: dict[str, Any] = {"name": name, "grants": grants_json(grants)}
         if caller is not None and (token := caller.record) is not None and token.person is not None:

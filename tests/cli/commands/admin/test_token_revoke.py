@@ -85,3 +85,14 @@ def test_public_files_are_found_and_made_private(raftfs: Raftfs, cluster: LocalC
     assert "public-read" not in raftfs("stat", "/site/a").out
     assert raftfs("share", "--revoke-acls", "/site").out == "/site: ACLs revoked: 2\n"
     assert raftfs("find", "--public").out == "/elsewhere\n"
+
+
+def test_descendants_are_listed_and_revoked(raftfs: Raftfs) -> None:
+    raftfs("token", "create", "lead", "admin:/team", "--expires", "1h", "--file", "lead")
+    created = raftfs("--token", "@lead", "token", "create", "planted", "reader:/team")
+    assert "planted cannot outlive its creator" in created.err
+    _, row = raftfs("token", "list", "--descendants-of", "lead").out.splitlines()
+    assert (row.split()[0], row.split()[-1]) == ("planted", "lead")
+    advice = raftfs("token", "revoke", "lead").err.partition("run: raftfs ")[2]
+    assert raftfs(*advice.split()).out == "lead: revoked, with its descendants\n  tokens: planted\n"
+    assert "planted" not in raftfs("token", "list").out
