@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftfs import buckets, paths
+from raftfs import buckets, paths, permissions
 from raftfs.client import AsyncClient
 from raftfs.client.api.shares import revoke_token_and_its_shares
 from raftfs.client.http.request import Request
@@ -165,7 +165,7 @@ class LegacyReader:
 
     async def _list_all_shares(self) -> list[ShareEntry]:
         grants = (await self._client.whoami()).grants
-        if not any(grant.prefix == paths.ROOT and grant.role != "reader" for grant in grants):
+        if not permissions.allows(grants, "publish", paths.ROOT):
             raise Forbidden("listing all shares requires the permission admin:/ or writer:/")
         return await self._client.shares()
 

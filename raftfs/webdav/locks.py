@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 from urllib.parse import quote
 from xml.etree.ElementTree import Element
 
-from raftfs import paths
+from raftfs import paths, permissions
 from raftfs.client import AsyncClient, HeldLease
 from raftfs.errors import LeaseLost, NotFound, RaftfsError, Unauthorized
 from raftfs.limits import LEASE_HOLDER_BYTES_MAX
@@ -207,7 +207,7 @@ class DavLockManager:
 
     async def _caller_sees_all_locks(self) -> bool:
         identity = await self._store.whoami()
-        return any(grant.prefix == paths.ROOT for grant in identity.grants)
+        return permissions.allows(identity.grants, "list", paths.ROOT)
 
     async def acquire(self, lock: DavLock, ttl_s: float) -> DavLock:
         """Acquire a lock and return it. Raises DavError if it conflicts with an earlier lock."""

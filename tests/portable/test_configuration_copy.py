@@ -368,3 +368,16 @@ async def test_export_continues_across_pages(clusters: Clusters) -> None:
     found = await export(source)
     assert [one.path for one in found.buckets] == names
     assert [one.path for one in found.quotas] == names[-1:]
+
+
+@pytest.mark.parametrize("target_format", [5, 6])
+async def test_actions_are_copied_or_reported_but_never_dropped(clusters: Clusters, target_format: int) -> None:
+    source, target = await clusters.start("a"), await clusters.start("b", target_format)
+    await source.token_create("app", ["get,put,below:/team"])
+    await source.binding_set("ci", "sso", "groups", "ci", ["put:/team"])
+    omissions = await copy(await export(source), target)
+    copied = [grant.role for one in (*await target.token_list(), *await target.binding_list()) for grant in one.grants]
+    if target_format == 6:
+        assert (copied, omissions) == (["get,put,below", "put"], [])
+    else:
+        assert (copied, len(omissions)) == ([], 2)

@@ -48,8 +48,9 @@ def create(
         list[str] | None,
         typer.Argument(
             metavar="[ROLE:PATH...]",
-            help="Permissions: the role reader, writer or admin on PATH and its contents. Without any, the token can "
-            "only read the cluster status.",
+            help="Permissions on PATH and its contents. ROLE is reader, writer, admin, or a list of actions: "
+            "get,list,put,delete for an application, put for uploads only, reader,put,delete for backups that cannot "
+            "delete versions. Without any, the token can only read the cluster status.",
         ),
     ] = None,
     file: Annotated[

@@ -12,7 +12,7 @@ from typing import IO, TYPE_CHECKING, Annotated, Any, Literal
 import typer
 
 from raftfs import limits, paths
-from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, NotFound, Pruned, RaftfsError
+from raftfs.errors import Forbidden, InvalidRequest, IsADirectory, NotADirectory, NotFound, Pruned, RaftfsError
 from raftfs.revisions import FileRevision
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection, store_paths, targets
@@ -327,6 +327,8 @@ async def is_store_directory(client: AsyncClient, path: str) -> bool:
     try:
         return (await client.stat(path)).type == "directory"
     except (NotFound, NotADirectory):
+        return False
+    except Forbidden:  # a token that may only upload can look up directories, but not files
         return False
 
 

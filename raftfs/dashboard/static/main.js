@@ -76,7 +76,7 @@ addPanelSection(historyLinksSection);
 addPanelSection(versionsSection);
 const initialPath = await initialDirectory();
 addBucketsView();
-if (hasRoleAnywhere("writer")) addView("shared", "Shared", sharesView, openShares);
+if (hasRoleAnywhere("publish")) addView("shared", "Shared", sharesView, openShares);
 if (hasSession()) addView("keys", "Keys", personalKeysView, openPersonalKeys);
 addAdministration();
 addNewTextFileButton();

@@ -13,7 +13,7 @@ import os
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Final
 
-from raftfs import paths
+from raftfs import buckets, paths, permissions
 from raftfs.errors import Forbidden, NoSuchRoute, Unauthorized
 from raftfs.models import Grant
 from raftfs.mount.cache.inode_table import InodeTable
@@ -37,6 +37,9 @@ _RENAME_NAME_OFFSETS: Final[Mapping[int, int]] = {Opcode.RENAME: abi.RENAME.size
 _MUTATING_OPCODES: Final = frozenset({
     Opcode.OPEN, Opcode.SETATTR, Opcode.SETXATTR, Opcode.REMOVEXATTR, *_NAME_OFFSETS, *_RENAME_NAME_OFFSETS,
 })  # fmt: skip
+_ENTRY_ACTIONS: Final[Mapping[int, str]] = {Opcode.UNLINK: "delete", Opcode.RMDIR: "delete"}
+_BUCKET_ACTIONS: Final[Mapping[int, str]] = {Opcode.MKDIR: "create-bucket", Opcode.RMDIR: "delete-bucket"}
+_RENAME_ACTIONS: Final = "get,list,put,delete"
 
 
 class WritePermissions:
@@ -44,7 +47,9 @@ class WritePermissions:
 
     def __init__(self, store: MountClient, tree: InodeTable, on_change: Callable[[], None]) -> None:
         self._store, self._tree, self._on_change = store, tree, on_change
+        self._grants = [Grant(role="writer")]
         self._writable_prefixes = [paths.ROOT]
+        self._has_all_actions = True  # in the whole mount
         self.is_rejected = False  # the store does not accept the token or certificate at all
         self._fetched_s = float("-inf")
         self._fetch_lock = asyncio.Lock()
@@ -83,7 +88,9 @@ class WritePermissions:
             else:
                 self.is_rejected = False
             before, self._fetched_s = self.writable_roots(), now_s
-            self._writable_prefixes = [grant.prefix for grant in grants if grant.role != "reader"]
+            self._grants = grants
+            self._writable_prefixes = [grant.prefix for grant in grants if "put" in permissions.actions_of(grant.role)]
+            self._has_all_actions = permissions.allows(grants, "writer", self._tree.root_path)
             if (roots := self.writable_roots()) != before:
                 log.warning(
                     "the access token or certificate of this mount has write permission on %s",
@@ -104,7 +111,7 @@ class WritePermissions:
         def handle(request: FuseRequest) -> Reply | Coroutine[Any, Any, Reply]:
             if request.opcode == Opcode.OPEN and not abi.OPEN.unpack_from(request.body)[0] & _MODIFYING_OPEN_FLAGS:
                 return handler(request)
-            if self.is_whole_mount_writable and asyncio.get_running_loop().time() < self._fetched_s + _CACHE_TTL_S:
+            if self._has_all_actions and asyncio.get_running_loop().time() < self._fetched_s + _CACHE_TTL_S:
                 return handler(request)
             return self._authorize_and_handle(handler, request)
 
@@ -112,8 +119,11 @@ class WritePermissions:
 
     async def _authorize_and_handle(self, handler: Handler, request: FuseRequest) -> Reply:
         await self.refresh()
-        if not all(map(self.may_write, self._modified_paths(request))):
-            raise FuseError(errno.EACCES)
+        is_directory = request.opcode in (Opcode.MKDIR, Opcode.RMDIR)
+        for path in self._modified_paths(request):
+            needed = _required_actions(request.opcode, path)
+            if not permissions.allows(self._grants, needed, path, is_directory=is_directory):
+                raise FuseError(errno.EACCES)
         reply = handler(request)
         return reply if isinstance(reply, (bytes, memoryview)) else await reply
 
@@ -129,3 +139,11 @@ class WritePermissions:
             return [] if path is None else [path]
         parents = [(self._tree.path(parent), name.decode(errors="replace")) for parent, name in named]
         return [paths.join(path, name) for path, name in parents if path is not None]
+
+
+def _required_actions(opcode: int, path: str) -> str:
+    if opcode in _RENAME_NAME_OFFSETS:
+        return "writer" if buckets.is_bucket_path(path) else _RENAME_ACTIONS
+    if opcode in _BUCKET_ACTIONS and buckets.is_bucket_path(path):
+        return _BUCKET_ACTIONS[opcode]
+    return _ENTRY_ACTIONS.get(opcode, "put")

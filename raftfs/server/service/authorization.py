@@ -255,7 +255,7 @@ def visible_snapshots(reader: Reader) -> list[Snapshot]:
 
 
 def visible_leases(now_ms: int, reader: Reader) -> list[Lease]:
-    return [one for one in reader.leases(now_ms) if has_role(("reader", "lock"), one.name)]
+    return [one for one in reader.leases(now_ms) if has_role(("list", "lock"), one.name)]
 
 
 def revocable_shares(token: str | None, now_ms: int, reader: Reader) -> list[Share]:
@@ -584,6 +584,8 @@ class AccessControl:
         if isinstance(command, commands.Rename):
             target = command.target
             yield required_actions.to_move_from(command.source), command.source
+            if _may_delete_versions_in(target):  # a moved version is still part of its old path's history
+                yield "delete-versions", command.source
             yield from self._permissions_to_remove_quota(command.source)
         elif isinstance(command, commands.Copy):
             target = command.target
@@ -774,6 +776,15 @@ def _permissions_for_directory(needed: Need, path: str) -> Iterator[_Permission]
         caller.record_path_for_audit(path)
     else:
         yield needed, path
+
+
+def _may_delete_versions_in(path: str) -> bool:
+    """Return True if the current caller can permanently delete versions anywhere at or below the path."""
+    caller = _caller.get()
+    if caller is None:
+        return True
+    prefixes = [grant.prefix for grant in caller.grants if "delete-versions" in permissions.actions_of(grant.role)]
+    return any(paths.is_inside(path, prefix) or paths.is_inside(prefix, path) for prefix in prefixes)
 
 
 def _any_permission() -> Iterator[_Permission]:

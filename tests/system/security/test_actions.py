@@ -4,19 +4,21 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import AsyncIterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import aiohttp
 import pytest
 
+from raftfs import AsyncClient, errors
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.http.routes import ROUTES
 from raftfs.permissions import ACTIONS
 from tests.system.security.canary_cluster import CANARIES, Caller, CanaryCluster, plant_canaries
 from tests.system.security.route_table import Body, fill_in
 from tests.system.security.test_routes import rows_of
-from tests.system.security.token_requests import AUTH, HttpResponse
+from tests.system.security.token_requests import AUTH, ROOT, HttpResponse
 
 Setup = Sequence[tuple[str, str, Body]]
 _numbers = itertools.count(10**30)
@@ -224,3 +226,28 @@ async def test_below_admits_a_directory_but_no_file_at_the_prefix(world: CanaryC
     listing = await world.do("GET", "/v1/dirs/team", token=key.token)
     assert [entry["path"] for entry in listing["entries"]] == ["/team/table"]
     await world.do("DELETE", "/v1/dirs/team/table?recursive", token=key.token)
+
+
+async def test_backup_key_cannot_destroy_a_version(world: CanaryCluster) -> None:
+    async with AsyncClient(world.url, token=ROOT) as root:
+        await root.create_bucket("backups", versioning="Enabled")
+        token = await root.token_create("backup", ["reader,put,delete:/backups", "writer:/team/w/scratch"])
+        async with AsyncClient(world.url, token=token) as key:
+            first = await key.write("/backups/d/f", b"first", parents=True)
+            attempts = [
+                partial(key.forget, "/backups/d/f", first.revision),
+                partial(key.rename, "/backups/d/f", "/team/w/scratch"),  # to delete its versions there
+                partial(key.set_bucket, "backups", versioning="Suspended"),
+                partial(key.rename, "/backups", "/team/w/scratch"),
+                partial(key.delete_bucket, "backups", force=True),
+            ]
+            for attempt in attempts:
+                with pytest.raises(errors.Forbidden):
+                    await attempt()
+            await key.write("/backups/d/f", b"second")
+            await key.rename("/backups/d/f", "/backups/d/g")
+            await key.remove("/backups/d/g")
+            assert first.version_id
+            kept = await key.find_version("/backups/d/f", first.version_id)
+            assert kept is not None
+            assert kept.revision == first.revision

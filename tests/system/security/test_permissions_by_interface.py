@@ -23,7 +23,7 @@ import urllib3
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from raftfs import Client, Node, NodeConfig, paths
+from raftfs import Client, Node, NodeConfig, limits, paths
 from raftfs.client.blocking.loop_thread import EventLoopThread
 from raftfs.client.options import Options
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
@@ -352,6 +352,56 @@ def enter(servers: Servers, capfd: pytest.CaptureFixture[str]) -> Callable[[str,
 @pytest.mark.parametrize("way", INTERFACES)
 def test_every_interface_enforces_the_permission_rule(way: str, enter: Callable[[str, str], Interface]) -> None:
     _assert_follows_rule({right: enter(way, right) for right in GRANTS})
+
+
+@pytest.mark.parametrize("way", ["frontend", "s3", "webdav", "command"])
+@pytest.mark.parametrize("actions", ["get", "put", "get,list,put", "get,list,put,delete"])
+def test_every_interface_enforces_actions(
+    way: str, actions: str, servers: Servers, enter: Callable[[str, str], Interface]
+) -> None:
+    name = f"actions-{next(_numbers)}"
+    with Client(servers.node, token=ROOT) as fs:
+        servers.keys[name] = Key(name, fs.token_create(name, [f"{actions}:/a"], s3=True))
+        assert _allowed_actions(enter(way, name), fs) == actions
+
+
+def _allowed_actions(caller: Interface, fs: Client) -> str:
+    old, new = f"/a/b/old-{next(_numbers)}", f"/a/b/new-{next(_numbers)}"
+    fs.write(old, b"old")
+    results = {
+        "get": _result_or_none(caller.read, old) == b"old",
+        "list": _result_or_none(caller.names, "/a/b") is not None,
+        "put": _succeeds(caller.write, new),
+        "delete": _succeeds(caller.remove, old),
+    }
+    for path, exists in ((new, results["put"]), (old, not results["delete"])):
+        assert fs.exists(path) == exists
+        if exists:
+            fs.remove(path)
+    return ",".join(action for action, is_allowed in results.items() if is_allowed)
+
+
+@pytest.mark.cluster
+@pytest.mark.deep
+def test_mount_enforces_actions(servers: Servers, tmp_path: Path) -> None:
+    skip_unless_mountable()
+    with Client(servers.node, token=ROOT) as fs:
+        mount = Mount(servers.node, Key("keeper", fs.token_create("keeper", ["get,list,put:/a"], s3=True)), tmp_path)
+        try:
+            assert _allowed_actions(mount, fs) == "get,list,put"
+        finally:
+            mount.unmount()
+
+
+def test_upload_only_token_replaces_a_large_file_with_the_command(servers: Servers, tmp_path: Path) -> None:
+    local = tmp_path / "large"
+    local.write_bytes(bytes(limits.CLIENT_COMPARED_BYTES_MIN))  # from this size, an upload first reads the old file
+    with Client(servers.node, token=ROOT) as fs:
+        token = fs.token_create("uploader", ["put:/a"])
+        fs.write("/a/b/large", b"old")
+        assert run(["--endpoint", servers.node, "--token", token, "put", str(local), "/a/b/large"]) == 0
+        assert fs.stat("/a/b/large").size == limits.CLIENT_COMPARED_BYTES_MIN
+        fs.remove("/a/b/large")
 
 
 @pytest.mark.cluster

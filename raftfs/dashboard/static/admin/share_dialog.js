@@ -42,5 +42,5 @@ function askToShare([{path, name, type}]) {
 }
 
 export const addShareAction = () => addAction({
-  label: "Share", icon: "share", applies: entries => entries.length === 1 && hasRole("writer", entries[0].path), run: askToShare,
+  label: "Share", icon: "share", applies: entries => entries.length === 1 && hasRole("publish", entries[0].path), run: askToShare,
 });

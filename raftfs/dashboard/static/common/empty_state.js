@@ -21,7 +21,7 @@ function directoryEmptyState(path, searched) {
       "Search matches names in this folder and its subfolders. You can use wildcards, such as *.csv.",
       make("button", {onclick: clearSearch}, "Clear search"));
   }
-  if (!hasRole("writer", path)) return emptyState("folder", "This folder is empty", "You have read-only access to this folder.");
+  if (!hasRole("put", path)) return emptyState("folder", "This folder is empty", "You have read-only access to this folder.");
   return canUploadFolders
     ? emptyState("upload", "Drop files here", "Drag files or folders here to upload them, or use the buttons below.", ...chooserButtons())
     : emptyState("upload", "This folder is empty", "Upload photos, documents or anything else.", ...chooserButtons());

@@ -1,13 +1,15 @@
-// Shows and edits a list of grants, each of which is a role and the path to which it applies.
+// Shows and edits a list of grants, each of which is a role or a list of actions, and the path to which it applies.
 
 import {make} from "./dom.js";
 
 const ROLES = ["reader", "writer", "admin"];
+const COMMON_ACTIONS = ["get,list,put,delete", "put", "reader,put,delete"];  // an application, uploads only, backups
 
 export const formatGrants = grants => grants.map(grant => `${grant.role}:${grant.prefix}`).join(" ") || "cluster status only";
 
 function makeRow({role, prefix}) {
-  const roles = make("select", {"aria-label": "Role"}, ...ROLES.map(each => make("option", {selected: each === role}, each)));
+  const choices = [...new Set([...ROLES, ...COMMON_ACTIONS, role])];
+  const roles = make("select", {"aria-label": "Role"}, ...choices.map(each => make("option", {selected: each === role}, each)));
   const path = make("input", {"aria-label": "Path", value: prefix, required: true, pattern: "/.*", title: "An absolute path, starting with /"});
   return make("div", {class: "fields grant"}, roles, " on ", path,
     make("button", {type: "button", class: "quiet", onclick: event => event.target.parentElement.remove()}, "Remove"));

@@ -15,7 +15,8 @@ import {hasRole, hasRoleAnywhere, writableDirectory} from "../api/permissions.js
 import {pathUrl} from "../common/views.js";
 
 const always = () => true;
-const areWritable = entries => entries.every(({path}) => hasRole("writer", path));
+const areDeletable = entries => entries.every(({path}) => hasRole("delete", path));
+const areMovable = entries => areDeletable(entries) && hasRoleAnywhere("put");
 const isSingle = entries => entries.length === 1;
 
 async function copyLink([{path}]) {
@@ -30,18 +31,18 @@ export function addEntryActions() {
   });
   addAction({label: "Copy link", icon: "link", applies: isSingle, run: copyLink});
   addAction({
-    label: "Rename", icon: "rename", inRow: true, key: "F2", applies: entries => isSingle(entries) && areWritable(entries),
+    label: "Rename", icon: "rename", inRow: true, key: "F2", applies: entries => isSingle(entries) && areMovable(entries),
     run: ([entry]) => askName(`Rename ${entry.name}`, "Rename", entry.name, name => rename(entry, name)),
   });
   addAction({
-    label: "Move", icon: "move", applies: areWritable,
+    label: "Move", icon: "move", applies: areMovable,
     run: entries => askDirectory(`Move ${describeEntries(entries)} to`, "Move", parent(entries[0].path), directory => moveInto(entries, directory)),
   });
   addAction({
-    label: "Copy", icon: "copy", applies: () => hasRoleAnywhere("writer"),
+    label: "Copy", icon: "copy", applies: () => hasRoleAnywhere("put"),
     run: entries => askDirectory(`Copy ${describeEntries(entries)} to`, "Copy", writableDirectory(parent(entries[0].path)),
       directory => copyInto(entries, directory)),
   });
   addAction({label: "History", icon: "history", inRow: true, applies: isSingle, run: ([{path}]) => showHistoryDialog(path)});
-  addAction({label: "Delete", icon: "delete", inRow: true, key: "Delete", applies: areWritable, run: deleteEntries});
+  addAction({label: "Delete", icon: "delete", inRow: true, key: "Delete", applies: areDeletable, run: deleteEntries});
 }

@@ -215,7 +215,7 @@ async function openDirectory(path) {
   glob = null;
   byId("search").value = "";
   showBreadcrumbs(path);
-  for (const tool of ["make-directory", "make-text", "pick"]) byId(tool).hidden = !hasRole("writer", path);
+  for (const tool of ["make-directory", "make-text", "pick"]) byId(tool).hidden = !hasRole("put", path);
   await loadFromStart();
   if (hadFocus) rows.focus(0);
 }

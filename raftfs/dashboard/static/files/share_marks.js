@@ -33,7 +33,7 @@ export const shareMark = path => drawMark(make("span", {class: "share-mark", "da
 
 /** Load the shares that the caller may see, and update the marks. After an error, the marks stay as they are. */
 export async function refreshShareMarks() {
-  if (!hasRoleAnywhere("writer")) return;
+  if (!hasRoleAnywhere("publish")) return;
   const current = ++generation, found = await getJson("v1/shares", {retryMs: 0}).catch(() => null);
   if (!found || current !== generation) return;
   sharesByPath = Map.groupBy(found.shares, share => share.path);

@@ -26,7 +26,7 @@ function onUploadChanged(upload) {
 /** Upload a promise of [{file, path}], relative to the open directory. An item without a file is an empty directory. */
 const uploadAll = found => tryOrNotify("Could not upload", async () => {
   const directory = currentDirectory(); // the user may navigate away while folders are being read
-  if (!hasRole("writer", directory)) throw new ApiError(`you do not have write permission for ${directory}`);
+  if (!hasRole("put", directory)) throw new ApiError(`you do not have write permission for ${directory}`);
   const given = (await found).map(({file, path}) => ({file, path: join(directory, path)}));
   for (const {file, path} of given) if (file) onUploadChanged(new Upload(file, path, onUploadChanged));
   await createDirectories(given.filter(({file}) => !file).map(({path}) => path));

@@ -9,7 +9,7 @@ import {pathUrl} from "../common/views.js";
 
 const TEXT_BYTES_MAX = 64 * 1024;
 
-const canEdit = ({path, size}) => size <= EDIT_BYTES_MAX && hasRole("writer", path);
+const canEdit = ({path, size}) => size <= EDIT_BYTES_MAX && hasRole("put", path);
 
 /** Return an element, or null if the file cannot be displayed. */
 export async function previewSection(entry) {

@@ -73,7 +73,7 @@ function drawActions() {
 }
 
 function drawButtons() {
-  editButton.hidden = editor !== null || viewer.dataset.kind !== "text" || entry.size > EDIT_BYTES_MAX || !hasRole("writer", entry.path);
+  editButton.hidden = editor !== null || viewer.dataset.kind !== "text" || entry.size > EDIT_BYTES_MAX || !hasRole("put", entry.path);
   saveButton.hidden = doneButton.hidden = !editor;
   saveButton.disabled = !editor?.isChanged;
   encodingPicker.disabled = Boolean(editor?.isChanged); // another encoding would reload the file

@@ -45,7 +45,7 @@ class ShareRoutes(RouteGroup):
     @json_write_endpoint(
         "POST /v1/shares",
         "Create a share link for a file or directory, or make it publicly readable.",
-        text="Requires the `writer` role on the path. The link is `/s/SECRET`, where the secret is 32 random bytes "
+        text="Requires `publish,get,list` on the path. The link is `/s/SECRET`, where the secret is 32 random bytes "
         "that the client generates and encodes in base64url. The share expires no later than your access token.",
         body=ShareRequest,
         raises=(AlreadyExists, NotFound, PreconditionFailed),

@@ -41,7 +41,7 @@ class PolicyRoutes(RouteGroup):
     @json_write_endpoint(
         "PUT /v1/policies/{name}",
         "Replace the policy of an S3 bucket, including the public shares that it shows.",
-        text="Requires the `writer` role on the bucket. The policy expires no later than your access token.",
+        text="Requires `publish,get,list` on the bucket. The policy expires no later than your access token.",
         body=PolicyRequest,
         raises=(NotFound,),
         responses={200: ResponseSpec("The policy was set.", PolicyEntry)},

@@ -78,7 +78,7 @@ class BucketRoutes(RouteGroup):
     @json_write_endpoint(
         "PUT /v1/buckets/{name}",
         "Create a bucket.",
-        text=f"Requires the `writer` role for the bucket. Its name has {models.NEW_NAME_RULE}. The bucket is private, "
+        text=f"Requires the action `create-bucket`. The name has {models.NEW_NAME_RULE}. The bucket is private, "
         "even if an earlier bucket with this name was public.",
         body=models.BucketRequest,
         responses={201: _BUCKET_RESPONSE},
@@ -107,7 +107,7 @@ class BucketRoutes(RouteGroup):
     @json_write_endpoint(
         "PATCH /v1/buckets/{name}",
         "Change settings of a bucket atomically.",
-        text="Requires the `writer` role for the bucket. Its history policy, ACL, policy, quota and object lock have "
+        text="Requires each setting's action. A bucket's history policy, ACL, policy, quota and object lock have "
         "their own routes: `/v1/history-policies`, `/v1/shares`, `/v1/policies`, `/v1/quotas` and `/v1/object-lock`.",
         body=models.BucketPatch,
         responses={200: _BUCKET_RESPONSE},
@@ -139,7 +139,7 @@ class BucketRoutes(RouteGroup):
     @json_write_endpoint(
         "DELETE /v1/buckets/{name}",
         "Delete a bucket, and end its public access.",
-        text="Requires the `writer` role for the bucket. The bucket and its versions can be restored until the "
+        text="Requires the action `delete-bucket`. The bucket and its versions can be restored until the "
         "cluster's `history_age_s` has passed.",
         query=(_FORCE,),
         responses={204: ResponseSpec("The bucket was deleted.")},

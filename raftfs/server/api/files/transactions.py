@@ -77,7 +77,7 @@ class TransactionRoutes(RouteGroup):
     @json_write_endpoint(
         "POST /v1/public",
         "Let anyone read the current version of a file without a token, or stop that.",
-        text="Requires the `writer` role on the path. The file is private again once it is overwritten or moved. For a "
+        text="Requires `publish,get` on the path. The file is private again once it is overwritten or moved. For a "
         "directory, this exposes its attributes and metadata, but none of its entries.",
         query=(ACK,),
         body=PublicRequest,
