@@ -141,7 +141,8 @@ class _Store:
         self._cluster.kill(node)
         # Renamed, not deleted: on a disk with online discard, deletions slow down the fsyncs that follow.
         shutil.move(self._cluster.data_dir(node), self._cluster.dir / "lost")
-        cpu_before_s = cpu_time_s(self.node_pids())
+        other_pids = self.node_pids()
+        cpu_before_s = cpu_time_s(other_pids)
         started = time.perf_counter()
         self._cluster.start(node, wait=False)
         with self._cluster.client() as client:
@@ -149,7 +150,9 @@ class _Store:
         self._wait_until_caught_up()
         elapsed_s = time.perf_counter() - started
         cpu_s = cpu_time_s(self.node_pids()) - cpu_before_s
-        self.record("Replacing a member, CPU time per file", "ms", 1000 * cpu_s / self.files)
+        own_cpu_s = cpu_time_s([pid for pid in self.node_pids() if pid not in other_pids])
+        self.record("Replacing a member, its CPU time per file", "ms", 1000 * own_cpu_s / self.files)
+        self.record("Replacing a member, CPU time of all nodes per file", "ms", 1000 * cpu_s / self.files)
         self.record("Replacing a member, elapsed time per file", "ms", 1000 * elapsed_s / self.files)
         stored = sum(len(os.listdir(folder)) for folder in self._cluster.data_dir(node).glob("chunks/??"))
         verify(stored >= self.files, f"the new member has {stored} of {self.files} chunks")
