@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from abc import ABC, abstractmethod
 from contextlib import AsyncExitStack
 from typing import ClassVar, Self
@@ -10,7 +11,7 @@ from raftfs.errors import RaftfsError
 from raftfs.http.dispatcher import HttpApp, RequestDispatcher, ResponseWriter
 from raftfs.http.fast_path import FastPathHandler
 from raftfs.http.request import Request
-from raftfs.http.response import Response
+from raftfs.http.response import EndlessResponse, Response
 from raftfs.http.server import HttpServer
 from raftfs.net.tls import Credentials, watch_certificate_files
 
@@ -26,7 +27,10 @@ class _GatewayDispatcher(RequestDispatcher):
         self, request: Request, writer: ResponseWriter, rejection: RaftfsError | None
     ) -> tuple[Response, bytes | None]:
         request.route = self._route
-        return await (self._app.respond(request) if request.resume is None else request.resume()), None
+        response = await (self._app.respond(request) if request.resume is None else request.resume())
+        if isinstance(response, EndlessResponse) and (task := asyncio.current_task()) is not None:
+            self._endless_tasks.add(task)
+        return response, None
 
     def try_route_for_fast_path(self, request: Request) -> bool:
         request.route = self._route

@@ -55,6 +55,12 @@ class Response:
             self.headers["Content-Type"] = content_type
 
 
+class EndlessResponse(Response):
+    """A gateway's response whose body never ends. A server that stops cancels it instead of waiting."""
+
+    __slots__ = ()
+
+
 def json_response(value: Any, *, status: int = 200, headers: dict[str, str] | None = None) -> Response:
     """Return a JSON response that caches must not store. Accepts pydantic models and whatever msgspec encodes."""
     headers = {"Cache-Control": "no-store", **(headers or {})}

@@ -235,15 +235,10 @@ class _SettingsReader:
             except S3Error as error:
                 self._report("notifications", f"the rule for {arn} is left out: {error.message}")
                 continue
-            # In MinIO, an asterisk in a filter is a wildcard.
-            prefix = rule.prefix.rstrip("*")
-            suffix = rule.suffix.lstrip("*")
-            if "*" in prefix + suffix:
-                self._report("notifications", f"the rule for {arn} is left out: its filter has a wildcard")
-                continue
-            rule = msgspec.structs.replace(rule, id=rule_id or f"rule-{number}", prefix=prefix, suffix=suffix)
+            rule = msgspec.structs.replace(rule, id=rule_id or f"rule-{number}")
             rules.append(msgspec.structs.asdict(rule))
-            self._run.add_note(f"At the cutover, start the S3 gateways with --notify {receiver[1]}=URL.")
+            flags = f"--notify {receiver[1]}=URL --notify-format {receiver[1]}=minio"
+            self._run.add_note(f"At the cutover, start the S3 gateways with {flags}.")
         BucketSettings.model_validate({"notifications": rules})
         return rules or None
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Collection
 from typing import Any, Final, Self
 
 import msgspec
@@ -21,6 +22,13 @@ NOTIFICATION_EVENTS: Final = (
     "s3:ObjectRemoved:*",
     "s3:ObjectRemoved:Delete",
     "s3:ObjectRemoved:DeleteMarkerCreated",
+)
+BUCKET_EVENTS: Final = ("s3:BucketCreated:*", "s3:BucketRemoved:*")
+"""MinIO's events for buckets, which only listeners can get."""
+_EVENTS_REPORTED_AS_PUT: Final = (
+    "s3:ObjectCreated:Post",
+    "s3:ObjectCreated:Copy",
+    "s3:ObjectCreated:CompleteMultipartUpload",
 )
 NOTIFICATION_KINDS: Final = ("Queue", "Topic")
 RECEIVER_NAME_PATTERN: Final = re.compile(r"[A-Za-z0-9_-]{1,64}")
@@ -46,6 +54,17 @@ def is_bucket_name(name: str) -> bool:
 def is_new_bucket_name(name: str) -> bool:
     """Return True if a bucket with this name can be created; see ``NEW_NAME_RULE``."""
     return _NEW_NAME_PATTERN.fullmatch(name) is not None and _IPV4_PATTERN.fullmatch(name) is None
+
+
+def find_unsupported_event(events: Collection[str]) -> str | None:
+    """Return one of the ``events`` of a subscription that raftfs cannot report, if there is one."""
+    accepted = set(NOTIFICATION_EVENTS)
+    if "s3:ObjectCreated:*" in events or "s3:ObjectCreated:Put" in events:
+        accepted.update(_EVENTS_REPORTED_AS_PUT)
+    # Reads are never reported, but MinIO's clients request these three if their user has chosen no events.
+    if "s3:ObjectCreated:*" in events and "s3:ObjectRemoved:*" in events:
+        accepted.add("s3:ObjectAccessed:*")
+    return next((event for event in events if event not in accepted), None)
 
 
 class _Setting(_Request):
@@ -172,7 +191,7 @@ def _check_notification_rules(rules: list[NotificationRule]) -> None:
             raise ValueError(f"the kind of a notification rule must be Queue or Topic, not {rule.kind!r}")
         if RECEIVER_ARN_PATTERN.fullmatch(rule.arn) is None:
             raise ValueError(f"{rule.arn!r} is not the ARN of a receiver: use arn:raftfs:sqs::NAME:webhook")
-        if not rule.events or not set(rule.events).issubset(NOTIFICATION_EVENTS):
+        if not rule.events or find_unsupported_event(rule.events) is not None:
             raise ValueError(f"the events of a notification rule must be among {', '.join(NOTIFICATION_EVENTS)}")
 
 

@@ -24,6 +24,7 @@ class KeyListingEntry(msgspec.Struct, array_like=True, gc=False):
     modified_ms: int
     metadata: dict[str, str] = {}
     contents_revision: FileRevision = FileRevision(0)  # missing in responses of older servers
+    content_type: str | None = None  # likewise
 
 
 class KeyListingPage(msgspec.Struct):

@@ -28,16 +28,20 @@ _RESPONSE_S_MAX: Final = limits.WEBHOOK_ANSWER_S_MAX
 
 
 class Webhook:
-    """A webhook endpoint, used with ``async with``. Raises ConfigError for an invalid URL or secret."""
+    """A webhook endpoint, used with ``async with``. Posts are signed with the key in the file ``secret``, and carry the
+    token in the file ``token``, if these are given. Raises ConfigError for an invalid URL, secret or token."""
 
-    def __init__(self, url: str, secret: Path) -> None:
+    def __init__(self, url: str, secret: Path | None, token: Path | None = None) -> None:
         try:
             self._url = URL(url)
         except ValueError:
             self._url = URL()
         if self._url.scheme not in ("http", "https") or not self._url.host:
             raise ConfigError("a webhook URL must begin with http:// or https://")
-        self._key = _read_signing_key(secret)
+        if token is not None and self._url.user is not None:
+            raise ConfigError("a webhook cannot have both a token and a user name in its URL")
+        self._key = None if secret is None else _read_signing_key(secret)
+        self._authorization = None if token is None else _read_authorization(token)
 
     async def __aenter__(self) -> Self:
         timeout, cookies = aiohttp.ClientTimeout(total=_RESPONSE_S_MAX), aiohttp.DummyCookieJar()
@@ -62,11 +66,12 @@ class Webhook:
 
     async def _post_once_or_failure_reason(self, name: str, body: bytes) -> str | None:
         now = str(int(time.time()))
-        signature = base64.b64encode(hmac.digest(self._key, f"{name}.{now}.".encode() + body, "sha256")).decode()
-        headers = {
-            "Content-Type": "application/json", "webhook-id": name, "webhook-timestamp": now,
-            "webhook-signature": f"v1,{signature}",
-        }  # fmt: skip
+        headers = {"Content-Type": "application/json", "webhook-id": name, "webhook-timestamp": now}
+        if self._key is not None:
+            signature = base64.b64encode(hmac.digest(self._key, f"{name}.{now}.".encode() + body, "sha256")).decode()
+            headers["webhook-signature"] = f"v1,{signature}"
+        if self._authorization is not None:
+            headers["Authorization"] = self._authorization
         try:
             async with self._session.post(self._url, data=body, headers=headers, allow_redirects=False) as response:
                 return None if response.status // 100 == 2 else f"status {response.status}"
@@ -74,6 +79,17 @@ class Webhook:
             return f"no response within {_RESPONSE_S_MAX:g} s"
         except (aiohttp.ClientError, OSError) as error:
             return error.message if isinstance(error, aiohttp.ClientResponseError) else str(error)
+
+
+def _read_authorization(path: Path) -> str:
+    """Return the Authorization header for a token file. As on MinIO, a token without a scheme is a bearer token."""
+    try:
+        token = text_files.read(path).strip()
+    except (OSError, text_files.NotTextError) as error:
+        raise ConfigError(f"cannot read the token from {path}: {error}") from None
+    if not token or not token.isascii() or not token.isprintable():
+        raise ConfigError(f"the token in {path} must be one line of ASCII characters")
+    return token if " " in token else f"Bearer {token}"
 
 
 def _read_signing_key(path: Path) -> bytes:

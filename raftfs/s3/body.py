@@ -72,7 +72,8 @@ class VerifiedBody:
 
     async def read(self) -> bytes:
         """Return the decoded and verified data. A small body that has already arrived needs no streaming."""
-        is_small_and_plain = self._streaming_mode is None and self._body.read_bytes <= PLAIN_BODY_BYTES_MAX
+        is_plain = self._streaming_mode is None and self._source is None
+        is_small_and_plain = is_plain and self._body.read_bytes <= PLAIN_BODY_BYTES_MAX
         data = self._body.bytes_or_stream() if is_small_and_plain and self.size == self._body.read_bytes else None
         if not isinstance(data, bytes):
             return b"".join([piece async for piece in self.pieces()])

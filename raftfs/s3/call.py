@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
 from contextlib import contextmanager
+from copy import copy
 from functools import cached_property, lru_cache
 from typing import Final, NamedTuple
 from urllib.parse import quote
@@ -44,7 +45,9 @@ class S3GatewaySettings(NamedTuple):
 
     region: str = "us-east-1"
     domains: tuple[str, ...] = ("localhost",)
-    lifecycle_day_s: int = DAY_S  # shorter in tests
+    lifecycle_day_s: int = DAY_S  # this and the next two are lower in tests
+    listeners_max: int = limits.S3_LISTENERS_MAX
+    forced_delete_s_max: float = limits.S3_FORCED_DELETE_S_MAX
     uses_tls: bool = False  # set by the server
 
 
@@ -70,6 +73,15 @@ class S3Call:
 
     def __repr__(self) -> str:
         return f"<S3Call {self.request.method} {self.bucket}/{self.key}>"
+
+    def for_request(self, request: S3Request) -> S3Call:
+        """Return a call with the same credentials for another request in the same bucket."""
+        other = copy(self)
+        other.request = request
+        other.key = request.key
+        other.writes_public = False
+        vars(other).pop("requested_lock", None)  # a cached property
+        return other
 
     def reject_unsupported_headers(self) -> None:
         """Raise S3Error if the ACL, storage class or expected owner in the headers is not supported."""

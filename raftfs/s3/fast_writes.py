@@ -35,7 +35,7 @@ from raftfs.s3.operations.table import find_operation
 from raftfs.s3.operations.writing import BufferedObject
 from raftfs.s3.protocol import attributes, lock_headers
 from raftfs.s3.protocol.errors import S3Error
-from raftfs.s3.protocol.request import S3Request, new_request_id
+from raftfs.s3.protocol.request import FORCE_DELETE, SNOWBALL_EXTRACT, S3Request, new_request_id
 
 _T = TypeVar("_T")
 CallFactory: TypeAlias = Callable[[S3Request, Signer, str], S3Call]
@@ -43,7 +43,7 @@ Resume: TypeAlias = Callable[[http.Request, Continuation], Awaitable[Response]]
 """Completes a request with a continuation, and turns its errors into S3 responses."""
 _SLOW_PATH_HEADERS: Final = (
     "Origin", "If-Match", "If-None-Match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time",
-    *lock_headers.NAMES,
+    FORCE_DELETE, SNOWBALL_EXTRACT, *lock_headers.NAMES,
 )  # fmt: skip
 """Headers that may need further requests to the cluster, or that a frame does not carry."""
 

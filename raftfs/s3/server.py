@@ -15,18 +15,21 @@ from raftfs.outgoing.webhook import Webhook
 from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.call import S3GatewaySettings
 from raftfs.s3.gateway import S3Gateway
+from raftfs.s3.notify.events import RecordFormat
 from raftfs.s3.notify.notifier import Notifier
 
 
 class S3Config(NamedTuple):
     """The configuration of an S3 server. ``listen`` is ``host:port``; port 0 picks a free port. ``deadline_s`` limits
-    the duration of a request. ``receivers`` maps names to the webhooks that can receive bucket notifications."""
+    the duration of a request. ``receivers`` maps names to the webhooks that can receive bucket notifications, and
+    ``record_formats`` maps names to their formats, if not that of AWS."""
 
     listen: str
     settings: S3GatewaySettings = S3GatewaySettings()
     tls: Credentials | None = None
     deadline_s: float = REQUEST_DEADLINE_S_DEFAULT
     receivers: Mapping[str, Webhook] = MappingProxyType({})
+    record_formats: Mapping[str, RecordFormat] = MappingProxyType({})
 
 
 class S3Server(GatewayServer):
@@ -43,7 +46,10 @@ class S3Server(GatewayServer):
         stack.push_async_callback(self._keys.close)
         config, store = self._config, self._keys.gateway_store
         store.track_members()
-        notifiers = [Notifier(store, name, hook, config.settings.region) for name, hook in config.receivers.items()]
+        notifiers = [
+            Notifier(store, name, hook, config.settings.region, config.record_formats.get(name, "aws"))
+            for name, hook in config.receivers.items()
+        ]
         stack.push_async_callback(_cancel_tasks, [asyncio.create_task(each.run()) for each in notifiers])
         settings = config.settings._replace(uses_tls=config.tls is not None)
         gateway = S3Gateway(

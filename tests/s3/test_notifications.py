@@ -91,11 +91,13 @@ def secret(tmp_path: Path) -> Path:
 
 @contextmanager
 def notifying_gateway(
-    endpoint: Endpoint, secret: Path, urls: dict[str, str], token: str | None = None
+    endpoint: Endpoint, secret: Path, urls: dict[str, str], token: str | None = None, **more: Any
 ) -> Iterator[Endpoint]:
     """Run another gateway for the same cluster, with these receivers."""
     options = Options(endpoint.fs.options.endpoints, token=token or endpoint.fs.options.token)
-    config = S3Config("127.0.0.1:0", receivers={name: Webhook(url, secret) for name, url in urls.items()})
+    config = S3Config("127.0.0.1:0", receivers={name: Webhook(url, secret) for name, url in urls.items()})._replace(
+        **more
+    )
     thread, server = EventLoopThread(), S3Server(config, AccessKeyCache(options))
     thread.run(server.__aenter__())
     try:
@@ -136,6 +138,7 @@ def test_valid_rules_are_stored_and_invalid_ones_are_rejected_by_name(
         function = {"LambdaFunctionArn": "arn:aws:lambda:x", "Events": ALL}
         wrong: list[tuple[str, list[dict[str, Any]], dict[str, Any]]] = [
             ("::other:", [rule("other")], {}),
+            ("s3:ObjectAccessed", [rule("kept", ["s3:ObjectCreated:*", "s3:ObjectAccessed:*"])], {}),
             ("http://127.0.0.1:1", [rule("kept", QueueArn="http://127.0.0.1:1")], {}),
             ("s3:ObjectCreated:Copy", [rule("kept", ["s3:ObjectCreated:Copy"])], {}),
             ("infix", [rule("kept", Filter=key_filter(("infix", "a")))], {}),
@@ -200,6 +203,43 @@ def test_changes_through_any_interface_are_notified_per_object(
         s3.put_object(Bucket=bucket, Key="f/z/")
         fs.remove(top, recursive=True)
         assert receiver.next_events(2) == [(DELETE, "f/x-y/"), (DELETE, "f/z/")]
+
+
+def test_repeated_rule_is_stored_once_and_may_have_wildcards(
+    endpoint: Endpoint, bucket: str, secret: Path, receiver: Receiver
+) -> None:
+    """The rule is what `mc event add` appends by default."""
+    added = rule("repeated", [*ALL, "s3:ObjectAccessed:*"], Filter=key_filter(("prefix", "*/in"), ("suffix", "*.json")))
+    with notifying_gateway(endpoint, secret, {"repeated": receiver.url}) as other:
+        s3, stored = other.client(), []
+        for _ in range(3):
+            configure(s3, bucket, *stored, added)
+            stored = s3.get_bucket_notification_configuration(Bucket=bucket)["QueueConfigurations"]
+        assert stored == [{**added, "Id": stored[0]["Id"]}]
+        for key in ("a/in/1.json", "a/in/2.jsonl", "in/3.json", "a/b/in/4.json"):
+            s3.put_object(Bucket=bucket, Key=key)
+        assert receiver.next_events(2) == [(PUT, "a/in/1.json"), (PUT, "a/b/in/4.json")]
+
+
+def test_receiver_in_the_format_of_minio_gets_its_token_and_one_record_per_change(
+    endpoint: Endpoint, bucket: str, secret: Path, receiver: Receiver
+) -> None:
+    receivers = {"minio": Webhook(receiver.url, None, token=secret)}
+    with notifying_gateway(endpoint, secret, {}, receivers=receivers, record_formats={"minio": "minio"}) as other:
+        s3 = other.client()
+        configure(s3, bucket, rule("minio"), rule("minio", [f"s3:{PUT}", "s3:ObjectCreated:Copy"]))
+        s3.put_object(Bucket=bucket, Key="d/ä +", Body=b"abc", ContentType="a/b", Metadata={"two-words": "value"})
+        s3.delete_object(Bucket=bucket, Key="d/ä +")
+        (headers, created), (_, removed) = receiver.posts.get(timeout=30), receiver.posts.get(timeout=30)
+    assert (headers["Authorization"], headers["webhook-signature"]) == (f"Bearer {KEY.decode()}", None)
+    document = json.loads(created)
+    (record,) = document["Records"]
+    assert (document["EventName"], document["Key"]) == (f"s3:{PUT}", f"{bucket}/d/ä +")
+    assert (record["eventName"], record["eventSource"]) == (f"s3:{PUT}", "minio:s3")
+    fields = record["s3"]["object"]
+    assert (fields["key"], fields["size"], fields["contentType"]) == ("d%2F%C3%A4+%2B", 3, "a/b")
+    assert fields["userMetadata"] == {"content-type": "a/b", "X-Amz-Meta-Two-Words": "value"}
+    assert json.loads(removed)["EventName"] == f"s3:{DELETE}"
 
 
 def test_notifications_include_version_ids(endpoint: Endpoint, bucket: str, secret: Path, receiver: Receiver) -> None:
@@ -306,6 +346,9 @@ def test_nothing_is_delivered_while_the_position_cannot_be_saved(
         (["a:b=http://127.0.0.1:1"], "takes NAME=URL"),
         (["a=127.0.0.1"], "must begin with http://"),
         (["a=http://127.0.0.1:1", "--notify", "a=http://127.0.0.1:2"], "the name a more than once"),
+        (["a=http://127.0.0.1:1", "--notify-format", "a=gcs"], "aws or minio"),
+        (["a=http://127.0.0.1:1", "--notify-format", "b=minio"], "the webhook b"),
+        (["a=http://127.0.0.1:1", "--notify-token", "a=/dev/null"], "must be one line"),
     ],
 )
 def test_invalid_receivers_are_rejected_at_startup(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Collection
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -15,9 +16,19 @@ from raftfs_cli.process.startup import speed_up_server_imports
 
 if TYPE_CHECKING:
     from raftfs.outgoing.webhook import Webhook
+    from raftfs.s3.notify.events import RecordFormat
 
 LISTEN_DEFAULT = "127.0.0.1:7410"
 _DAY_S = 86_400
+
+_NotifyToken = Annotated[
+    list[str] | None,
+    typer.Option(metavar="NAME=FILE", help="File with a token for a webhook's Authorization header; repeatable."),
+]
+_NotifyFormat = Annotated[
+    list[str] | None,
+    typer.Option(metavar="NAME=FORMAT", help="Format of a webhook's records: aws (the default) or minio; repeatable."),
+]
 
 app = typer.Typer(help="Run an S3-compatible gateway.")
 
@@ -36,6 +47,8 @@ def run(
     notify_secret: Annotated[
         Path | None, typer.Option(metavar="FILE", help="File with the secret used to sign notifications.")
     ] = None,
+    notify_token: _NotifyToken = None,
+    notify_format: _NotifyFormat = None,
     lifecycle_day: Annotated[
         int,
         typer.Option(
@@ -67,31 +80,53 @@ def run(
         from raftfs_cli.process.serving import set_up_logging
 
     tls = load_tls_credentials(listen, tls_cert, tls_key, insecure=insecure)
-    receivers = _parse_webhooks(notify or [], notify_secret)
+    receivers = _parse_webhooks(notify or [], notify_secret, notify_token or [])
+    formats = _parse_record_formats(notify_format or [], receivers)
     set_up_logging("INFO", log_format, "s3")
     if lifecycle_day != _DAY_S:
         logging.getLogger("raftfs.s3").warning("a day in lifecycle rules lasts only %d seconds", lifecycle_day)
     keys = AccessKeyCache(GatewayClient(**connection.client_kwargs()).options)
     settings = S3GatewaySettings(region, tuple(name.lower() for name in domain or ["localhost"]), lifecycle_day)
-    serve_gateway(S3Server(S3Config(listen, settings, tls, receivers=receivers), keys), keys.endpoints, exit_with_stdin)
+    config = S3Config(listen, settings, tls, receivers=receivers, record_formats=formats)
+    serve_gateway(S3Server(config, keys), keys.endpoints, exit_with_stdin)
 
 
-def _parse_webhooks(pairs: list[str], secret: Path | None) -> dict[str, Webhook]:
+def _parse_webhooks(pairs: list[str], secret: Path | None, token_pairs: list[str]) -> dict[str, Webhook]:
     """Return the ``--notify`` webhooks by name. Raises BadParameter and ConfigError."""
-    from raftfs.models.buckets import RECEIVER_NAME_PATTERN
     from raftfs.outgoing.webhook import Webhook
 
-    if bool(pairs) != (secret is not None):
+    urls = _parse_pairs("--notify", "URL", pairs)
+    tokens = {name: Path(file) for name, file in _parse_pairs("--notify-token", "FILE", token_pairs, urls).items()}
+    if secret is not None and not urls:
+        raise typer.BadParameter("--notify-secret requires --notify")
+    if secret is None and urls.keys() != tokens.keys():
         raise typer.BadParameter(
-            "--notify and --notify-secret must be used together; create a secret with "
+            "--notify requires --notify-secret, or a --notify-token for each webhook; create a secret with "
             '`echo "whsec_$(openssl rand -base64 32)" > FILE`'
         )
-    found = dict[str, Webhook]()
-    for name, is_pair, url in (pair.partition("=") for pair in pairs):
+    return {name: Webhook(url, secret, tokens.get(name)) for name, url in urls.items()}
+
+
+def _parse_record_formats(pairs: list[str], webhooks: Collection[str]) -> dict[str, RecordFormat]:
+    formats: dict[str, RecordFormat] = {}
+    for name, value in _parse_pairs("--notify-format", "FORMAT", pairs, webhooks).items():
+        if value not in ("aws", "minio"):
+            raise typer.BadParameter(f"--notify-format takes the format aws or minio, not {value!r}")
+        formats[name] = "minio" if value == "minio" else "aws"
+    return formats
+
+
+def _parse_pairs(option: str, metavar: str, pairs: list[str], names: Collection[str] | None = None) -> dict[str, str]:
+    """Return the values of a repeated option by webhook name, which must be one of ``names`` if those are given."""
+    from raftfs.models.buckets import RECEIVER_NAME_PATTERN
+
+    found = dict[str, str]()
+    for name, is_pair, value in (pair.partition("=") for pair in pairs):
         if not is_pair or RECEIVER_NAME_PATTERN.fullmatch(name) is None:
-            raise typer.BadParameter("--notify takes NAME=URL, with a name of up to 64 letters, digits, - and _")
+            raise typer.BadParameter(f"{option} takes NAME={metavar}, with a name of up to 64 letters, digits, - and _")
         if name in found:
-            raise typer.BadParameter(f"--notify specifies the name {name} more than once")
-        assert secret is not None
-        found[name] = Webhook(url, secret)
+            raise typer.BadParameter(f"{option} specifies the name {name} more than once")
+        if names is not None and name not in names:
+            raise typer.BadParameter(f"{option} names the webhook {name}, which no --notify defines")
+        found[name] = value
     return found

@@ -28,7 +28,7 @@ from raftfs.s3.protocol.xml import format_time
 
 _SCHEME: Final = "AWS "
 _SIGNED_PARAMETERS: Final = SUBRESOURCES | {
-    "events", "partNumber", "response-cache-control", "response-content-disposition", "response-content-encoding",
+    "partNumber", "response-cache-control", "response-content-disposition", "response-content-encoding",
     "response-content-language", "response-content-type", "response-expires", "select-type", "storageClass",
     "versionId",
 }  # fmt: skip

@@ -14,6 +14,7 @@ from datetime import UTC, datetime, timedelta
 from email.utils import parsedate_to_datetime
 from functools import lru_cache, partial
 from itertools import product
+from operator import itemgetter
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
@@ -257,8 +258,10 @@ def _verify_signature(request: S3Request, signer: Signer, claim: UnverifiedSigna
     # The client may have signed the path in the encoding that the API reference prescribes, and not as it sent it.
     paths = {request.raw_path, quote(request.path, safe=f"/{_UNRESERVED_CHARS}")}
     payloads = {claim.payload, UNSIGNED_PAYLOAD} if claim.is_presigned else {claim.payload}
-    for path, payload in set(product(paths, payloads)) - {(request.raw_path, claim.payload)}:
-        if _is_signed_by(signer, _canonical_request(request, path, claim.signed_headers, payload)):
+    # minio-go signs the values of a repeated parameter in the order in which it sends them.
+    for path, payload, sorts_values in product(paths, payloads, (True, False)):
+        other = _canonical_request(request, path, claim.signed_headers, payload, sorts_values=sorts_values)
+        if other != canonical and _is_signed_by(signer, other):
             return
     raise S3Error(
         "SignatureDoesNotMatch", AWSAccessKeyId=signer.access_key, SignatureProvided=signer.seed_signature,
@@ -291,8 +294,8 @@ def _canonical_headers(headers: Headers, signed: str) -> str:
     return lines
 
 
-def _canonical_request(request: S3Request, path: str, signed: str, payload: str) -> str:
-    query = _canonical_query(request.query.pairs) if request.query.pairs else ""
+def _canonical_request(request: S3Request, path: str, signed: str, payload: str, *, sorts_values: bool = True) -> str:
+    query = _canonical_query(request.query.pairs, sorts_values=sorts_values) if request.query.pairs else ""
     return f"{request.method}\n{path}\n{query}\n{_canonical_headers(request.headers, signed)}\n{signed}\n{payload}"
 
 
@@ -310,9 +313,10 @@ def _string_to_sign(signer: Signer, canonical: str) -> str:
     return f"{ALGORITHM}\n{signer.time}\n{signer.scope}\n{digest}"
 
 
-def _canonical_query(pairs: Iterable[tuple[str, str]]) -> str:
+def _canonical_query(pairs: Iterable[tuple[str, str]], *, sorts_values: bool = True) -> str:
     encoded = [(_uri_encode(name), _uri_encode(value)) for name, value in pairs if name != "X-Amz-Signature"]
-    return "&".join([f"{name}={value}" for name, value in sorted(encoded)])
+    encoded.sort(key=None if sorts_values else itemgetter(0))
+    return "&".join([f"{name}={value}" for name, value in encoded])
 
 
 def sign_request(

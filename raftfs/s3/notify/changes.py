@@ -46,7 +46,9 @@ def changed_paths(event: WatchEvent) -> list[ChangedPath]:
     for change in event.changes:
         author = change.author
         vacated = change.source if change.change == "renamed" else change.path if change.change == "removed" else None
-        if change.type == "directory":
+        if change.change == "reset":  # a directory above the watched one has changed
+            found[f"{change.path}/"] = ChangedPath(f"{change.path}/", "tree", 0, author)
+        elif change.type == "directory":
             if change.change in _SUBTREE_CHANGES:
                 for path in filter(None, (change.path, vacated)):
                     found[f"{path}/"] = ChangedPath(f"{path}/", "tree", 0, author)

@@ -16,6 +16,7 @@ from raftfs.client.api.leases import AsyncLease, run_while_held
 from raftfs.errors import RaftfsError
 from raftfs.models import WatchEvent
 from raftfs.outgoing.webhook import Webhook
+from raftfs.s3.notify.events import RecordFormat
 from raftfs.s3.notify.position import STATE_DIRECTORY, DeliveryPosition, DeliveryPositionFile
 from raftfs.s3.notify.records import WebhookMessageBuilder
 
@@ -25,8 +26,9 @@ log = logging.getLogger(__name__)
 class Notifier:
     """Posts bucket notifications to the receiver ``name``. ``store`` is a client with the gateway's own token."""
 
-    def __init__(self, store: AsyncClient, name: str, hook: Webhook, region: str) -> None:
+    def __init__(self, store: AsyncClient, name: str, hook: Webhook, region: str, record_format: RecordFormat) -> None:
         self.store, self.name, self.hook, self.region = store, name, hook, region
+        self.record_format = record_format
         self.position_file = DeliveryPositionFile(store, name)
 
     async def run(self) -> None:
@@ -90,7 +92,7 @@ class _DeliverySession:
 
     async def _watch_and_deliver(self) -> None:
         notifier = self._notifier
-        records = WebhookMessageBuilder(notifier.store, notifier.name, notifier.region)
+        records = WebhookMessageBuilder(notifier.store, notifier.name, notifier.region, notifier.record_format)
         # The watch yields an empty step every few seconds, so the position is also saved after the last change.
         async with aclosing(notifier.store._watch_with_bookmarks(paths.ROOT, self._position.bookmark)) as steps:
             async for _, events in steps:

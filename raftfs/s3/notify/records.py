@@ -1,4 +1,4 @@
-"""Construction of S3 event documents for the changes that match a bucket's notification rules."""
+"""Construction of the webhook messages for the changes that match a bucket's notification rules."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import hashlib
 import logging
 from collections.abc import AsyncIterator
 from typing import NamedTuple
-from urllib.parse import quote_plus
 
 import msgspec
 
@@ -19,9 +18,8 @@ from raftfs.s3 import bucket_settings
 from raftfs.s3.bucket_settings import BucketSettings
 from raftfs.s3.notify import rules
 from raftfs.s3.notify.changes import ChangedPath, ObjectChange, changed_paths, object_changes, sort_key
+from raftfs.s3.notify.events import RecordFormat, describe_change, webhook_document
 from raftfs.s3.notify.position import DeliveryPosition
-from raftfs.s3.protocol import attributes, xml
-from raftfs.s3.protocol.attributes import OWNER_ID
 from raftfs.s3.protocol.errors import S3Error
 from raftfs.s3.protocol.request import is_bucket_name
 
@@ -45,8 +43,9 @@ class _BucketConfig(NamedTuple):
 class WebhookMessageBuilder:
     """Builds the messages for the receiver ``name``. It must see every event of a watch on the root, in order."""
 
-    def __init__(self, store: AsyncClient, name: str, region: str) -> None:
+    def __init__(self, store: AsyncClient, name: str, region: str, record_format: RecordFormat) -> None:
         self._store, self._name, self._region = store, name, region
+        self._record_format = record_format
         self._bucket_cache: dict[str, _BucketConfig] = {}  # as of the last event
 
     async def messages_for_event(
@@ -65,8 +64,7 @@ class WebhookMessageBuilder:
                 del self._bucket_cache[bucket]
             new = await self._cached_bucket_config(bucket, event.revision)
             old = earlier.get(bucket, new)
-            matches = rules.may_match_in_directory if changed.kind == "tree" else rules.matches_key
-            if (not key and changed.kind != "tree") or not any(matches(rule, key) for rule in (*old.rules, *new.rules)):
+            if not any(rules.may_match(rule, changed, key) for rule in (*old.rules, *new.rules)):
                 continue
             try:
                 async for change in object_changes(self._store, changed, position.revision, event.revision):
@@ -126,71 +124,21 @@ class WebhookMessageBuilder:
         change: ObjectChange,
         bucket: _BucketConfig,
     ) -> list[WebhookMessage]:
-        name, _, key = change.path[1:].partition("/")
+        key = change.path[1:].partition("/")[2]
         if not (matching := [rule for rule in bucket.rules if rules.matches_key(rule, key)]):
             return []
-        if not change.is_removed:
-            kind, fields = rules.PUT_EVENT, _created_object_fields(change, bucket.settings)
-        elif (
-            marker := await self._delete_marker_id(change.path, bucket.settings, position.revision, event.revision)
-        ) is not None:
-            kind, fields = rules.DELETE_MARKER_EVENT, {"versionId": marker}
-        elif changed.kind == "fleeting":
+        found = await describe_change(self._store, bucket.settings, position.revision, event, changed, change)
+        if found is None:
             return []
-        else:
-            kind, fields = rules.DELETE_EVENT, {}
-        fields = {"key": quote_plus(key, safe="/"), **fields, "sequencer": f"{event.revision:016X}"}
-        principal = OWNER_ID if changed.author is None else changed.author.id
-        return [
-            WebhookMessage(self._message_id(position.cluster, event, change, rule),
-                self._encode_s3_event_json(event, kind, rule, name, fields, principal))
-            for rule in matching if rules.matches_event(rule, kind)
-        ]  # fmt: skip
-
-    async def _delete_marker_id(
-        self, path: str, settings: BucketSettings, before: StoreRevision, after: StoreRevision
-    ) -> str | None:
-        """Return the id of the delete marker left by a removal between two revisions, if any."""
-        if not settings.is_versioned or path.endswith("/"):
-            return None
-        try:
-            removals = (await self._store.history(path, limit=2, before=after + 1)).removals
-        except errors.InvalidPath:  # renaming an ancestor has made the path too long to query
-            return None
-        for removal in removals:  # newest first
-            if before < removal.revision <= after:
-                return settings.versioning.marker_id(removal.version_id or "", removal.revision) or None
-        return None
+        matching = [rule for rule in matching if rules.matches_event(rule, found.name)]
+        if self._record_format == "minio":  # MinIO notifies a receiver once, however many of its rules match
+            matching = matching[:1]
+        messages = []
+        for rule in matching:
+            body = msgspec.json.encode(webhook_document(found, self._record_format, self._region, rule.id))
+            messages.append(WebhookMessage(self._message_id(position.cluster, event, change, rule), body))
+        return messages
 
     def _message_id(self, cluster: str, event: WatchEvent, change: ObjectChange, rule: NotificationRule) -> str:
         digest = hashlib.sha256(msgspec.json.encode((self._name, rule.id, change.path))).hexdigest()
         return f"{cluster}-r{event.revision}-{digest[:32]}"
-
-    def _encode_s3_event_json(
-        self, event: WatchEvent, kind: str, rule: NotificationRule, bucket: str, fields: dict[str, str | int],
-        principal: str,
-    ) -> bytes:  # fmt: skip
-        record = {
-            "eventVersion": "2.1", "eventSource": "aws:s3", "awsRegion": self._region,
-            "eventTime": xml.format_time(xml.time_from_ms(event.time_ms)), "eventName": kind,
-            "userIdentity": {"principalId": principal},
-            # A watch does not know the request behind a change, but parsers require these fields.
-            "requestParameters": {"sourceIPAddress": "0.0.0.0"},
-            "responseElements": {"x-amz-request-id": f"{event.revision:016X}", "x-amz-id-2": OWNER_ID},
-            "s3": {
-                "s3SchemaVersion": "1.0", "configurationId": rule.id,
-                "bucket": {"name": bucket, "ownerIdentity": {"principalId": OWNER_ID}, "arn": f"arn:aws:s3:::{bucket}"},
-                "object": fields,
-            },
-        }  # fmt: skip
-        return msgspec.json.encode({"Records": [record]})
-
-
-def _created_object_fields(change: ObjectChange, settings: BucketSettings) -> dict[str, str | int]:
-    """Return the record fields for a new object. Parsers require an ETag, so it is empty if the version is gone."""
-    found: dict[str, str | int] = {"size": change.size, "eTag": ""}
-    if (entry := change.entry) is not None:
-        found["eTag"] = attributes.stored_checksums(entry).etag
-        if settings.is_versioned:
-            found["versionId"] = settings.version_id_of(entry)
-    return found

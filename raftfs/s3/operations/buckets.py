@@ -18,7 +18,7 @@ from raftfs.s3 import cors
 from raftfs.s3.bucket_settings import read_setting
 from raftfs.s3.call import OWNER_ELEMENT, PUBLIC_READ, S3Call, xml_response
 from raftfs.s3.notify import rules as notifications
-from raftfs.s3.operations import format5_versions, policies, public_access
+from raftfs.s3.operations import forced_deletion, format5_versions, policies, public_access
 from raftfs.s3.operations.listing import decode_token, encode_continuation_token
 from raftfs.s3.operations.objects import parse_tag_set, parse_tagging, tag_set_xml
 from raftfs.s3.operations.version_listing import bucket_has_versions
@@ -125,6 +125,8 @@ def _validate_object_ownership(text: str) -> ObjectOwnership | None:
 
 
 async def delete_bucket(call: S3Call) -> Response:
+    if forced_deletion.is_forced(call.request):
+        return await forced_deletion.delete_bucket(call)
     settings = await call.bucket_settings_for(call.bucket_path)
     try:
         if settings.is_versioned and await bucket_has_versions(call, settings):

@@ -11,17 +11,16 @@ from typing import Final, NamedTuple
 
 from raftfs import errors, limits, paths
 from raftfs.buckets import NULL_ID
-from raftfs.client.api.transactions import Transaction
 from raftfs.client.http.pending_write import PendingWrite
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
-from raftfs.models.transactions import RemoveOperation, TransactionRequest, WriteOperation
+from raftfs.models.transactions import RemoveOperation, WriteOperation
 from raftfs.revisions import FileRevision
 from raftfs.s3.call import S3Call, object_path, translate_write_errors, xml_response
 from raftfs.s3.conditions import DeleteCondition, write_conditionally
-from raftfs.s3.operations import writing
+from raftfs.s3.operations import forced_deletion, writing
 from raftfs.s3.operations.object_versions import can_exist, delete_marker_headers, reject_if_malformed, stat_version
-from raftfs.s3.operations.version_deletion import purge_versions
+from raftfs.s3.operations.version_deletion import delete_directory_key, purge_versions
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.s3.protocol.xml import Value
 
@@ -44,6 +43,8 @@ class _DeleteItem(NamedTuple):
 
 
 async def delete_object(call: S3Call) -> Response:
+    if forced_deletion.is_forced(call.request):
+        return await forced_deletion.delete_key_and_prefix(call)
     version = call.request.query.get("versionId")
     if version is not None and (version != NULL_ID or await _has_versioning(call)):
         return await _delete_version(call, version)
@@ -102,7 +103,7 @@ async def _purge_versions(call: S3Call, items: Sequence[_DeleteItem]) -> dict[st
         if not any(item.version == NULL_ID for item in items):
             return {}
         with translate_write_errors(key), suppress(errors.NotFound, errors.NotADirectory):
-            await _delete_directory_key(call, path)
+            await delete_directory_key(call, path)
         return {NULL_ID: False}
     versions = {item.version: item.condition for item in items if item.version and can_exist(item.version)}
     with translate_write_errors(key):
@@ -133,7 +134,7 @@ async def _delete_key(call: S3Call, key: str, if_match: FileRevision | None = No
     async with _ignoring_missing_object(call, key):
         if not key.endswith("/"):
             return await _delete_file(call, path, if_match)
-        await _delete_directory_key(call, path, if_match)
+        await delete_directory_key(call, path, if_match)
     return _DeletionResult()
 
 
@@ -182,21 +183,6 @@ async def _ignoring_missing_object(call: S3Call, key: str) -> AsyncIterator[None
             await call.require_bucket()
         except errors.IsADirectory:
             pass
-
-
-async def _delete_directory_key(call: S3Call, path: str, if_match: FileRevision | None = None) -> None:
-    """Delete a key that ends with a slash. A non-empty directory stays, but loses the metadata that made it a key."""
-    remove = RemoveOperation(path=path, type="directory", if_match=if_match)
-    try:
-        await call.store.commit(Transaction(TransactionRequest(operations=[remove])))
-    except errors.DirectoryNotEmpty:
-        entry = await call.store.stat(path)
-        changes = Transaction()
-        changes.set_metadata(path, dict.fromkeys(entry.metadata), if_match=if_match)
-        if entry.public:
-            changes.set_public(path, False)
-        if entry.metadata or entry.public:
-            await call.store.commit(changes)
 
 
 async def delete_objects(call: S3Call) -> Response:

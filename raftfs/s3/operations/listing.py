@@ -8,13 +8,13 @@ from base64 import urlsafe_b64decode, urlsafe_b64encode
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from raftfs import errors, limits
+from raftfs import errors, limits, permissions
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
-from raftfs.models import Entry
+from raftfs.models import Entry, Grant
 from raftfs.net.key_listing import KeyListingEntry
 from raftfs.s3.call import OWNER_ELEMENT, S3Call, directory_for_key_prefix, xml_response
-from raftfs.s3.protocol import attributes
+from raftfs.s3.protocol import attributes, minio_metadata
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.s3.protocol.xml import ListedKey, RawXml, escape, format_time_ms, needs_escape, render_children
 
@@ -155,10 +155,33 @@ def _checksum_xml(algorithm: str, checksum_type: str) -> str:
     return render_children({"ChecksumAlgorithm": algorithm.upper() or None, "ChecksumType": checksum_type or None})
 
 
-def _page_elements(page: ObjectPage, encoder: KeyEncoder, *, with_owner: bool) -> dict[str, RawXml | None]:
+async def grants_for_metadata(call: S3Call) -> list[Grant]:
+    """Return the client's grants if it has requested MinIO's listing with metadata, and otherwise none."""
+    if call.request.query.get_text("metadata").lower() != "true":
+        return []
+    if call.store is call.anonymous_store:  # whatever anyone can list, anyone can read
+        return [Grant(role="get", prefix=call.bucket_path)]
+    return (await call.store.whoami()).grants
+
+
+def object_metadata_xml(entry: Entry | KeyListingEntry, grants: list[Grant]) -> str:
+    """Return the elements with an object's metadata and tags, as far as the grants allow reading them."""
+    allowed = permissions.actions_at(grants, entry.path, is_directory=entry.type == "directory")
+    metadata = minio_metadata.metadata_xml(entry) if "get" in allowed else ""
+    tags = minio_metadata.tags_xml(entry) if "get-tags" in allowed else ""
+    return metadata + tags
+
+
+def _page_elements(
+    page: ObjectPage, encoder: KeyEncoder, grants: list[Grant], *, with_owner: bool
+) -> dict[str, RawXml | None]:
     """Return the repeated elements of a listing. Those of one name are joined here, which is cheaper than a list."""
     keys = encoder.to_xml([key for key, _ in page.objects])
     objects = [object_listing_xml(key, entry, with_owner) for key, (_, entry) in zip(keys, page.objects, strict=True)]
+    if grants:
+        objects = [
+            text + object_metadata_xml(entry, grants) for text, (_, entry) in zip(objects, page.objects, strict=True)
+        ]
     prefixes = [f"<Prefix>{each}</Prefix>" for each in encoder.to_xml(page.prefixes)]
     return {
         name: RawXml(f"</{name}><{name}>".join(elements)) if elements else None
@@ -177,7 +200,7 @@ async def list_objects(call: S3Call) -> Response:
         "Delimiter": encoder.encode(delimiter) or None, "IsTruncated": found.last_key is not None,
         "EncodingType": encoder.encoding or None,
         "NextMarker": None if found.last_key is None or not delimiter else encoder.encode(found.last_key),
-        **_page_elements(found, encoder, with_owner=True),
+        **_page_elements(found, encoder, [], with_owner=True),
     })  # fmt: skip
 
 
@@ -189,6 +212,7 @@ async def list_objects_v2(call: S3Call) -> Response:
     after = decode_token(token) if token else start or ""
     found = await list_page(call, prefix, delimiter, after, limit)
     owner = query.get_text("fetch-owner").lower() == "true"
+    grants = await grants_for_metadata(call)
     return xml_response("ListBucketResult", {
         "Name": call.bucket, "Prefix": encoder.encode(prefix), "MaxKeys": limit,
         "Delimiter": encoder.encode(delimiter) or None,
@@ -196,7 +220,7 @@ async def list_objects_v2(call: S3Call) -> Response:
         "EncodingType": encoder.encoding or None, "ContinuationToken": token,
         "NextContinuationToken": None if found.last_key is None else encode_continuation_token(found.last_key),
         "StartAfter": None if start is None else encoder.encode(start),
-        **_page_elements(found, encoder, with_owner=owner),
+        **_page_elements(found, encoder, grants, with_owner=owner),
     })  # fmt: skip
 
 

@@ -13,12 +13,14 @@ from raftfs.s3.operations import (
     copying,
     deleting,
     lifecycle,
+    listening,
     listing,
     multipart,
     object_lock,
     objects,
     policies,
     public_access_block,
+    snowball,
     unsupported_settings,
     version_listing,
 )
@@ -35,13 +37,15 @@ class S3Operation(NamedTuple):
 
 
 _SERVICE_OPERATIONS: Final[dict[tuple[str, str], S3Operation]] = {
-    ("GET", ""): S3Operation("ListBuckets", buckets.list_buckets)
+    ("GET", ""): S3Operation("ListBuckets", buckets.list_buckets),
+    ("GET", "events"): S3Operation("ListenNotification", listening.listen),
 }
 _BUCKET_OPERATIONS: Final[dict[tuple[str, str], S3Operation]] = {
     ("GET", ""): S3Operation("ListObjects", listing.list_objects),
     ("GET", "list-type"): S3Operation("ListObjectsV2", listing.list_objects_v2),
     ("GET", "versions"): S3Operation("ListObjectVersions", version_listing.list_versions),
     ("GET", "uploads"): S3Operation("ListMultipartUploads", multipart.list_uploads),
+    ("GET", "events"): S3Operation("ListenBucketNotification", listening.listen),
     ("GET", "location"): S3Operation("GetBucketLocation", buckets.get_bucket_location),
     ("GET", "versioning"): S3Operation("GetBucketVersioning", buckets.get_versioning),
     ("GET", "cors"): S3Operation("GetBucketCors", buckets.get_cors),
@@ -91,7 +95,7 @@ _OBJECT_OPERATIONS: Final[dict[tuple[str, str], S3Operation]] = {
     ("GET", "retention"): S3Operation("GetObjectRetention", object_lock.get_retention),
     ("GET", "legal-hold"): S3Operation("GetObjectLegalHold", object_lock.get_legal_hold),
     ("HEAD", ""): S3Operation("HeadObject", objects.head_object),
-    ("PUT", ""): S3Operation("PutObject", objects.put_object),
+    ("PUT", ""): S3Operation("PutObject", snowball.put_object_or_archive),
     ("PUT", "copy"): S3Operation("CopyObject", copying.copy_object),
     ("PUT", "uploadId"): S3Operation("UploadPart", multipart.upload_part),
     ("PUT", "uploadId copy"): S3Operation("UploadPartCopy", multipart.upload_part_copy),

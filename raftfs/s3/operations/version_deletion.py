@@ -7,7 +7,10 @@ from contextlib import suppress
 
 from raftfs import errors
 from raftfs.buckets import NULL_ID
+from raftfs.client.api.transactions import Transaction
 from raftfs.models import Removal, Version
+from raftfs.models.transactions import RemoveOperation, TransactionRequest
+from raftfs.revisions import FileRevision
 from raftfs.s3.call import S3Call
 from raftfs.s3.conditions import DeleteCondition
 from raftfs.s3.operations import format5_versions
@@ -72,3 +75,18 @@ async def _forget_null_version(call: S3Call, path: str, condition: DeleteConditi
             older = await call.store.find_version(path, NULL_ID)
         return {NULL_ID: not isinstance(found, Version)}
     return {}
+
+
+async def delete_directory_key(call: S3Call, path: str, if_match: FileRevision | None = None) -> None:
+    """Delete a key that ends with a slash. A non-empty directory stays, but loses the metadata that made it a key."""
+    remove = RemoveOperation(path=path, type="directory", if_match=if_match)
+    try:
+        await call.store.commit(Transaction(TransactionRequest(operations=[remove])))
+    except errors.DirectoryNotEmpty:
+        entry = await call.store.stat(path)
+        changes = Transaction()
+        changes.set_metadata(path, dict.fromkeys(entry.metadata), if_match=if_match)
+        if entry.public:
+            changes.set_public(path, False)
+        if entry.metadata or entry.public:
+            await call.store.commit(changes)

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import re
+from collections.abc import AsyncIterator
 from itertools import groupby
 from typing import Final, NamedTuple
 
-from raftfs import errors, paths
+from raftfs import errors, paths, permissions
 from raftfs.buckets import NULL_ID
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.limits import REVISIONS_MAX
-from raftfs.models import Entry, Removal, Version, VersionList
+from raftfs.models import Entry, Grant, Removal, Version, VersionList
 from raftfs.net.key_listing import KeyListingEntry
 from raftfs.revisions import StoreRevision
 from raftfs.s3.bucket_settings import BucketSettings
@@ -22,7 +23,15 @@ from raftfs.s3.operations.key_history import (
     merge_versions_and_removals,
     select_visible_entries,
 )
-from raftfs.s3.operations.listing import KEYS_MAX, MAX_CHAR, KeyEncoder, list_page, object_listing_xml
+from raftfs.s3.operations.listing import (
+    KEYS_MAX,
+    MAX_CHAR,
+    KeyEncoder,
+    grants_for_metadata,
+    list_page,
+    object_listing_xml,
+    object_metadata_xml,
+)
 from raftfs.s3.operations.object_versions import find_version, reject_if_malformed
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.s3.protocol.xml import IN_SEQUENCE, RawXml, Value, escape, render_children, time_from_ms
@@ -85,6 +94,7 @@ async def list_versions(call: S3Call) -> Response:
         found = await list_page(call, prefix, delimiter, marker, limit)
         versions = [_ListedVersion(key, NULL_ID, entry, True) for key, entry in found.objects]
         page = _VersionPage(versions, found.prefixes, None if found.last_key is None else _Cursor(found.last_key))
+    grants = await grants_for_metadata(call)
     return xml_response("ListVersionsResult", {
         "Name": call.bucket, "Prefix": encoder.encode(prefix), "KeyMarker": encoder.encode(marker),
         "VersionIdMarker": query.get_text("version-id-marker"), "MaxKeys": limit,
@@ -92,12 +102,12 @@ async def list_versions(call: S3Call) -> Response:
         "EncodingType": encoder.encoding or None,
         "NextKeyMarker": None if page.next_cursor is None else encoder.encode(page.next_cursor.key),
         "NextVersionIdMarker": None if page.next_cursor is None else page.next_cursor.version_id_marker,
-        IN_SEQUENCE: RawXml("".join(_version_xml(one, encoder) for one in page.versions)),
+        IN_SEQUENCE: RawXml("".join(_version_xml(one, encoder, grants) for one in page.versions)),
         "CommonPrefixes": [{"Prefix": encoder.encode(each)} for each in page.prefixes],
     })  # fmt: skip
 
 
-def _version_xml(version: _ListedVersion, encoder: KeyEncoder) -> str:
+def _version_xml(version: _ListedVersion, encoder: KeyEncoder, grants: list[Grant]) -> str:
     """Return a Version or DeleteMarker element. Clients such as mc infer the order of events from their sequence."""
     key = encoder.encode(version.key)
     identity: dict[str, Value] = {"VersionId": version.id, "IsLatest": version.is_latest}
@@ -105,6 +115,8 @@ def _version_xml(version: _ListedVersion, encoder: KeyEncoder) -> str:
         marker = {"Key": key, **identity, "LastModified": time_from_ms(version.removed_ms), "Owner": OWNER_ELEMENT}
         return render_children({"DeleteMarker": marker})
     content = object_listing_xml(escape(key), version.entry, True) + render_children(identity)
+    if grants and (version.is_latest or permissions.allows(grants, "get-versions", version.entry.path)):
+        content += object_metadata_xml(version.entry, grants)
     return render_children({"Version": RawXml(content)})
 
 
@@ -117,6 +129,18 @@ async def bucket_has_versions(call: S3Call, settings: BucketSettings) -> bool:
             return True
         cursor = page.next_cursor
     return False
+
+
+async def iter_versioned_keys(call: S3Call, settings: BucketSettings, prefix: str) -> AsyncIterator[str]:
+    """Yield the keys with ``prefix`` that have versions or delete markers."""
+    cursor: _Cursor | None = _Cursor("")
+    while cursor is not None:
+        page = await _list_version_page(call, settings, prefix, "", cursor, KEYS_MAX)
+        for key in dict.fromkeys(one.key for one in page.versions):
+            yield key
+        cursor = page.next_cursor
+        if cursor is not None and page.versions and cursor.key == page.versions[-1].key:
+            cursor = _Cursor(cursor.key)  # skips its other versions
 
 
 async def _parse_cursor(call: S3Call, settings: BucketSettings, key: str) -> _Cursor:

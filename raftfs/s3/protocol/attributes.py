@@ -241,7 +241,7 @@ def part_checksums(entry: Entry, number: int) -> Checksums | None:
     return Checksums("", algorithm, checksums.encode(digest), stored_checksums(entry).checksum_type)
 
 
-def stored_tags(entry: StoredObject) -> dict[str, str]:
+def stored_tags(entry: StoredObject | KeyListingEntry) -> dict[str, str]:
     found = entry.metadata.get(_TAGS_KEY)
     return dict(parse_qsl(found, keep_blank_values=True)) if found else {}
 
@@ -296,6 +296,12 @@ def headers_from_metadata(entry: StoredObject) -> dict[str, str]:
 def drop_checksum_headers(headers: dict[str, str]) -> None:
     for name in [name for name in headers if name.startswith(checksums.HEADER_PREFIX)]:
         del headers[name]
+
+
+def stored_headers(metadata: Mapping[str, str]) -> dict[str, str]:
+    """Return an object's user metadata and stored headers by header name, without encoding their values."""
+    found = {_USER_META_PREFIX + key: value for key, value in metadata.items() if _HEADER_NAME_PATTERN.fullmatch(key)}
+    return found | {name: metadata[key] for name, key in _STORED_HEADER_KEYS if metadata.get(key)}
 
 
 def encode_standard_header(name: str, text: str) -> str:

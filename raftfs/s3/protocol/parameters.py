@@ -15,7 +15,7 @@ from multidict import CIMultiDict
 from raftfs.s3.protocol import checksums, lock_headers
 from raftfs.s3.protocol.errors import S3Error, not_implemented_error
 from raftfs.s3.protocol.ignored_names import log_ignored
-from raftfs.s3.protocol.request import SESSION_TOKEN, SIGV4_PARAMETERS, S3Request
+from raftfs.s3.protocol.request import FORCE_DELETE, SESSION_TOKEN, SIGV4_PARAMETERS, SNOWBALL_EXTRACT, S3Request
 
 Verdict = Literal["accept", "ignore", "reject"]
 
@@ -94,6 +94,15 @@ SUPPORTED_NAMES: Final[Mapping[str, str]] = {
 }
 """Operation → its supported headers and query parameters (prefixed with ``?``). Unlisted operations have none.
 ``x-amz-checksum`` stands for all checksum headers, and ``x-amz-meta-`` for all headers with that prefix."""
+_MINIO_NAMES: Final[Mapping[str, str]] = {
+    "DeleteBucket": FORCE_DELETE,
+    "DeleteObject": FORCE_DELETE,
+    "ListObjectVersions": "?metadata",
+    "ListObjectsV2": "?metadata",
+    "ListenBucketNotification": "?ping ?prefix ?suffix",
+    "ListenNotification": "?ping ?prefix ?suffix",
+}
+"""Like ``SUPPORTED_NAMES``, for MinIO's extensions."""
 
 _SSE_HEADER: Final = "x-amz-server-side-encryption"
 _SSE_C_PREFIX: Final = f"{_SSE_HEADER}-customer-"
@@ -121,6 +130,11 @@ _REJECTED_PREFIXES: Final[Mapping[str, str]] = {
 }
 """Operation → prefixes of the headers that it rejects unless ``SUPPORTED_NAMES`` lists them. Prefixes also cover
 headers that AWS may add later. Every write also rejects conditions and checksums that it cannot verify."""
+_MINIO_PREFIXES: Final = (
+    "x-minio-check-replication-", "x-minio-extract", "x-minio-fanout-", "x-minio-force-", "x-minio-internal-",
+    "x-minio-replication-", "x-minio-source-",
+)  # fmt: skip
+"""Prefixes of MinIO's request headers, which every operation rejects unless ``_MINIO_NAMES`` lists them."""
 
 SUBRESOURCES: Final = frozenset({
     "abac", "accelerate", "acl", "analytics", "annotation", "attributes", "cors", "default-storage-class", "delete",
@@ -129,6 +143,8 @@ SUBRESOURCES: Final = frozenset({
     "metadataTable", "metrics", "notification", "object-lock", "ownershipControls", "part", "policy", "policyStatus",
     "publicAccessBlock", "renameObject", "replication", "requestPayment", "restore", "retention", "select", "session",
     "tagging", "torrent", "uploadId", "uploads", "versioning", "versions", "website",
+    # MinIO's
+    "events", "lambdaArn", "replication-check", "replication-metrics", "replication-reset", "replication-reset-status",
 })  # fmt: skip
 """Query parameters that select an operation."""
 _TARGET_PARAMETERS: Final = frozenset({*map(str.lower, SUBRESOURCES), "annotationname", "partnumber", "versionid"})
@@ -140,16 +156,18 @@ _NON_SUBRESOURCES: Final = frozenset(
 
 @cache
 def _supported_headers_and_params(operation: str) -> frozenset[str]:
-    return _COMMON_HEADERS.union(SUPPORTED_NAMES.get(operation, "").split())
+    return _COMMON_HEADERS.union(SUPPORTED_NAMES.get(operation, "").split(), _MINIO_NAMES.get(operation, "").split())
 
 
 @lru_cache(4096)
 def classify_header(operation: str, header: str, is_read: bool) -> Verdict:
     """Return whether an operation accepts, ignores or rejects a header. ``is_read`` is True for GET and HEAD."""
     supported, name = _supported_headers_and_params(operation), header.lower()
+    if name == SNOWBALL_EXTRACT and operation in ("CreateMultipartUpload", "PostObject"):
+        return "reject"  # the archive would be stored instead of its members
     if name in supported or (name.startswith("x-amz-meta-") and "x-amz-meta-" in supported):
         return "accept"
-    if name.startswith(tuple(_REJECTED_PREFIXES.get(operation, "").split())):
+    if name.startswith((*_REJECTED_PREFIXES.get(operation, "").split(), *_MINIO_PREFIXES)):
         return "reject"
     if not is_read and (name in CONDITION_HEADERS or name.startswith("x-amz-if-")):
         return "reject"
@@ -172,7 +190,7 @@ def _classify_parameter(operation: str, name: str, subresource: str, is_read: bo
         ("x-amz-", "content-")
     ):  # ``S3Request.copy_headers_from_query`` has made the relevant ones headers
         return "accept"
-    if name in SUBRESOURCES:
+    if name in SUBRESOURCES or lower.startswith(_MINIO_PREFIXES):
         return "reject"
     if is_read:
         return "ignore"
@@ -196,7 +214,7 @@ def check_and_filter_request(request: S3Request, operation: str, subresource: st
             raise not_implemented_error(f"{operation} with the subresource or parameter ?{name}")
         if verdict == "ignore":
             log_ignored("query parameter", name, operation)
-        elif value != request.query.get(name):
+        elif value != request.query.get(name) and name != "events":
             raise S3Error("InvalidArgument", f"The query has conflicting values for {name}", ArgumentName=name)
     if unaccepted := _unaccepted_headers(operation, tuple(request.headers), is_read):
         headers = CIMultiDict(request.headers)

@@ -117,6 +117,32 @@ def test_unknown_headers_in_a_family_of_guarantees_are_rejected(name: str) -> No
     assert header_outcome("PutObject", name) == "rejected"
 
 
+@pytest.mark.parametrize(
+    ("operation", "name"),
+    [
+        ("GetObject", "x-minio-extract"),
+        ("ListObjectsV2", "x-minio-extract"),
+        ("PutObject", "X-Minio-Source-Mtime"),
+        ("PutObject", "x-minio-force-delete"),
+        ("DeleteObjects", "x-minio-force-delete"),
+        ("DeleteObject", "x-minio-source-deletemarker"),
+        ("CreateBucket", "x-minio-force-create"),
+        ("CreateMultipartUpload", "x-amz-meta-snowball-auto-extract"),
+    ],
+)
+def test_unsupported_headers_of_minio_are_rejected(operation: str, name: str) -> None:
+    assert header_outcome(operation, name) == "rejected"
+    assert find_operation(request(operation, {name: "false"})).name == operation
+
+
+@pytest.mark.parametrize(
+    ("operation", "name"),
+    [("GetObject", "lambdaArn"), ("ListObjects", "replication-metrics"), ("DeleteObject", "x-minio-force-delete")],
+)
+def test_unsupported_parameters_of_minio_are_rejected(operation: str, name: str) -> None:
+    assert name in rejection_message(request(operation, query=f"{name}=true"))
+
+
 def test_every_subresource_of_the_model_is_known() -> None:
     queries = [MODEL.operation_model(name).http["requestUri"].partition("?")[2] for name in MODEL.operation_names]
     assert {query.partition("&")[0] for query in queries} - {"", "list-type=2"} <= parameters.SUBRESOURCES

@@ -402,7 +402,7 @@ def _compact_listing_response(page: Page, info: ReadInfo) -> Response:
     entries = [
         KeyListingEntry(
             one.path, "directory" if one.is_directory else "file", one.size, one.revision, one.modified_ms,
-            one.metadata, one.contents_revision,
+            one.metadata, one.contents_revision, one.content_type,
         )
         for one in page.entries
     ]  # fmt: skip
