@@ -76,7 +76,7 @@ def test_token_is_created_used_and_revoked(browser: Browser, cluster: LocalClust
 
         browser.click("#logout")
         log_in(browser, cluster, "tokens")
-        assert browser.texts('tr:has([aria-label="Revoke guest"]) [data-label="Creator"]') == ["dev"]
+        assert browser.texts('tr:has([aria-label="Revoke guest"]) [data-label="Creator"]') == ["root token"]
         browser.click('[aria-label="Revoke guest"]')
         browser.click("dialog button", "Revoke")
         browser.wait_gone(".table tr", "guest")

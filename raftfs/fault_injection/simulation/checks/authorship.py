@@ -87,6 +87,9 @@ def _expected_author(reader: Reader, envelope: c.Envelope) -> c.Author | None:
         return None
     if (token := reader.run_query(load_token, envelope.token)) is None:
         return envelope.author
+    if token.is_temporary:
+        token = reader.run_query(load_token, token.parent)
+        assert token is not None
     if token.person is None:
         return c.Author("token", token.name)
     return c.Author("person", token.person.name, token.person.provider, token.person.subject)

@@ -505,7 +505,7 @@ def _set_lifecycle(s: CommandSource, path: str) -> c.SetLifecycle:
 def _token_create(s: CommandSource) -> c.TokenCreate:
     return c.TokenCreate(
         s.name(), [c.Grant(*s.pick(*_GRANTS))], s.rng.randbytes(32), s.rarely(s.duration_ms()), s.pick(0, 9), "s" * 40,
-        s.often(), s.often(),
+        s.often(), s.often(), not s.often(),
     )  # fmt: skip
 
 
@@ -542,18 +542,21 @@ def _create_dependent_key(s: CommandSource) -> Script:
     digest = s.rng.randbytes(32)
     name = s.pick(s.name(), digest.hex()[:8])
     restriction = s.pick(None, [c.Grant(*s.pick(*_GRANTS))])
-    yield c.CreateDependentKey(name, digest, "s" * 40, "", restriction, s.duration_ms(), s.pick(False, True))
+    parent_name = s.pick("", parent.name)
+    yield c.CreateDependentKey(name, digest, "s" * 40, parent_name, restriction, s.duration_ms(), s.pick(False, True))
 
 
 def _revoke_person(s: CommandSource) -> Script:
     yield from _sign_in(s)
-    yield c.RevokePerson("provider", s.name(), s.often(), s.often(), not s.often())
+    yield c.RevokePerson("provider", s.name(), s.often(), s.often(), s.pick(False, True))
 
 
 def _share_create(s: CommandSource) -> c.ShareCreate:
     stat, secret = s.stat(), s.pick(None, s.rng.randbytes(32))
     revision = s.pick(None, stat.contents_revision)
-    return c.ShareCreate(s.name(), stat.path, secret, secret, s.duration_ms(), "x", revision, bool(secret) or s.often())
+    return c.ShareCreate(
+        s.name(), stat.path, secret, secret, s.duration_ms(), "x", revision, bool(secret) or s.pick(False, True)
+    )
 
 
 def _owner(s: CommandSource) -> c.Owner | None:
@@ -565,22 +568,31 @@ def _expiry_ms(s: CommandSource) -> int:
     return s.reader.clock_ms() + (s.duration_ms() if s.often() else -1)
 
 
-def _import_token(s: CommandSource) -> c.ImportToken:
+def _import_token(s: CommandSource) -> Script:
     token = replace(_token_create(s), expires_ms=None)
     person = s.pick(None, c.Person("provider", s.name(), s.name()))
     bindings = None
     if person is not None and s.often():
         bindings = [one.name for one in s.reader.bindings()]
-    return c.ImportToken(token, 1, _expiry_ms(s), s.pick(0, 2**42), person, bindings, None, _owner(s))
+    command = c.ImportToken(token, 1, _expiry_ms(s), s.pick(0, 2**42), person, bindings, None, _owner(s), _lineage(s))
+    yield command
+    if bindings is None:
+        dependent = c.TokenCreate(s.name() + "-key", [], s.rng.randbytes(32), s3_secret="s" * 40)
+        yield replace(command, token=dependent, parent=token.name, restriction=s.pick(None, token.grants))
+
+
+def _lineage(s: CommandSource) -> list[c.Ancestor]:
+    return s.pick([], [c.Ancestor(s.name())])
 
 
 def _import_share(s: CommandSource) -> c.ImportShare:
     stat = s.stat()
     secret = s.pick(None, s.rng.randbytes(32))
     version = s.rarely((stat.modified_ms, stat.size))
-    return c.ImportShare(
+    command = c.ImportShare(
         s.name(), stat.path, secret, secret, s.name(), 1, _expiry_ms(s), version, True, None, not s.often(), _owner(s)
     )
+    return replace(command, lineage=_lineage(s))
 
 
 def _import_history_policy(s: CommandSource) -> c.ImportHistoryPolicy:
@@ -655,7 +667,7 @@ GENERATORS: Final[dict[type, Callable[[CommandSource], c.Command | Script]]] = {
     c.PauseLifecycle: lambda s: c.PauseLifecycle(s.pick("/", *_LOCKED), is_paused=not s.often()),
     c.Expire: _expire,
     c.SkipCounters: lambda s: c.SkipCounters(s.pick(0, s.reader.revision())),
-    c.ImportBinding: lambda s: c.ImportBinding(_set_binding(s), s.pick(None, 1)),
+    c.ImportBinding: lambda s: c.ImportBinding(_set_binding(s), s.pick(None, 1), _lineage(s)),
     c.ImportHistoryPolicy: _import_history_policy,
     c.ImportLifecycle: _import_lifecycle,
     c.ImportQuota: lambda s: c.ImportQuota(c.SetQuota(s.directory(), s.rarely(2), s.rarely(50)), s.often(), _owner(s)),
@@ -668,7 +680,7 @@ GENERATORS: Final[dict[type, Callable[[CommandSource], c.Command | Script]]] = {
     c.SetQuota: lambda s: c.SetQuota(s.directory(), s.rarely(2), s.rarely(50)),
     c.SetPlacement: _set_placement,
     c.TokenCreate: _token_create,
-    c.TokenRevoke: lambda s: c.TokenRevoke(s.name(), s.often(), not s.often()),
+    c.TokenRevoke: lambda s: c.TokenRevoke(s.name(), s.often(), s.pick(False, True)),
     c.CreateDependentKey: _create_dependent_key,
     c.SetBinding: _set_binding,
     c.DeleteBinding: lambda s: c.DeleteBinding(s.pick(s.name(), *(one.name for one in s.reader.bindings()))),

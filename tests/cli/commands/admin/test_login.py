@@ -456,7 +456,7 @@ def test_binding_is_replaced_only_on_request(raftfs: Raftfs, cluster: LocalClust
     assert raftfs(*create, match, "reader:/").code == exit_codes.CONFLICT
     assert raftfs(*create, match, "reader:/", "--replace").code == 0
     rows = [line.split() for line in raftfs("binding", "list", as_admin(cluster)).out.splitlines()]
-    assert ["pods", match, "reader:/", "dev"] in rows
+    assert ["pods", match, "reader:/", "root", "token"] in rows
     assert "no identity provider is named compny" in raftfs(*create, "compny:a=b", *GRANTS, "--replace").err
 
 
