@@ -101,6 +101,18 @@ class _S3KeyTransport(_GatewayTransport):
         return headers
 
 
+class _AnonymousWriterTransport(_GatewayTransport):
+    def __init__(self, options: Options, bucket: str) -> None:
+        super().__init__(options)
+        self._bucket = bucket
+
+    def _build_headers(self, request: Request) -> dict[str, str]:
+        headers = super()._build_headers(request)
+        token = headers.get("Authorization", "").removeprefix("Bearer ")
+        headers["Authorization"] = f"{header_names.ANONYMOUS_SCHEME} {self._bucket} {token}".rstrip()
+        return headers
+
+
 class GatewayClient(AsyncClient):
     """An ``AsyncClient`` that also relays downloads, lists in S3 key order and manages unfinished uploads."""
 
@@ -313,6 +325,18 @@ class AnonymousClient(GatewayClient):
         except (Unauthorized, Forbidden, InvalidRequest):  # InvalidRequest: from an older release
             return False
         return True
+
+
+class AnonymousWriterClient(GatewayClient):
+    """A client with the permissions that a bucket's policy gives everyone. ``options`` are those of the gateway."""
+
+    def __init__(self, options: Options, bucket: str) -> None:
+        self.options = options
+        self._bucket = bucket
+
+    @cached_property
+    def _transport(self) -> MultiplexedTransport:
+        return _AnonymousWriterTransport(self.options, self._bucket)
 
 
 class S3KeyClient(GatewayClient):

@@ -54,6 +54,7 @@ class Since:
 
     ACTIONS: Final = 6  # grants that list actions instead of naming a role
     BINDING_CONDITIONS: Final = 6  # several conditions, and prefixes
+    ANONYMOUS_WRITES: Final = 6
     BOUNDED_STEPS: Final = 6  # pruning, expiry and ``SetClock`` do large work in several log entries
     BUCKETS: Final = 6  # only its own command changes a bucket's configuration
     DIRECTORY_TIMES: Final = 6  # the last change of a directory's names

@@ -32,6 +32,8 @@ LIFECYCLE_VERSION: Final = "Raftfs-Lifecycle-Version"  # likewise; sent for a di
 S3_KEY_SCHEME: Final = "Raftfs-S3-Key"
 """The Authorization scheme with which an S3 gateway names a key, by its token's digest, to nodes without access
 control. Not part of the public API."""
+ANONYMOUS_SCHEME: Final = "Raftfs-Anonymous"
+"""The Authorization scheme of an S3 gateway that writes for an anonymous client. Not part of the public API."""
 CHECKS_S3_KEYS: Final = "Raftfs-Checks-S3-Keys"
 """Sent with the secret of an S3 key if all nodes reject requests that name a revoked key with ``S3_KEY_SCHEME``."""
 REPR_DIGEST: Final = "Repr-Digest"

@@ -1,4 +1,4 @@
-"""Bucket policies: the subset of the AWS policy language that lets anonymous clients read and list objects.
+"""Bucket policies: the subset of the AWS policy language that lets anonymous clients read, list and write.
 
 A policy is reduced to *patterns*. A pattern is a key, or a key prefix followed by ``*``. The nodes parse the document
 themselves, so the stored document always describes the access that they grant.
@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
@@ -18,7 +19,18 @@ from raftfs.models import _Request, _Response
 _ARN: Final = "arn:aws:s3:::"
 _VERSIONS: Final = ("2012-10-17", "2008-10-17")
 EVERYONE: Final = ("*", {"AWS": "*"}, {"AWS": ["*"]})
-_GET, _LIST, _LOCATE = _ACTIONS = ("s3:GetObject", "s3:ListBucket", "s3:GetBucketLocation")
+_GET: Final = "s3:GetObject"
+_LIST: Final = "s3:ListBucket"
+_LOCATE: Final = "s3:GetBucketLocation"
+_LIST_UPLOADS: Final = "s3:ListBucketMultipartUploads"
+_OBJECT_WRITES: Final = {
+    "s3:PutObject": "put",
+    "s3:DeleteObject": "delete",
+    "s3:AbortMultipartUpload": "abort-uploads",
+    "s3:ListMultipartUploadParts": "list-parts",
+}
+"""S3 action → action of ``raftfs.permissions``."""
+_ACTIONS: Final = (_GET, _LIST, _LOCATE, _LIST_UPLOADS, *_OBJECT_WRITES)
 _UNSUPPORTED_IN_PATTERN: Final = re.compile(r"\?|\*.|\$\{", re.DOTALL)
 
 
@@ -43,11 +55,13 @@ class UnsupportedPolicy(ValueError):
 
 
 class AnonymousAccess(NamedTuple):
-    """The permissions of a policy: the patterns of readable keys and of listable prefixes, and GetBucketLocation."""
+    """The permissions of a policy: the patterns of readable keys and of listable prefixes, and GetBucketLocation.
+    ``writable`` has pairs of an action (see ``raftfs.permissions``) and a pattern that ends with ``*``."""
 
     readable: list[str]
     listable: list[str]
     reveals_location: bool
+    writable: list[tuple[str, str]]
 
 
 def matches(patterns: Iterable[str], key: str) -> bool:
@@ -73,7 +87,19 @@ def parse_policy(document: str, bucket: str) -> AnonymousAccess:
                 "restrict the listing with a condition on s3:prefix"
             )
     listable = sorted({one for _, access in granted for one in access.listable})
-    return AnonymousAccess(readable, listable, any(access.reveals_location for _, access in granted))
+    writable = sorted({one for _, access in granted for one in access.writable})
+    return AnonymousAccess(readable, listable, any(access.reveals_location for _, access in granted), writable)
+
+
+def allowed_writes(document: str | None, bucket: str) -> list[tuple[str, str]]:
+    """Return ``writable`` of a policy as the nodes return it. The statements that they append for other public shares
+    need not be supported, and allow no writes."""
+    statements = [] if document is None else json.loads(document)["Statement"]
+    writable = []
+    for statement in statements if isinstance(statements, list) else [statements]:
+        with suppress(MalformedPolicy, UnsupportedPolicy):
+            writable += _parse_statement(statement, bucket).writable
+    return writable
 
 
 def statement_label(number: int, statement: Any) -> str:
@@ -125,10 +151,28 @@ def _parse_statement(statement: Any, bucket: str) -> AnonymousAccess:
     resources = [_parse_resource(one, bucket) for one in parse_strings(statement.get("Resource"), "Resource")]
     keys = [one for one in resources if one is not None]
     for action in sorted(actions):
-        if not (keys if action == _GET else None in resources):
-            raise MalformedPolicy(f"{action} needs a resource such as {_ARN}{bucket}{'/*' * (action == _GET)}")
+        is_for_objects = action == _GET or action in _OBJECT_WRITES
+        if not (keys if is_for_objects else None in resources):
+            raise MalformedPolicy(f"{action} needs a resource such as {_ARN}{bucket}{'/*' * is_for_objects}")
     listable = _parse_condition(statement["Condition"], actions) if statement.get("Condition", {}) != {} else ["*"]
-    return AnonymousAccess(keys if _GET in actions else [], listable if _LIST in actions else [], _LOCATE in actions)
+    return AnonymousAccess(
+        readable=keys if _GET in actions else [],
+        listable=listable if _LIST in actions else [],
+        reveals_location=_LOCATE in actions,
+        writable=_writable_patterns(actions, keys),
+    )
+
+
+def _writable_patterns(actions: set[str], keys: list[str]) -> list[tuple[str, str]]:
+    writable = [(_OBJECT_WRITES[action], key) for action in sorted(actions & _OBJECT_WRITES.keys()) for key in keys]
+    for _, key in writable:
+        if not key.endswith("*"):  # a permission for a path also applies below it
+            raise UnsupportedPolicy(
+                f"writes to the single key {key!r} are not supported; allow a prefix that ends in *"
+            )
+    if _LIST_UPLOADS in actions:
+        writable.append(("list-uploads", "*"))
+    return writable
 
 
 def _parse_action(text: str) -> str:

@@ -17,7 +17,7 @@ from raftfs.errors import RaftfsError
 from raftfs.http import HttpMetrics, Response
 from raftfs.http.fast_path import Continuation, FastPathCall
 from raftfs.http.header_names import quote_detail
-from raftfs.s3 import cors
+from raftfs.s3 import anonymous_writes, cors
 from raftfs.s3.admin.routes import AdminApi
 from raftfs.s3.auth import signature_v2, signature_v4
 from raftfs.s3.auth.access_keys import AccessKeyCache
@@ -31,7 +31,7 @@ from raftfs.s3.operations import buckets, policies, post_forms, sts
 from raftfs.s3.operations.table import find_operation
 from raftfs.s3.protocol import xml
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
-from raftfs.s3.protocol.request import S3Request, is_bucket_name, new_request_id
+from raftfs.s3.protocol.request import PAYLOAD_HASH, S3Request, is_bucket_name, new_request_id
 
 log = logging.getLogger(__name__)
 
@@ -126,7 +126,7 @@ class S3Gateway:
         if request.method == "POST" and request.bucket and not request.key and _has_multipart_form(request):
             return await self._handle_post_form(request, now)
         is_v2 = signature_v2.is_signed_with_v2(request)
-        if not is_v2 and not _is_signed(request) and request.method in ("GET", "HEAD"):
+        if not is_v2 and not _is_signed(request):
             return await self._handle_anonymous(request)
         scheme = signature_v2 if is_v2 else signature_v4
         signer, payload = await self._authenticate(lambda secret_of: scheme.authenticate(request, secret_of, now))
@@ -149,16 +149,25 @@ class S3Gateway:
         return self._build_request_context(request, signer, payload), signer
 
     async def _handle_anonymous(self, request: S3Request) -> Response:
-        """Handle an unsigned request. The nodes decide whether its path is publicly readable."""
+        """Handle an unsigned request. The nodes decide whether its path is public."""
         request.copy_headers_from_query()
-        operation = find_operation(request)
-        if operation.name not in _PUBLIC_READS or "versionId" in request.query:
+        try:
+            operation = find_operation(request)
+        except S3Error:
+            if request.method in ("GET", "HEAD"):
+                raise
+            raise S3Error("AccessDenied", "This request must be signed.") from None
+        is_read = operation.name in _PUBLIC_READS
+        is_allowed = is_read or await anonymous_writes.is_allowed(self._keys.gateway_store, request, operation.name)
+        if not is_allowed or "versionId" in request.query:
             raise S3Error("AccessDenied", f"{operation.name} requires a signed request.")
         if any(name.lower().startswith("response-") for name in request.query):
             raise S3Error(
                 "InvalidRequest", "Request specific response headers cannot be used for anonymous GET requests."
             )
-        call = self._build_request_context(request, ANONYMOUS_SIGNER, UNSIGNED_PAYLOAD)
+        call = self._build_request_context(request, ANONYMOUS_SIGNER, request.header(PAYLOAD_HASH) or UNSIGNED_PAYLOAD)
+        if not is_read:
+            call.store = self._keys.anonymous_writer(request.bucket)
         call.reject_unsupported_headers()
         if operation.name == "GetBucketLocation" and await policies.reveals_location(self._keys.gateway_store, call):
             return buckets.location_response(self._settings.region)

@@ -9,7 +9,7 @@ import weakref
 from functools import partial
 from typing import Final
 
-from raftfs.client.gateway_client import AnonymousClient, GatewayClient, S3KeyClient
+from raftfs.client.gateway_client import AnonymousClient, AnonymousWriterClient, GatewayClient, S3KeyClient
 from raftfs.client.options import Options, create_client_ignoring_env
 from raftfs.errors import NotFound
 from raftfs.net.tokens import digest_of, s3_token
@@ -55,6 +55,7 @@ class AccessKeyCache:
         self._auth_checked_s: float | None = None
         self.nodes_check_tokens = False
         self._keys: dict[tuple[str, str], _Key] = {}  # by access key and secret
+        self._anonymous_writers: dict[str, GatewayClient] = {}  # by bucket
 
     @property
     def endpoints(self) -> tuple[str, ...]:
@@ -134,6 +135,12 @@ class AccessKeyCache:
             key.stores[key.token] = self._create_client(key.token)
         return key.stores[key.token]
 
+    def anonymous_writer(self, bucket: str) -> GatewayClient:
+        """Return the client for the unsigned writes to a bucket. It is kept, so check the bucket's policy first."""
+        if bucket not in self._anonymous_writers:
+            self._anonymous_writers[bucket] = AnonymousWriterClient(self._options, bucket)
+        return self._anonymous_writers[bucket]
+
     def _create_client(self, token: str) -> GatewayClient:
         if self._has_credentials:
             return GatewayClient.from_options(dataclasses.replace(self._options, token=token))
@@ -147,5 +154,5 @@ class AccessKeyCache:
             task.cancel()
         await asyncio.gather(*reads, return_exceptions=True)
         stores = [store for key in self._keys.values() for store in key.stores.values()]
-        for store in (self.gateway_store, self.anonymous_store, *stores):
+        for store in (self.gateway_store, self.anonymous_store, *self._anonymous_writers.values(), *stores):
             await store.close()

@@ -36,6 +36,7 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.required_actions import Need
 from raftfs.server.service.workers import DatabaseReaderThread
 from raftfs.server.state import Lease, Reader, Share, Snapshot, Stat, Token, commands
+from raftfs.server.state.access import anonymous_writers
 from raftfs.server.state.access.tokens import may_revoke_as_owner
 from raftfs.server.state.commands import Command, Grant
 from raftfs.server.state.files.standby import FORGET_ADVICE, read_only_reason
@@ -64,13 +65,16 @@ class Caller(msgspec.Struct):
     touched: dict[str, None] = msgspec.field(default_factory=dict)
     author: commands.Author | None = None  # only for callers without ``token``; the state knows the authors of tokens
     record: Token | None = None  # the stored token
+    # for an anonymous writer, the bucket policy that decides its permissions; its ``grants`` are only an upper bound
+    write_policy: Share | None = None
 
     def record_path_for_audit(self, path: str) -> None:
         if len(self.touched) < limits.AUDIT_PATHS_MAX:
             self.touched[path] = None
 
     def has_role(self, role: Need, path: str, *, is_directory: bool = False) -> bool:
-        allowed = permissions.actions_at(self.grants, path, is_directory=is_directory)
+        grants = self.grants if self.write_policy is None else anonymous_writers.exact_grants(self.write_policy, path)
+        allowed = permissions.actions_at(grants, path, is_directory=is_directory)
         if isinstance(role, str):
             return permissions.actions_of(role) <= allowed
         return any(permissions.actions_of(option) <= allowed for option in role)
@@ -86,6 +90,8 @@ class Caller(msgspec.Struct):
         if self.has_role(role, path):
             return
         missing = role if isinstance(role, str) else role[0]
+        if self.write_policy is not None:
+            raise Forbidden(f"permission denied: the bucket policy does not allow {missing}", outcome="not_applied")
         kind = "permission"
         if not any(map(permissions.is_restricted, self.grants)):  # use the terms of the caller's own grants
             missing = permissions.smallest_role(missing)
@@ -391,6 +397,20 @@ class AccessControl:
             found.touched = requester.touched
         return self.acting_as(found)
 
+    async def anonymous_writer(self, bucket: str, timeout_s: float) -> Caller:
+        """Return the caller for a client without credentials. Raise Forbidden unless the bucket at this path has a
+        policy in effect that allows writes. Also raises Unavailable and DeadlineExceeded."""
+        await self._consensus.barrier(timeout_s=timeout_s)
+        for share in self._reader.public_shares(bucket, self._consensus.clocks.time_ms()):
+            if share.policy is None or not share.policy.writable:
+                continue
+            token = self._reader.run_query(anonymous_writers.load_anonymous_token, anonymous_writers.token_of(share))
+            if token is not None:
+                return Caller(token.name, token.grants, token.id, write_policy=share)
+            if not self._reader.run_query(anonymous_writers.are_writes_allowed):
+                raise Forbidden(anonymous_writers.NOT_ALLOWED, outcome="not_applied")
+        raise Forbidden(f"{bucket} is not publicly writable", outcome="not_applied")
+
     def _share_if_valid(self, share: Share | None) -> Share | None:
         now_ms = self._consensus.clocks.time_ms()
         return share if share is not None and self._reader.is_share_valid(share, now_ms) else None
@@ -639,6 +659,9 @@ class AccessControl:
                 yield required_actions.to_publish(lists=command.lists and command.revision is None), command.path
             case commands.SetPolicy(policy=None) | commands.SetPublic(public=False):
                 yield required_actions.to_unpublish(command.path, self._reader), command.path
+            case commands.SetPolicy(policy=commands.Policy(writable=[_, *_] as writable)):
+                yield required_actions.to_publish(lists=True), command.path
+                yield ",".join(sorted({action for action, _ in writable})), command.path
             case commands.SetPolicy() | commands.SetPublic():
                 yield required_actions.to_publish(lists=isinstance(command, commands.SetPolicy)), command.path
             case commands.ShareRevoke():

@@ -428,6 +428,8 @@ def min_format_for_command(command: Command) -> int:
     elif isinstance(command, (TokenCreate, SetBinding, CreatePersonalKey)):
         if any(map(permissions.is_restricted, command.grants)):
             needed = max(needed, Since.ACTIONS)
+    elif isinstance(command, SetPolicy) and command.policy is not None and command.policy.writable:
+        needed = max(needed, Since.ANONYMOUS_WRITES)
     elif isinstance(command, Transaction):
         needed = max([needed, *map(min_format_for_command, command.operations)])
         if command.marker is not None and command.marker.failures is not None:

@@ -8,11 +8,13 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Any
 
 from raftfs import buckets, paths
-from raftfs.buckets import MalformedSetting, PublicAccessBlock
+from raftfs.buckets import PublicAccessBlock
 from raftfs.compatibility.formats import Since
+from raftfs.server.state.access import anonymous_writers
+from raftfs.server.state.access.bucket_restrictions import Restrictions, decode_restrictions, load_restrictions
 from raftfs.server.state.access.shares import find_public_shares
 from raftfs.server.state.access.tokens import token_has_role
 from raftfs.server.state.commands import (
@@ -30,38 +32,9 @@ from raftfs.server.state.commands import (
 from raftfs.server.state.files.standby import StandbyState
 from raftfs.server.state.files.tree import FileTree
 from raftfs.server.state.rejections import Rejected, check_path
-from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.schema import ROOT_INODE
 
 CommandHandler = Callable[[Any], Result]
-
-_EVERYTHING_BLOCKED: Final = PublicAccessBlock(True, True, True, True)
-
-
-class Restrictions(NamedTuple):
-    """The settings of a bucket that limit public access. ``is_owner_enforced``: its object ownership disables ACLs."""
-
-    block: PublicAccessBlock = PublicAccessBlock()
-    is_owner_enforced: bool = False
-
-
-def _decode_restrictions(encoded: bytes | None) -> Restrictions:
-    """Return the restrictions in the record of a bucket's directory. Malformed settings allow nothing."""
-    metadata = namespace.decode_record(encoded).metadata
-    try:
-        block = buckets.decode_setting(metadata, "public_access_block")
-        ownership = buckets.decode_setting(metadata, "ownership")
-    except MalformedSetting:
-        return Restrictions(_EVERYTHING_BLOCKED)
-    return Restrictions(block or PublicAccessBlock(), ownership == "BucketOwnerEnforced")
-
-
-def _load_restrictions(db: sqlite3.Connection, path: str) -> Restrictions:
-    """Return the restrictions of the bucket that is or contains ``path``."""
-    found = None if path == paths.ROOT else namespace.find(db, buckets.bucket_of(path) or path)
-    if found is None or not found.is_directory:
-        return Restrictions()
-    return _decode_restrictions(found.metadata)
 
 
 def _cluster_ignores_acls(db: sqlite3.Connection) -> bool:
@@ -95,19 +68,19 @@ def is_share_suspended(
     if _is_acl(share) and _cluster_ignores_acls(db):
         return True
     if path != paths.ROOT or not lists:
-        return _suspends(_load_restrictions(db, path).block, share)
+        return _suspends(load_restrictions(db, path).block, share)
     # A listing or an archive of the root would expose every bucket.
     records = db.execute(
         "SELECT v.metadata FROM (SELECT inode FROM dirent WHERE parent = ? ORDER BY name LIMIT ?) d"
         " CROSS JOIN version v ON v.inode = d.inode WHERE v.content IS NULL AND v.metadata IS NOT NULL",
         (ROOT_INODE, entries_max),
     ).fetchall()
-    return any(_suspends(_decode_restrictions(record).block, share) for (record,) in records)
+    return any(_suspends(decode_restrictions(record).block, share) for (record,) in records)
 
 
 def are_public_versions_suspended(db: sqlite3.Connection, path: str) -> bool:
     """Return True if the public flag of a version at ``path`` has no effect."""
-    restrictions = _load_restrictions(db, path)
+    restrictions = load_restrictions(db, path)
     return restrictions.is_owner_enforced or restrictions.block.ignore_public_acls or _cluster_ignores_acls(db)
 
 
@@ -162,10 +135,13 @@ class PublicAccessGuard:
 
     def _set_policy(self, handler: CommandHandler, command: SetPolicy) -> Result:
         policy = command.policy
-        is_public = policy is not None and bool(policy.readable or policy.listable)
-        is_checked = is_public and self._meta.format >= Since.PUBLIC_VERSIONS and not self._may_be_replicator()
-        if is_checked and self._restrictions(command.path).block.block_public_policy:
+        if policy is None or self._meta.format < Since.PUBLIC_VERSIONS or self._may_be_replicator():
+            return handler(command)
+        is_public = bool(policy.readable or policy.listable or policy.writable)
+        if is_public and self._restrictions(command.path).block.block_public_policy:
             raise _blocked(command.path, "BlockPublicPolicy")
+        if policy.writable and not anonymous_writers.are_writes_allowed(self._db):
+            raise Rejected(Code.FORBIDDEN, anonymous_writers.NOT_ALLOWED)
         return handler(command)
 
     def _may_be_replicator(self) -> bool:
@@ -198,7 +174,7 @@ class PublicAccessGuard:
 
     def _restrictions(self, path: str) -> Restrictions:
         check_path(path, self._meta.rules)
-        return _load_restrictions(self._db, path)
+        return load_restrictions(self._db, path)
 
 
 def _blocked(path: str, setting: str) -> Rejected:

@@ -119,7 +119,7 @@ def test_a_listable_prefix_opens_no_other_listing_of_the_http_api(endpoint: Endp
     [
         ({"Effect": "Deny"}, "NotImplemented", "Deny"),
         ({"Principal": {"AWS": "arn:aws:iam::1:root"}}, "NotImplemented", "principal"),
-        ({"Action": ["s3:GetObject", "s3:PutObject"]}, "NotImplemented", "s3:PutObject"),
+        ({"Action": ["s3:GetObject", "s3:PutObjectAcl"]}, "NotImplemented", "s3:PutObjectAcl"),
         ({"Action": "s3:*"}, "NotImplemented", "s3:*"),
         ({"NotResource": "x"}, "NotImplemented", "NotResource"),
         ({"Condition": {"IpAddress": {"aws:SourceIp": "192.0.2.0/24"}}}, "NotImplemented", "Condition"),

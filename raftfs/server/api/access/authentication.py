@@ -18,6 +18,7 @@ from raftfs.http.routes import RequiredAccess
 from raftfs.net.tls import dns_names
 from raftfs.net.tokens import digest_of
 from raftfs.paths import ROOT
+from raftfs.server.api.access.anonymous_writers import identify_anonymous_writer, parse_anonymous_write
 from raftfs.server.service.authorization import ALL_PERMISSIONS, AccessControl, Caller
 from raftfs.server.service.public_shares import PublicRead, Scope
 from raftfs.server.state import Author
@@ -93,12 +94,17 @@ class Authenticator:
 
     async def _authenticate(self, request: Request) -> Caller:
         """Return the caller, with read permission added if the path is publicly shared. Raises Unauthorized."""
+        if (anonymous := parse_anonymous_write(request)) is not None:
+            gateway = await self._identify_caller(request, anonymous.gateway_authorization)
+            if gateway is None or not gateway.has_role("admin", ROOT):
+                raise Unauthorized("only an S3 gateway with admin:/ can write for an anonymous client")
+            return await identify_anonymous_writer(self._access, request, anonymous.bucket)
         is_public = request.route in _PUBLIC_ROUTES and not request.write
         rejection = Unauthorized(
             "authentication required: send an access token (Authorization: Bearer ...) or a client certificate"
         )
         try:
-            caller = await self._identify_caller(request)
+            caller = await self._identify_caller(request, request.headers.get("Authorization"))
         except Unauthorized as error:
             if not is_public or "Authorization" in request.headers:
                 raise
@@ -127,10 +133,9 @@ class Authenticator:
             self._rate_limiter.count(client.address)
         return members, trusted
 
-    async def _identify_caller(self, request: Request) -> Caller | None:
+    async def _identify_caller(self, request: Request, header: str | None) -> Caller | None:
         """Return the caller that the token or certificate identifies, or None if the request has neither."""
         members, trusted = self._identify_and_rate_limit_client(request)
-        header = request.headers.get("Authorization")
         if header is None:
             header = _auth_from_download_cookie(request)
         if header is not None:

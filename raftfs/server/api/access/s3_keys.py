@@ -14,6 +14,7 @@ from typing import Final
 
 from raftfs.errors import Unauthorized
 from raftfs.http import Request, Response, header_names
+from raftfs.server.api.access.anonymous_writers import identify_anonymous_writer, parse_anonymous_write
 from raftfs.server.service.authorization import ALL_PERMISSIONS, AccessControl, Caller
 
 _KEY_HEADER: Final = re.compile(rf"{header_names.S3_KEY_SCHEME} ([0-9a-f]{{64}})")
@@ -23,6 +24,8 @@ _SHARE_ROUTES: Final = ("shares", "share", "policy")
 def find_key_caller(access: AccessControl, request: Request) -> Caller | None:
     """Return the caller for the request's S3 key, or None if it names none. Raises Unauthorized if the key is not in
     this node's state, which may be outdated."""
+    if parse_anonymous_write(request) is not None:
+        raise Unauthorized("an anonymous write needs the bucket's current policy")
     if (digest := _key_digest(request.headers.get("Authorization"))) is None:
         return None
     if (found := access.find_caller(digest)) is None:
@@ -33,7 +36,11 @@ def find_key_caller(access: AccessControl, request: Request) -> Caller | None:
 async def run_with_key(
     access: AccessControl, request: Request, handler: Callable[[Request], Awaitable[Response]]
 ) -> Response:
-    """Run a handler, provided that the request's S3 key, if any, is valid. Raises Unauthorized, Unavailable."""
+    """Run a handler, provided that the request's S3 key, if any, is valid. Raises Unauthorized, Unavailable.
+    The permissions of an anonymous writer do apply, since more clients may reach the gateway than the node."""
+    if (anonymous := parse_anonymous_write(request)) is not None:
+        with access.acting_as(await identify_anonymous_writer(access, request, anonymous.bucket)):
+            return await handler(request)
     if (digest := _key_digest(request.headers.get("Authorization"))) is None:
         return await handler(request)
     caller = _unrestricted(await access.authenticate(digest=digest, timeout_s=request.remaining_s()))

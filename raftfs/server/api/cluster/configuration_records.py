@@ -258,7 +258,7 @@ def _parse_policy(path: str, document: str) -> commands.Policy:
         access = parse_policy(document, path[1:])
     except ValueError as error:
         raise InvalidRequest(str(error), outcome="not_applied") from None
-    return commands.Policy(document, access.readable, access.listable)
+    return commands.Policy(document, access.readable, access.listable, access.writable)
 
 
 def _owner(record: models.OwnerRecord | None) -> commands.Owner | None:

@@ -53,7 +53,7 @@ class PolicyRoutes(RouteGroup):
             access = parse_policy(body.document, path[1:])
         except ValueError as error:
             raise InvalidRequest(str(error), outcome="not_applied") from None
-        await self._replace(path, Policy(body.document, access.readable, access.listable), write)
+        await self._replace(path, Policy(body.document, access.readable, access.listable, access.writable), write)
         return json_response({"document": body.document})
 
     @json_write_endpoint(

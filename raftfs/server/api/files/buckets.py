@@ -34,6 +34,7 @@ from raftfs.server.state import (
     ShareRevoke,
     Transaction,
 )
+from raftfs.server.state.access.anonymous_writers import load_anonymous_token, token_of
 from raftfs.server.state.public_access import is_share_suspended
 from raftfs.server.state.queries.key_history import KeyHistoryPage
 
@@ -264,7 +265,7 @@ def _read_bucket(path: str, now_ms: int, reader: Reader) -> models.Bucket | None
 
 def _exposes_objects(share: Share, bucket: str, reader: Reader) -> bool:
     if share.policy is not None and not share.policy.readable:
-        return False
+        return bool(share.policy.writable) and reader.run_query(load_anonymous_token, token_of(share)) is not None
     if reader.applied_position().format < Since.PUBLIC_VERSIONS:
         return True
     return not reader.run_query(is_share_suspended, share, paths.join(bucket, "any"), False)

@@ -19,12 +19,22 @@ import msgspec
 from raftfs import paths
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.access.ancestors import decode_lineage
-from raftfs.server.state.commands import Code, Policy, Result, SetPolicy, Share, ShareCreate, ShareRevoke
+from raftfs.server.state.commands import (
+    Code,
+    Policy,
+    Result,
+    SetPolicy,
+    Share,
+    ShareCreate,
+    ShareRevoke,
+    omit_unused_fields,
+)
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 
+_ANONYMOUS_WRITES: Final = ("put", "delete", "abort-uploads", "list-parts", "list-uploads")
 _policy_decoder: Final = msgspec.msgpack.Decoder(Policy)
 
 
@@ -37,6 +47,15 @@ def _to_share(row: tuple[Any, ...]) -> Share:
     (lineage,) = row[12:] or (None,)  # and format 5 this one
     decoded = None if policy is None else _policy_decoder.decode(policy)
     return Share(*(*row[:9], bool(lists), decoded, decode_lineage(lineage)))
+
+
+def _encode_policy(policy: Policy) -> bytes:
+    return msgspec.msgpack.encode(omit_unused_fields(policy))
+
+
+def load_share(db: sqlite3.Connection, share_id: int) -> Share | None:
+    """Return the share with this id, if any. It may no longer be active."""
+    return next(iter(_select(db, "id = ?", (share_id,))), None)
 
 
 def find_share(db: sqlite3.Connection, *, digest: bytes | None = None, name: str | None = None) -> Share | None:
@@ -162,7 +181,7 @@ class ShareCommandHandler:
             "INSERT INTO share (name, path, maker, created_ms, expires_at_ms, lists, policy)"
             " VALUES (?, ?, ?, ?, ?, ?, ?)",
             (command.name, command.path, command.creator, now_ms, expiry_ms, bool(policy.listable),
-             msgspec.msgpack.encode(policy)),
+             _encode_policy(policy)),
         )  # fmt: skip
         return Result(Code.CREATED, self._meta.revision)
 
@@ -185,7 +204,7 @@ class ShareCommandHandler:
             self._db.execute("DELETE FROM share WHERE expires_at_ms <= ?", (self._meta.clock_ms,))
             self._free_capacity_or_reject(rules)
         self._db.executemany("DELETE FROM share WHERE id = ?", [(one.id,) for one in replaced])
-        policy = None if share.policy is None else msgspec.msgpack.encode(share.policy)
+        policy = None if share.policy is None else _encode_policy(share.policy)
         share_id = self._db.execute(
             "INSERT INTO share (name, path, digest, password, maker, created_ms, expires_at_ms, revision, inode, lists,"
             " policy) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
@@ -257,6 +276,12 @@ def _validate_policy(path: str, policy: Policy | None, rules: Rules) -> None:
     if policy is not None:
         for texts in ([policy.document], policy.readable, policy.listable):
             check_range("size of the policy", len(",".join(texts).encode()), 0, rules.policy_bytes_max)
+        pairs_max = len(_ANONYMOUS_WRITES) * rules.token_grants_max
+        check_range("number of writable patterns", len(policy.writable), 0, pairs_max)
+        for action, pattern in policy.writable:
+            check_range("size of a pattern", len(pattern.encode()), 0, rules.policy_bytes_max)
+            if action not in _ANONYMOUS_WRITES:
+                raise Rejected(Code.INVALID, f"a policy cannot allow the action {action!r}")
 
 
 def _is_same_share(existing: Share, command: ShareCreate) -> bool:

@@ -20,6 +20,7 @@ from raftfs import permissions
 from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidRequest
 from raftfs.server.state.access.ancestors import decode_lineage, person_ancestor_id, without_importers
+from raftfs.server.state.access.anonymous_writers import ANONYMOUS_AUTHOR, is_anonymous, load_anonymous_token
 from raftfs.server.state.access.shares import shares_of_token
 from raftfs.server.state.commands import Ancestor, Author, Code, Grant, Person, Result, Token, TokenCreate, TokenRevoke
 from raftfs.server.state.rejections import Rejected, check_path, check_range
@@ -40,6 +41,8 @@ def find_token(db: sqlite3.Connection, *, digest: bytes | None = None, name: str
 
 def load_token(db: sqlite3.Connection, token: int) -> Token | None:
     """Return the token with this id; None if it was revoked, or for the id 0."""
+    if is_anonymous(token):
+        return load_anonymous_token(db, token)
     return next(iter(_select(db, "id = ?", (token,))), None)
 
 
@@ -118,6 +121,9 @@ def is_token_valid(db: sqlite3.Connection, token: int, now_ms: int) -> bool:
 
 def _load_expiry_ms(db: sqlite3.Connection, token: int) -> float:
     """Return the time from which a token is invalid: infinite if it never expires, and negative if it is revoked."""
+    if is_anonymous(token):
+        found = load_anonymous_token(db, token)
+        return -math.inf if found is None else found.expires_at_ms or math.inf
     rows = _select_rows(db, "id = ?", (token,))
     if not rows:
         return -math.inf
@@ -130,6 +136,8 @@ def _load_expiry_ms(db: sqlite3.Connection, token: int) -> float:
 
 def load_author(db: sqlite3.Connection, token: int) -> Author:
     """Return the author of the changes that are made with the valid token with this id."""
+    if is_anonymous(token):
+        return ANONYMOUS_AUTHOR
     found = load_token(db, token)
     assert found is not None, "the state machine has checked the token"
     if found.is_temporary:
@@ -239,7 +247,7 @@ class Tokens:
         """Reject the command if the token with this id is revoked or expired. The id 0 (no stored token) passes."""
         if not token:
             return
-        if token not in self._expiry_ms:
+        if token not in self._expiry_ms or is_anonymous(token):  # deleting a bucket does not reset the cache
             self._expiry_ms[token] = _load_expiry_ms(self._db, token)
         if self._meta.clock_ms >= self._expiry_ms[token]:
             raise Rejected(Code.NOT_ALLOWED, "the token or certificate was revoked, or has expired")

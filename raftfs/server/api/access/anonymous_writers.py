@@ -1,0 +1,38 @@
+"""The requests that an S3 gateway makes for a client without credentials, under a bucket policy that allows writes.
+
+Their Authorization header is ``Raftfs-Anonymous BUCKET``, followed by the gateway's token if it has one. Only a gateway
+may send it, because the HTTP API offers more than the S3 operations that the policy names. The token is not sent as a
+bearer token, so that a server which does not know this scheme cannot act with the gateway's permissions.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from raftfs import paths
+from raftfs.http import Request, header_names
+from raftfs.http.error_disclosure import Disclosure
+from raftfs.server.service.authorization import AccessControl, Caller
+
+_PREFIX: Final = f"{header_names.ANONYMOUS_SCHEME} "
+
+
+class AnonymousWrite(NamedTuple):
+    """``gateway_authorization`` is the Authorization header with which the gateway would identify itself."""
+
+    bucket: str
+    gateway_authorization: str | None
+
+
+def parse_anonymous_write(request: Request) -> AnonymousWrite | None:
+    header = request.headers.get("Authorization", "")
+    if not header.startswith(_PREFIX):
+        return None
+    bucket, _, token = header.removeprefix(_PREFIX).partition(" ")
+    return AnonymousWrite(bucket, f"Bearer {token}" if token else None)
+
+
+async def identify_anonymous_writer(access: AccessControl, request: Request, bucket: str) -> Caller:
+    """Raises Forbidden unless the bucket has a policy in effect that allows anonymous writes."""
+    request.disclosure = Disclosure.REQUEST_ERRORS
+    return await access.anonymous_writer(paths.normalize(f"/{bucket}"), request.remaining_s())
