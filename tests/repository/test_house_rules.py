@@ -156,6 +156,7 @@ READ_ONLY |= {"erasure/pack_wiping", "erasure/page_wiping", "erasure/remnants", 
 """Modules of ``raftfs/server/state`` that are not involved in applying commands."""
 
 EXEMPT_CONSTANTS = {
+    "access/anonymous_writers": {"_FIRST_TOKEN"},  # never changes
     "access/sessions": {"_NAME_DIGITS"},  # never changes
     "storage/defragmentation": {"DEFRAGMENT_PRUNED_PERCENTS", "DEFRAGMENT_ROWS_MAX"},
     "queries/events": {"EVENTS_PAGE_MAX", "EVENTS_PAGE_BYTES"},

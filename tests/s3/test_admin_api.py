@@ -13,7 +13,6 @@ from minio import MinioAdmin, crypto
 from minio.credentials import StaticProvider
 from minio.error import MinioAdminException
 
-from raftfs import limits
 from raftfs.s3.admin import encryption
 from raftfs.s3.auth.signature_v4 import sign_request
 from raftfs.s3.protocol.errors import S3Error
@@ -54,9 +53,8 @@ def test_bodies_of_several_fragments_are_compatible_and_cannot_be_truncated() ->
             encryption.salt_of(broken)
 
 
-def test_pending_derivations_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "S3_ADMIN_DERIVATIONS_MAX", 1)
-    deriver = encryption.KeyDeriver()
+def test_pending_derivations_are_limited() -> None:
+    deriver = encryption.KeyDeriver(pending_max=1)
 
     async def derive_twice() -> list[Any]:
         return await asyncio.gather(*(deriver.derive("a secret", bytes(32)) for _ in range(2)), return_exceptions=True)

@@ -35,13 +35,14 @@ class BodyKey(NamedTuple):
 class KeyDeriver:
     """Derives one key at a time in a thread, because a derivation takes 64 MiB and over 100 ms of CPU time."""
 
-    def __init__(self) -> None:
+    def __init__(self, pending_max: int = limits.S3_ADMIN_DERIVATIONS_MAX) -> None:
+        self._pending_max = pending_max
         self._pool = ThreadPoolExecutor(1, thread_name_prefix="raftfs-admin-keys")
         self._pending = 0
 
     async def derive(self, secret: str, salt: bytes) -> BodyKey:
         """Raises S3Error if too many derivations are pending."""
-        if self._pending >= limits.S3_ADMIN_DERIVATIONS_MAX:
+        if self._pending >= self._pending_max:
             raise S3Error("SlowDown")
         self._pending += 1
         try:
