@@ -65,6 +65,8 @@ class Since:
     LINEAGE: Final = 6  # the creators of credentials; also dependent keys
     PAUSED_RULES: Final = 6
     PUBLIC_VERSIONS: Final = 6
+    REJECTED_SIGN_INS: Final = 6  # members report them to each other
     RULE_AUTHORS: Final = 6  # a lifecycle rule's deletions have the rule's author
     TRUNCATION_ENDS_WITH_CONTENT: Final = 6  # a deleted content loses its row in ``content_truncated``
+    UNKNOWN_CLAIMS: Final = 6  # a sign-in spares the personal keys that depend on them
     VERSION_IDS: Final = 6

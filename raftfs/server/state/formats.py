@@ -170,6 +170,7 @@ FIELD_FORMATS: Final[Mapping[type[Command], Mapping[str, int]]] = {
     Delegate: {"inode": Since.INODE_LOCKS},
     ReturnDelegation: {"inode": Since.INODE_LOCKS},
     SetBinding: {"conditions": Since.BINDING_CONDITIONS},
+    SignIn: {"undecided": Since.UNKNOWN_CLAIMS},
     ShareCreate: {"lists": Since.POLICIES},
     TokenRevoke: {"shares": Since.OWNERS, "descendants": Since.LINEAGE},
     RevokePerson: {"descendants": Since.LINEAGE},

@@ -523,7 +523,10 @@ def _sign_in(s: CommandSource) -> Generator[c.Command, None, bytes]:
         yield _set_binding(s)
     numbers, digest = [one.number for one in s.reader.bindings() if s.often()], s.rng.randbytes(32)
     person, lifetime_ms = c.Person("provider", s.name(), s.name()), s.pick(None, s.duration_ms())
-    yield c.SignIn(person, numbers, digest, s.pick(None, "s" * 40), lifetime_ms, is_workload=not s.often())
+    command = c.SignIn(person, numbers, digest, s.pick(None, "s" * 40), lifetime_ms, is_workload=not s.often())
+    if s.is_new_option_set():
+        command = replace(command, undecided=[one.number for one in s.reader.bindings() if one.number not in numbers])
+    yield command
     return digest
 
 

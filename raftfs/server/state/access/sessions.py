@@ -64,9 +64,10 @@ class SessionCommandHandler:
         name = f"session_{command.digest.hex()[:_NAME_DIGITS]}"  # also its access key ID for S3
         token = TokenCreate(name, [], command.digest, command.expires_ms, s3_secret=command.s3_secret)
         validate_token_create(token, rules)
-        bindings = self._load_matched_bindings(command)
+        bindings = self._load_bindings(person, command.bindings)
+        undecided = self._load_bindings(person, command.undecided)
         if not bindings:  # a result instead of a rejection, which could not revoke the keys
-            self._extend_or_revoke_keys(command, [])
+            self._extend_or_revoke_keys(command, [], undecided)
             return Result(Code.FORBIDDEN, self._meta.revision, detail="no binding grants this identity any access")
         token = msgspec.structs.replace(token, grants=_merge_grants(bindings))
         check_range("the number of grants of a session", len(token.grants), 1, rules.session_grants_max)
@@ -74,7 +75,7 @@ class SessionCommandHandler:
             return Result(Code.OK, self._meta.revision)
         self._delete_expired_tokens(token)
         self._evict_sessions_for(person)
-        self._extend_or_revoke_keys(command, bindings)
+        self._extend_or_revoke_keys(command, bindings, undecided)
         longest_ms = self._setting_ms("session_s")
         expiry_ms = now_ms + min(command.expires_ms or longest_ms, longest_ms)
         self._insert(token, person, "session", bindings, expiry_ms, is_workload=command.is_workload)
@@ -138,12 +139,12 @@ class SessionCommandHandler:
             raise Rejected(Code.NOT_FOUND, f"{person.provider}:{person.subject} has no sessions or personal keys")
         return Result(Code.OK, self._meta.revision)
 
-    def _load_matched_bindings(self, command: SignIn) -> list[Binding]:
-        check_range("the number of bindings", len(command.bindings), 0, self._meta.rules.bindings_max)
+    def _load_bindings(self, person: Person, numbers: Sequence[int]) -> list[Binding]:
+        check_range("the number of bindings", len(numbers), 0, self._meta.rules.bindings_max)
         bindings = []
-        for number in sorted(set(command.bindings)):
+        for number in sorted(set(numbers)):
             found = find_binding(self._db, number=number) if 0 < number <= INTEGER_MAX else None
-            if found is None or found.provider != command.person.provider:
+            if found is None or found.provider != person.provider:
                 raise Rejected(Code.PRECONDITION_FAILED, "a binding was changed during the sign-in: sign in again")
             bindings.append(found)
         return bindings
@@ -167,20 +168,30 @@ class SessionCommandHandler:
             condition, values = owned_by("session", person if own else None)
             delete_tokens(self._db, f"id = (SELECT min(id) FROM token WHERE {condition})", values)
 
-    def _extend_or_revoke_keys(self, command: SignIn, bindings: Sequence[Binding]) -> None:
-        """Extend the person's keys that these bindings still justify, and revoke the others."""
+    def _extend_or_revoke_keys(
+        self, command: SignIn, bindings: Sequence[Binding], undecided: Sequence[Binding]
+    ) -> None:
+        """Extend the person's keys that these bindings still justify. Revoke the others, unless their own bindings may
+        still match."""
         if command.is_workload:
             return
         now_ms, person, grants = self._meta.clock_ms, command.person, _merge_grants(bindings)
         for key in list_personal_tokens(self._db, person, now_ms, is_session=False):
             if not _is_covered(key, grants):
-                delete_tokens(self._db, "id = ?", (key.id,))
+                if not (undecided and self._is_justified_by_own(key, [*bindings, *undecided])):
+                    delete_tokens(self._db, "id = ?", (key.id,))
                 continue
             self._db.execute(
                 "UPDATE token SET expires_at_ms = ?, bindings = ?, display_name = ? WHERE id = ?",
                 (self._key_expiry_ms(now_ms, key.created_ms, key.lifetime_ms),
                  encode_binding_numbers(_bindings_behind(key.grants, bindings)), person.name, key.id),
             )  # fmt: skip
+
+    def _is_justified_by_own(self, key: Token, bindings: Sequence[Binding]) -> bool:
+        """Only the bindings that the key already depends on count, because only their deletion revokes it."""
+        (numbers,) = self._db.execute("SELECT bindings FROM token WHERE id = ?", (key.id,)).fetchone()
+        own = set(map(int, numbers.split()))
+        return _is_covered(key, _merge_grants([one for one in bindings if one.number in own]))
 
     def _key_expiry_ms(self, signed_in_ms: int, created_ms: int, lifetime_ms: int | None) -> int:
         expiry_ms = signed_in_ms + self._setting_ms("personal_key_s")
