@@ -24,7 +24,7 @@ from raftfs.s3.operations.objects import stat_object
 from raftfs.s3.protocol import attributes, checksums
 from raftfs.s3.protocol.attributes import Checksums
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
-from raftfs.s3.protocol.request import decode_text
+from raftfs.s3.protocol.request import S3Request, decode_text
 from raftfs.s3.protocol.xml import Value, time_from_ms
 
 _MODIFYING_HEADERS: Final = ("x-amz-storage-class", "x-amz-website-redirect-location", "x-amz-checksum-algorithm")
@@ -32,7 +32,7 @@ _MODIFYING_HEADERS: Final = ("x-amz-storage-class", "x-amz-website-redirect-loca
 
 
 class CopySourceObject:
-    """The object named in ``x-amz-copy-source``. The header is encoded like a URL query, so ``+`` is a space."""
+    """The object named in ``x-amz-copy-source``."""
 
     def __init__(self, call: S3Call) -> None:
         text, _, query = decode_text(call.request.header("x-amz-copy-source")).partition("?")
@@ -43,8 +43,10 @@ class CopySourceObject:
             )
         if query and not version:
             raise S3Error("InvalidArgument", "Version id cannot be the empty string", ArgumentName="versionId")
+        if _is_plus_a_space(call.request):
+            text = text.replace("+", " ")
         try:
-            text = unquote_to_bytes(text.replace("+", " ")).decode()
+            text = unquote_to_bytes(text).decode()
         except UnicodeDecodeError:
             raise S3Error("InvalidArgument", "The copy source must be URL-encoded UTF-8") from None
         self.bucket, _, self.key = text.removeprefix("/").partition("/")
@@ -80,6 +82,14 @@ class CopySourceObject:
         """Return the header with the source's version id, or no header if its bucket is unversioned."""
         version = (await call.version_header(entry, self.bucket)).get("x-amz-version-id")
         return {} if version is None else {"x-amz-copy-source-version-id": version}
+
+
+def _is_plus_a_space(request: S3Request) -> bool:
+    """AWS decodes the copy source like a URL query, but MinIO like a path, so minio-js does not escape a plus. The user
+    agent is not signed, and therefore does not count for presigned URLs."""
+    is_minio_sdk = request.header("User-Agent").startswith("MinIO ")
+    is_presigned = "Signature" in request.query or "X-Amz-Signature" in request.query
+    return is_presigned or not is_minio_sdk
 
 
 async def copy_object(call: S3Call) -> Response:

@@ -137,7 +137,8 @@ def test_plus_in_a_copy_source_is_a_space(endpoint: Endpoint, s3: Any, bucket: s
     for source, key in (("a+b", "a b"), ("a%20b", "a b"), ("a%2Bb", "a+b"), ("a b", "a b")):
         request = AWSRequest("PUT", f"{endpoint.url}/{bucket}/c", headers={"x-amz-copy-source": f"/{bucket}/{source}"})
         S3SigV4QueryAuth(Credentials(endpoint.key, endpoint.secret), "s3", "us-east-1").add_auth(request)
-        assert urllib3.request("PUT", request.url, headers=dict(request.headers.items())).status == 200
+        headers = {**request.headers, "User-Agent": "MinIO (unsigned)"}
+        assert urllib3.request("PUT", request.url, headers=headers).status == 200
         assert s3.get_object(Bucket=bucket, Key="c")["Body"].read().decode() == key
 
 

@@ -192,7 +192,7 @@ def test_javascript(run: Shell, fs: Client) -> None:
 
 @client("MinIO SDK for JavaScript", "JavaScript")
 def test_minio_js(run: Shell, fs: Client) -> None:
-    """multipart upload with metadata, copy, list, tags, presigned URLs and forms, batch delete"""
+    """multipart upload, copy, list with metadata, tags, presigned URLs and forms, events, forced delete"""
     run_javascript(run, "minio")
     copies = {f"copy/{name}": data for name, data in FILES.items()}
     assert stored_files(fs, f"/{run.bucket}") == copies | {"presigned": b"by form"}

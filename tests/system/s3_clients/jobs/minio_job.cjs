@@ -18,9 +18,11 @@ async function copyThroughBucket() {
   const keys = fs.readdirSync("source", { recursive: true }).filter((key) => fs.statSync(`source/${key}`).isFile());
   for (const key of keys) {
     await client.fPutObject(bucket, key, `source/${key}`, { colour: "red" });
-    await client.copyObject(bucket, `copy/${key}`, `/${bucket}/${key}`);
+    const source = new minio.CopySourceOptions({ Bucket: bucket, Object: key });
+    await client.copyObject(source, new minio.CopyDestinationOptions({ Bucket: bucket, Object: `copy/${key}` }));
   }
-  for await (const { name } of client.listObjectsV2(bucket, "copy/", true)) {
+  for await (const { name, metadata } of client.extensions.listObjectsV2WithMetadata(bucket, "copy/", true)) {
+    assert.equal(metadata["X-Amz-Meta-Colour"], "red");
     assert.equal((await client.statObject(bucket, name)).metaData.colour, "red");
     await client.fGetObject(bucket, name, name.replace("copy/", "back/"));
   }
@@ -53,11 +55,26 @@ async function presign() {
   assert.equal(Buffer.from(response.headers.get("Content-Disposition"), "latin1").toString(), disposition);
 }
 
+async function listenAndForceDelete() {
+  const poller = client.listenBucketNotification(bucket, "inbox/", "", ["s3:ObjectCreated:*"]);
+  let record;
+  poller.on("notification", (received) => (record = received));
+  while (record === undefined) {
+    // The SDK does not report when it has connected, so the first uploads may be missed.
+    await client.putObject(bucket, "inbox/letter", "hello");
+  }
+  poller.stop();
+  assert.deepEqual([record.eventName, record.s3.object.key], ["s3:ObjectCreated:Put", "inbox%2Fletter"]);
+  await client.removeObject(bucket, "inbox/", { forceDelete: true });
+}
+
 async function main() {
   await client.makeBucket(bucket);
   await copyThroughBucket();
   await setTags();
   await presign();
+  await listenAndForceDelete();
+  process.exit(); // a stopped poller keeps its connection open
 }
 
 main();
