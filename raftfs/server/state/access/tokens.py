@@ -158,6 +158,10 @@ def load_token_grants(db: sqlite3.Connection, token: int) -> list[Grant]:
     return [] if found is None else found.grants
 
 
+def digest_grants(grants: Sequence[Grant]) -> bytes:
+    return blake3(_encode(grants)).digest(16)
+
+
 def may_revoke_as_owner(caller: Token | None, token: Token) -> bool:
     """Return True if no role is needed: a session may revoke all of its person's tokens, a parent its dependent keys,
     and a personal or dependent key itself."""
@@ -232,11 +236,13 @@ class Tokens:
         self._meta = meta
         self._expiry_ms: dict[int, float] = {}  # by token id
         self._authors: dict[int, Author] = {}
+        self._grants_digests: dict[int, bytes] = {}
 
     def reset_cache(self) -> None:
         """Call this before any command that may change a token, and after a rollback."""
         self._expiry_ms.clear()
         self._authors.clear()
+        self._grants_digests.clear()
 
     def author(self, token: int) -> Author:
         if token not in self._authors:
@@ -251,6 +257,12 @@ class Tokens:
             self._expiry_ms[token] = _load_expiry_ms(self._db, token)
         if self._meta.clock_ms >= self._expiry_ms[token]:
             raise Rejected(Code.NOT_ALLOWED, "the token or certificate was revoked, or has expired")
+
+    def check_unchanged_grants(self, token: int, digest: bytes) -> None:
+        if token not in self._grants_digests:
+            self._grants_digests[token] = digest_grants(load_token_grants(self._db, token))
+        if self._grants_digests[token] != digest:
+            raise Rejected(Code.CATCHING_UP, "the token's permissions changed during the request: try again")
 
     def create(self, command: TokenCreate) -> Result:
         rules = self._meta.rules

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from raftfs.server.state import StateMachine
 from raftfs.server.state import commands as c
+from raftfs.server.state.access.tokens import digest_grants
 from raftfs.server.state.commands import Code
 from tests.server.state.driver import Driver, open_test_machine
 
@@ -254,3 +255,15 @@ def test_limits_on_dependent_keys(store: Store) -> None:
     store.must(c.TokenRevoke("first"))
     store.must(temporary("c2"), second)
     assert store.names() == {"second"}
+
+
+def test_write_is_rejected_if_the_grants_changed_after_its_authorization(store: Store) -> None:
+    store.must(token("parent"))
+    account = c.TokenCreate("account", [], next(_digests), s3_secret="s" * 40)
+    store.must(imported(account, parent="parent"))
+    key = store.reader.token(name="account")
+    assert key is not None
+    write = c.Envelope(c.CommitFile("/f", 0, b""), store.now_ms, token=key.id, grants_digest=digest_grants(key.grants))
+    assert store.apply_entry(c.encode(write))[0].code is Code.CREATED
+    store.must(imported(account, parent="parent", restriction=grants("reader:/")))
+    assert store.apply_entry(c.encode(write))[0].code is Code.CATCHING_UP
