@@ -7,7 +7,7 @@ import sys
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
 import typer
 
@@ -100,35 +100,61 @@ def create(
     expires_s = parse_expiry(expires)
     given = _read_s3_secret(file, secret_env) if s3 else None if file is None else _load_or_create_token(file)[0]
 
-    async def work(client: AsyncClient) -> tuple[str | None, bool]:
-        has_auth = await _has_access_control(client)  # first, because the caller may replace its own token
-        created = None
-        if certificate:
-            await client.certificate_allow(name, grants or [], expires_s=expires_s, requests_per_s=rate, issuer=issuer)
-        else:
-            created = await client.token_create(
-                name,
-                grants or [],
-                token=given,
-                expires_s=expires_s,
-                requests_per_s=rate,
-                s3=s3,
-                replace=replace,
-                issuer=issuer,
-            )
-        if has_auth and not output.is_json_mode():
-            await _report_inherited_limits(client, name, expires_s, rate)
-        return created, has_auth
-
-    token, has_auth = connection.run_with_client(work)
-    where = {} if certificate else {"secret" if s3 else "token": token} if file is None else {"file": str(file)}
-    shown = f"authorized client certificates for {name}" if file is None else f"created token {name} (saved in {file})"
-    if s3 and given is not None:
-        where, shown = {}, f"created S3 key {name}"
-    elif token is not None and file is None:
-        shown = token
-    output.result({"name": name, "grants": grants or [], **where, "access_control": has_auth}, shown)
+    wanted = _NewCredential(name, grants or [], given, expires_s, rate, certificate, s3, replace, issuer)
+    token, has_auth = connection.run_with_client(partial(_register, wanted))
+    _print_created(wanted, token, file, has_auth=has_auth)
     _warn_if_auth_disabled(has_auth)
+
+
+class _NewCredential(NamedTuple):
+    name: str
+    grants: list[str]
+    secret: str | None  # None: generate it
+    expires_s: float | None
+    rate: int
+    is_certificate: bool
+    is_s3: bool
+    replace: bool
+    is_issuer: bool
+
+
+async def _register(wanted: _NewCredential, client: AsyncClient) -> tuple[str | None, bool]:
+    """Return the credential's secret, if it has one, and whether the cluster has access control."""
+    has_auth = await _has_access_control(client)  # first, because the caller may replace its own token
+    secret = None
+    if wanted.is_certificate:
+        await client.certificate_allow(
+            wanted.name, wanted.grants, expires_s=wanted.expires_s, requests_per_s=wanted.rate, issuer=wanted.is_issuer
+        )
+    else:
+        secret = await client.token_create(
+            wanted.name,
+            wanted.grants,
+            token=wanted.secret,
+            expires_s=wanted.expires_s,
+            requests_per_s=wanted.rate,
+            s3=wanted.is_s3,
+            replace=wanted.replace,
+            issuer=wanted.is_issuer,
+        )
+    if has_auth and not output.is_json_mode():
+        await _report_inherited_limits(client, wanted.name, wanted.expires_s, wanted.rate)
+    return secret, has_auth
+
+
+def _print_created(wanted: _NewCredential, secret: str | None, file: Path | None, *, has_auth: bool) -> None:
+    where = {}
+    if secret is None:
+        shown = f"authorized client certificates for {wanted.name}"
+    elif wanted.is_s3 and wanted.secret is not None:
+        shown = f"created S3 key {wanted.name}"
+    elif file is not None:
+        where["file"] = str(file)
+        shown = f"created token {wanted.name} (saved in {file})"
+    else:
+        where["secret" if wanted.is_s3 else "token"] = secret
+        shown = secret
+    output.result({"name": wanted.name, "grants": wanted.grants, **where, "access_control": has_auth}, shown)
 
 
 async def _report_inherited_limits(client: AsyncClient, name: str, expires_s: float | None, rate: int) -> None:
