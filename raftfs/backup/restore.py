@@ -36,7 +36,7 @@ log = logging.getLogger(__name__)
 _NEEDS_ADMIN: Final = "that requires admin:/ and data format 6"
 _IN_USE: Final = "that requires an empty cluster, and this one has been in use"
 _DIRECTORY_SECTIONS: Final[tuple[Section, ...]] = ("public_shares", "quotas")
-_CLUSTER_SECTIONS: Final[tuple[Section, ...]] = ("settings", "cors_origins", "bindings", "snapshots")
+_CLUSTER_SECTIONS: Final[tuple[Section, ...]] = ("settings", "cors_origins", "bindings", "access_policies", "snapshots")
 
 
 async def restore(

@@ -69,4 +69,5 @@ class Since:
     RULE_AUTHORS: Final = 6  # a lifecycle rule's deletions have the rule's author
     TRUNCATION_ENDS_WITH_CONTENT: Final = 6  # a deleted content loses its row in ``content_truncated``
     UNKNOWN_CLAIMS: Final = 6  # a sign-in spares the personal keys that depend on them
+    USERS: Final = 6  # also access policies
     VERSION_IDS: Final = 6

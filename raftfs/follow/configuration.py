@@ -14,7 +14,7 @@ from raftfs import limits
 from raftfs.client import AsyncClient
 from raftfs.errors import StorageFull, TooLarge, UpgradeUnfinished
 from raftfs.follow.batch import is_replicated
-from raftfs.follow.extras import COMPLETE, extra_of, not_selected_reason
+from raftfs.follow.extras import ACCESS_POLICIES, COMPLETE, extra_of, not_selected_reason
 from raftfs.follow.target import Standby
 from raftfs.models.configuration import Configuration, LockRecord, Section
 from raftfs.models.object_lock import ObjectLockConfig
@@ -38,6 +38,7 @@ WAITS_FOR_FILES: Final = "it waits for files that are not replicated yet"
 
 _SHARED_SECTIONS: Final[dict[str, Section]] = {
     "bindings": "bindings",
+    ACCESS_POLICIES: "access_policies",
     "tokens": "tokens",
     "personal-keys": "tokens",
     "shares": "links",
@@ -66,7 +67,8 @@ class ConfigurationReplicator:
 
     @property
     def _extras(self) -> list[str]:
-        return self._target.status.copied.extras
+        extras = self._target.status.copied.extras
+        return [*extras, ACCESS_POLICIES] if "tokens" in extras else extras
 
     async def replicate(self, reached: StoreRevision | None, *, is_final: bool = False) -> None:
         """Copy the configuration to a standby that has the source revision ``reached``, if any. A record for a path
@@ -79,7 +81,7 @@ class ConfigurationReplicator:
         await self._note_waiting_records(differences)
         waiting = list[Change]()
         for sections in ROUNDS:
-            changes = [one for one in differences if one.section in sections and one.section != "buckets"]
+            changes = [one for one in differences if _is_in_round(one, sections)]
             changes = self._select_requested(changes, omissions)
             if "settings" in sections:
                 changes = await self._without_delayed_settings(changes, present, reached, omissions)
@@ -107,6 +109,7 @@ class ConfigurationReplicator:
         is_wanted: dict[Section, bool] = {
             "buckets": self._target.copies_versions,
             "bindings": "bindings" in self._extras,
+            "access_policies": ACCESS_POLICIES in self._extras,
             "tokens": "tokens" in self._extras or "personal-keys" in self._extras,
             "links": "shares" in self._extras,
             "snapshots": False,
@@ -285,6 +288,12 @@ class ConfigurationReplicator:
                     self._defaults = None
                     change = Change("locks", own.path, own, LockRecord(path=own.path))
                     await apply_changes(target.client, [change], self.omissions)
+
+
+def _is_in_round(change: Change, sections: Sequence[Section]) -> bool:
+    if change.section == "access_policies" and change.new is None:  # its users must give it up first
+        return sections == ROUNDS[-1]
+    return change.section in sections and change.section != "buckets"
 
 
 def _needs_files(change: Change) -> bool:

@@ -29,11 +29,14 @@ any other gets no extras."""
 COMPLETE: Final = "complete"
 """Stored with the extras of a *complete* standby, which gets everything that is not excluded. Its operator has not
 asked for any one kind, so it keeps its own bindings, and delays settings that weaken its history."""
+ACCESS_POLICIES: Final = "access-policies"
+"""Selected by "tokens", which includes their users."""
 
 _EXTRAS_BY_SECTION: Final[dict[Section, str]] = {
     "settings": "settings",
     "cors_origins": "settings",
     "bindings": "bindings",
+    "access_policies": ACCESS_POLICIES,
     "tokens": "tokens",
     "links": "shares",
     "public_shares": "shares",

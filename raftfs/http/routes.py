@@ -93,6 +93,15 @@ ROUTES: Final = {
     "tokens": Route("/v1/tokens", {**_READ_ANY_GRANT, "POST": RequiredAccess.PATHS}),
     "token": Route("/v1/tokens/{name}", {"DELETE": RequiredAccess.PATHS}),
     "token/s3": Route("/v1/tokens/{name}/s3", {"GET": RequiredAccess.ADMIN}),
+    "access-policies": Route("/v1/access-policies", {"GET": RequiredAccess.ADMIN}),
+    "access-policy": Route("/v1/access-policies/{name}", {"GET": RequiredAccess.ADMIN, **_by_path("PUT", "DELETE")}),
+    "users": Route("/v1/users", {"GET": RequiredAccess.ADMIN}),
+    "user": Route("/v1/users/{name}", {"GET": RequiredAccess.ADMIN, **_by_path("PUT", "DELETE")}),
+    "user/policies": Route("/v1/users/{name}/policies", _POST_PATHS),
+    "service-accounts": Route("/v1/service-accounts", dict.fromkeys(("GET", "POST"), RequiredAccess.NAME)),
+    "service-account": Route(
+        "/v1/service-accounts/{name}", dict.fromkeys(("GET", "PATCH", "DELETE"), RequiredAccess.NAME)
+    ),
     "providers": Route("/v1/providers", {"GET": RequiredAccess.ANYONE}),
     "provider": Route("/v1/providers/{name}", {"GET": RequiredAccess.ANYONE}),
     "provider/device": Route("/v1/providers/{name}/device", {"POST": RequiredAccess.ANYONE}),

@@ -584,6 +584,8 @@ class TokenEntry(_Response):
       descendants revokes this token.
     - ``issuer``: the tokens that it creates may outlive it and exceed its rate limit.
     - ``parent``: the token that a service account or temporary key ends with, and has its permissions from.
+    - ``policies``: the names of a user's access policies; null unless it is a user.
+    - ``disabled``: true for a user or service account whose requests are rejected.
     """
 
     name: str
@@ -605,6 +607,8 @@ class TokenEntry(_Response):
     ancestors: list[str] = Field(default_factory=list)
     issuer: bool = False
     parent: str | None = None
+    policies: list[str] | None = None
+    disabled: bool = False
 
 
 class TokenList(_Response):

@@ -26,6 +26,7 @@ Section = Literal[
     "history_policies",
     "rules",
     "bindings",
+    "access_policies",
     "tokens",
     "links",
     "public_shares",
@@ -35,7 +36,7 @@ Section = Literal[
 """The parts of a ``Configuration``. A section can depend on earlier ones."""
 SECTIONS: Final[tuple[Section, ...]] = get_args(Section)
 SECRET_SECTIONS: Final[tuple[Section, ...]] = ("tokens", "links")
-ADMIN_SECTIONS: Final[tuple[Section, ...]] = ("bindings", *SECRET_SECTIONS)
+ADMIN_SECTIONS: Final[tuple[Section, ...]] = ("bindings", "access_policies", *SECRET_SECTIONS)
 """The sections that only administrators may read, and that a backup therefore gets in encrypted form."""
 
 _Digest = Annotated[str, Field(pattern="^[0-9a-f]{64}$")]
@@ -159,6 +160,21 @@ class BindingRecord(NamedRecord):
     ancestors: list[AncestorRecord] = Field(default_factory=list)
 
 
+class AccessPolicyRecord(NamedRecord):
+    """An access policy. The fields are as in ``AccessPolicy``. A copy keeps the ``grants``, whatever its release."""
+
+    document: str
+    grants: list[Grant]
+
+
+class AccountDetailsRecord(_Record):
+    """The texts of a ``ServiceAccount``. Its ``policy`` is empty if it has none."""
+
+    policy: str = ""
+    label: str = ""
+    description: str = ""
+
+
 class PersonalKeyRecord(_Record):
     """What makes a token a personal key: its ``person``, the names of the ``bindings`` that justify its grants, and the
     ``lifetime_ms`` that no sign-in extends, if any."""
@@ -171,7 +187,8 @@ class PersonalKeyRecord(_Record):
 class TokenRecord(NamedRecord):
     """An access token, S3 key or personal key. Without ``sha256``, the permissions of a client certificate.
     ``creator``: the person who created an ordinary token, directly or through other tokens. A dependent key has
-    no ``grants``, but those of the token named ``parent``, as far as its ``restriction`` includes them.
+    no ``grants``, but those of the token named ``parent``, as far as its ``restriction`` includes them. It is imported
+    only where the parent has the ``parent_grants``, and a user only where its ``policies`` add up to its ``grants``.
     """
 
     grants: list[Grant]
@@ -188,6 +205,10 @@ class TokenRecord(NamedRecord):
     issuer: bool = False
     parent: str | None = None
     restriction: list[Grant] | None = None
+    policies: list[str] | None = None
+    disabled: bool = False
+    details: AccountDetailsRecord | None = None
+    parent_grants: list[Grant] | None = None
 
 
 class SharedVersion(_Record):
@@ -272,6 +293,7 @@ class Configuration(_Record):
     history_policies: list[HistoryPolicyRecord] | None = None
     rules: list[RulesRecord] | None = None
     bindings: list[BindingRecord] | None = None
+    access_policies: list[AccessPolicyRecord] | None = None
     tokens: list[TokenRecord] | None = None
     links: list[LinkRecord] | None = None
     public_shares: list[PublicShareRecord] | None = None
@@ -286,7 +308,7 @@ class ConfigurationPage(_Response):
     """One page of a cluster's configuration, from one consistent read.
 
     - ``configuration``: a ``Configuration``, whose last section may continue on the next page.
-    - ``withheld``: the number of records in each of "bindings", "tokens" and "links" that is not exported.
+    - ``withheld``: the number of records in each section that needs ``admin:/`` and is not exported.
     - ``malformed``: the settings of buckets that are left out because their stored values are invalid.
     - ``stamp``: identifies the time of the read. ``unchanged``: nothing has changed since the stamp in the request.
     - ``next``: the ``cursor`` parameter for the next page, if there is one.
@@ -301,7 +323,7 @@ class ConfigurationPage(_Response):
 
 
 class SealedSecrets(_Response):
-    """The bindings, credentials and share links of a cluster, encrypted.
+    """The bindings, access policies, credentials and share links of a cluster, encrypted.
 
     - ``recipients``: the age public keys whose private keys can decrypt them. If there are none, there is no data.
     - ``counts``: the number of records in each section.
@@ -320,6 +342,7 @@ class ImportRequest(_Record):
     history_policies: HistoryPolicyRecord | None = None
     rules: RulesRecord | None = None
     bindings: BindingRecord | None = None
+    access_policies: AccessPolicyRecord | None = None
     tokens: TokenRecord | None = None
     links: LinkRecord | None = None
     public_shares: PublicShareRecord | None = None

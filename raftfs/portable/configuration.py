@@ -27,7 +27,7 @@ from raftfs.models.configuration import (
 from raftfs.portable.omissions import Omissions
 
 PLAIN_SECTIONS: Final[tuple[Section, ...]] = tuple(one for one in SECTIONS if one not in SECRET_SECTIONS)
-ACCESS_SECTIONS: Final[tuple[Section, ...]] = ("bindings", "tokens", "links", "public_shares")
+ACCESS_SECTIONS: Final[tuple[Section, ...]] = ("bindings", "access_policies", "tokens", "links", "public_shares")
 """The sections whose records grant access, so that it is safer to lack one than to have an outdated one."""
 PATH_SECTIONS: Final[tuple[Section, ...]] = (
     "buckets",
@@ -47,6 +47,7 @@ NOUNS: Final[Mapping[str, str]] = {
     "history_policies": "history policy",
     "rules": "lifecycle configuration",
     "bindings": "binding",
+    "access_policies": "access policy",
     "tokens": "credential",
     "links": "share link",
     "public_shares": "public share",

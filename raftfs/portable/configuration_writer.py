@@ -50,7 +50,7 @@ _REJECTIONS: Final = (
 _NO_IMPORT_ROUTE: Final = (errors.Forbidden, errors.NoSuchRoute, errors.UpgradeUnfinished)
 ROUNDS: Final[tuple[tuple[Section, ...], ...]] = (
     ("settings", "cors_origins", "buckets", "locks"),
-    ("history_policies", "rules", "bindings"),
+    ("history_policies", "rules", "bindings", "access_policies"),
     ("tokens",),
     ("links", "public_shares", "quotas"),
 )
@@ -302,6 +302,8 @@ class _Writer:
                     await client.set_quota(key)
                 case "bindings":
                     await client.binding_delete(key)
+                case "access_policies":
+                    await client.policy_delete(key)
                 case "tokens" if self._revoke_shares:
                     await revoke_token_and_its_shares(client, key)
                 case "tokens":

@@ -34,6 +34,7 @@ NEEDS_FORMAT_6: Final = "this requires data format 6, a frontend that supports i
 _FIRST_FORMATS: Final = {
     "cors_origins": Since.CORS,
     "bindings": Since.SIGN_IN,
+    "access_policies": Since.USERS,
     "links": Since.SHARES,
     "public_shares": Since.SHARES,
 }
@@ -59,6 +60,7 @@ class LegacyReader:
             "history_policies": self._read_history_policies,
             "rules": self._read_rules,
             "bindings": self._read_bindings,
+            "access_policies": self._skip_access_policies,
             "tokens": self._read_tokens,
             "links": self._count_links,
             "public_shares": self._read_public_shares,
@@ -128,6 +130,9 @@ class LegacyReader:
             records.append(models.BindingRecord(**fields))
         return records
 
+    async def _skip_access_policies(self) -> None:
+        """They matter only to users, which ``_read_tokens`` reports."""
+
     async def _read_tokens(self) -> list[models.TokenRecord]:
         request = Request("GET", "/v1/tokens", query={"hashes": "true"})
         records = []
@@ -136,6 +141,10 @@ class LegacyReader:
                 with suppress(NotFound):  # revoked in the meantime
                     records.append(await self._token_record(token))
         self._s3_secrets = {one.sha256: one.s3_secret for one in records if one.s3_secret is not None}
+        if self._format >= Since.USERS:
+            for token in await self._client.token_list():
+                if token.policies is not None or token.parent is not None:
+                    self._omissions.add("user or service account", NEEDS_FORMAT_6, token.name)
         if self._format >= Since.SIGN_IN:
             with suppress(NoSuchRoute, UpgradeUnfinished):
                 for token in await self._client.person_tokens():
@@ -240,7 +249,9 @@ async def write_legacy_record(client: AsyncClient, change: Change) -> None:
                 _format(record.grants),
                 conditions=record.conditions,
             )
-        case models.TokenRecord(personal_key=None, parent=None):
+        case models.AccessPolicyRecord():
+            await client.policy_set(record.name, record.document)
+        case models.TokenRecord(personal_key=None, parent=None, policies=None, disabled=False):
             await _write_token(client, record, is_replacement=change.old is not None)
         case models.PublicShareRecord(version=None, suspended=False):
             await _write_public_share(client, record)

@@ -31,6 +31,7 @@ POLICY = (
 )
 
 CONFIGURATION = {
+    "access_policy": "",
     "binding": "number",
     "cors_origin": "",
     "history_policy": "",
@@ -126,6 +127,9 @@ async def configure_everything(cluster: InProcessCluster) -> None:
     app = node.service.reader.token(name="app").id
     await apply(c.CreateDependentKey("account", b"d" * 32, "d" * 40, restriction=[c.Grant("reader", "/a")]), app)
     await apply(c.SetBinding("ops", "sso", "groups", "ops", grants), app)
+    await apply(c.UpdateServiceAccount("account", is_enabled=False, label="nightly"), app)
+    await apply(c.SetAccessPolicy(c.AccessPolicy("all", "{}", grants)), app)
+    await apply(c.SetUser("user", c.ChosenSecret("u" * 8, b"u" * 32), policies=["all"]), app)
     await apply(c.RecordTokenUse([(app, now_ms)]))
     for command in (
         c.SetCorsOrigins(["https://a.example", "https://b.example"]),

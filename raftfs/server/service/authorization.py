@@ -678,7 +678,7 @@ class AccessControl:
                     yield from self._permissions_to_revoke(commands.TokenRevoke(command.name))
             case commands.TokenRevoke():
                 yield from self._permissions_to_revoke(command)
-            case commands.CreateDependentKey():
+            case commands.CreateDependentKey() | commands.UpdateServiceAccount():
                 pass  # the state machine checks the caller's relation to the parent
             case commands.CreatePersonalKey():
                 pass  # the state machine requires a session that has the key's permissions
@@ -700,7 +700,10 @@ class AccessControl:
         some of them is enough, because the state machine revokes only those that the caller may revoke."""
         found, caller = self._reader.token(name=command.name), _caller.get()
         if found is not None and caller is not None and may_revoke_as_owner(caller.record, found):
-            yield from _any_permission()
+            if caller.grants:
+                yield from _any_permission()
+            else:  # a user without policies can have service accounts, too
+                caller.record_path_for_audit(paths.ROOT)
             return
         if found is None and command.descendants and caller is not None:
             for grant in caller.grants:

@@ -15,6 +15,7 @@ COMMAND_TAGS = """
     RecordTokenUse
     TokenRevoke Transaction TruncateContent Undelete UploadAbort UploadBegin UploadChunk UploadCopy UploadExpire
     CreateDependentKey CreatePersonalKey DeleteBinding ReportBackup RevokePerson SetBinding SignIn
+    DeleteAccessPolicy SetAccessPolicy SetUser UpdateServiceAccount
     ImportBinding ImportHistoryPolicy ImportLifecycle ImportQuota ImportShare ImportSnapshot ImportToken
     PauseLifecycle SkipCounters AmendVersion ImportDirectory ImportMarker ImportRemoval
     ConfigureBucket SetHistoryPolicy SetPublic TagVersion WithholdVersions ReleaseWithheld

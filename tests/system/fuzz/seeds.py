@@ -28,9 +28,11 @@ from raftfs.server.offline.recovery import Recovery, SurveyMember, encode_recove
 from raftfs.server.service.repair.snapshot_installation import write_snapshot_ready_marker
 from raftfs.server.state import Claim, StateMachine, copy_database
 from raftfs.server.state.commands import (
+    AccessPolicy,
     AmendVersion,
     Append,
     Author,
+    ChosenSecret,
     ChunkRef,
     Command,
     CommitChunk,
@@ -47,6 +49,7 @@ from raftfs.server.state.commands import (
     DefaultRetention,
     Delegate,
     DelegatedLock,
+    DeleteAccessPolicy,
     DeleteBinding,
     Envelope,
     Erase,
@@ -88,6 +91,7 @@ from raftfs.server.state.commands import (
     Retention,
     ReturnDelegation,
     RevokePerson,
+    SetAccessPolicy,
     SetBinding,
     SetClock,
     SetCorsOrigins,
@@ -102,6 +106,7 @@ from raftfs.server.state.commands import (
     SetQuota,
     SetRetention,
     SetSettings,
+    SetUser,
     ShareCreate,
     ShareRevoke,
     SignIn,
@@ -117,6 +122,7 @@ from raftfs.server.state.commands import (
     Transaction,
     TruncateContent,
     Undelete,
+    UpdateServiceAccount,
     UploadAbort,
     UploadBegin,
     UploadChunk,
@@ -268,6 +274,14 @@ COMMANDS: list[Command] = [
     SignIn(Person("company", "17", "editor"), [1], bytes(range(32)), "s" * 40, 60_000),
     CreatePersonalKey("laptop", [Grant("reader", "/d")], bytes(range(1, 33)), "k" * 40, 60_000),
     CreateDependentKey("app", bytes(range(2, 34)), "d" * 40, "ci", [Grant("reader", "/d")], 60_000),
+    SetAccessPolicy(AccessPolicy("read", "{}", [Grant("get", "/d")])),
+    SetUser(
+        "ann", ChosenSecret("u" * 8, bytes(range(3, 35))), True, ["read"], ["all"], [], [AccessPolicy("all", "{}", [])]
+    ),
+    UpdateServiceAccount(
+        "app", ChosenSecret("a" * 8, bytes(range(4, 36))), False, "{}", [Grant("get", "/d")], "a", "b"
+    ),
+    DeleteAccessPolicy("read"),
     RevokePerson("company", "17", shares=True, created_tokens=True),
     DeleteBinding("staff"),
     SetPlacement(0, 2, [["a", "b"]] * 256, ["c"]),

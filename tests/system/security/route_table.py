@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from raftfs.models.configuration import SECTIONS
+from raftfs.models.iam_policy import CANNED_POLICIES
 from tests.system.security.canary_cluster import TUS, Caller, Rule, needs
 
 Body = bytes | dict[str, Any] | None
@@ -78,6 +79,10 @@ _RETAINED, _HELD = [("PUT", _RETAIN, b"x")], [("PUT", "/v1/files/team/worm/<n>?l
 _UPLOAD = [("PUT", "/v1/uploads?path=/team/w/<n>&upload=<n>", b"x")]
 _GRANT = {"name": "t<n>", "sha256": "<n><n>", "grants": [{"role": "reader", "prefix": "/team"}]}
 _BINDING = {"provider": "a", "claim": "groups", "value": "staff", "grants": _GRANT["grants"]}
+_POLICY = {"document": CANNED_POLICIES["readonly"]}
+_NEW_POLICY = [("PUT", "/v1/access-policies/p<n>", _POLICY)]
+_NEW_USER = [("PUT", "/v1/users/u<n>", {"secret": "<n>"})]
+_ACCOUNT = {"name": "a<n>", "secret": "<n>", "parent": "u<n>"}
 _SHARE = {"path": "/team/f", "sha256": "<r><n>"}
 _BACKUP = {"destination": "zqBackupHost", "revision": 1, "files": 1, "bytes": 1, "duration_ms": 1}
 _RULES = [("PUT", "/v1/lifecycle/team", {"rules": [{"id": "<n>"}]})]
@@ -314,6 +319,20 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ("temporary-keys", "POST"): [
         Row("/v1/temporary-keys", authenticated, 201, {"s3_secret": "<n>00000000", "expires_s": 60})
     ],
+    ("access-policies", "GET"): [Row("/v1/access-policies", ADMIN)],
+    ("access-policy", "GET"): [Row("/v1/access-policies/readonly", ADMIN)],
+    ("access-policy", "PUT"): [Row("/v1/access-policies/p<n>", ADMIN, 201, _POLICY)],
+    ("access-policy", "DELETE"): [Row("/v1/access-policies/p<n>", ADMIN, 204, None, _NEW_POLICY)],
+    ("users", "GET"): [Row("/v1/users", ADMIN)],
+    ("user", "GET"): [Row("/v1/users/missing", ADMIN, 404)],
+    ("user", "PUT"): [Row("/v1/users/u<n>", ADMIN, 201, {"secret": "<n>"})],
+    ("user", "DELETE"): [Row("/v1/users/u<n>", ADMIN, 204, None, _NEW_USER)],
+    ("user/policies", "POST"): [Row("/v1/users/u<n>/policies", ADMIN, 200, {"attach": ["readonly"]}, _NEW_USER)],
+    ("service-accounts", "GET"): [Row("/v1/service-accounts", authenticated)],
+    ("service-accounts", "POST"): [Row("/v1/service-accounts", ADMIN, 201, _ACCOUNT, _NEW_USER)],
+    ("service-account", "GET"): [Row("/v1/service-accounts/missing", authenticated, 404)],
+    ("service-account", "PATCH"): [Row("/v1/service-accounts/missing", authenticated, 404, {"enabled": False})],
+    ("service-account", "DELETE"): [Row("/v1/service-accounts/missing", authenticated, 404)],
     ("people", "GET"): [Row("/v1/people", ADMIN), Row("/v1/people?person=a:b", ADMIN)],
     ("person", "DELETE"): [Row("/v1/people/a:b", ADMIN, 404), Row("/v1/people/a:b?shares&tokens", ADMIN, 404)],
     ("bindings", "GET"): [Row("/v1/bindings", ADMIN)],

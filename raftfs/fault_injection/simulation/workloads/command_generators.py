@@ -549,6 +549,36 @@ def _create_dependent_key(s: CommandSource) -> Script:
     yield c.CreateDependentKey(name, digest, "s" * 40, parent_name, restriction, s.duration_ms(), s.pick(False, True))
 
 
+def _access_policy(s: CommandSource) -> c.AccessPolicy:
+    return c.AccessPolicy(s.name(), "{}", [c.Grant(*s.pick(*_GRANTS))])
+
+
+def _chosen_secret(s: CommandSource) -> c.ChosenSecret | None:
+    return c.ChosenSecret("s" * 8, s.rng.randbytes(32)) if s.often() else None
+
+
+def _set_user(s: CommandSource) -> c.SetUser:
+    policy = _access_policy(s)
+    name = f"user-{s.name()}"
+    return c.SetUser(name, _chosen_secret(s), s.often(), s.pick(None, []), [policy.name], [s.name()], [policy])
+
+
+def _delete_access_policy(s: CommandSource) -> Script:
+    policy = _access_policy(s)
+    yield c.SetAccessPolicy(policy)
+    yield c.DeleteAccessPolicy(policy.name)
+
+
+def _update_service_account(s: CommandSource) -> Script:
+    parent = f"user-{s.name()}"
+    digest = s.rng.randbytes(32)
+    name = f"account-{s.name()}"
+    yield c.SetUser(parent, _chosen_secret(s))
+    yield c.CreateDependentKey(name, digest, "s" * 8, parent)
+    restriction = s.pick(None, [c.Grant(*s.pick(*_GRANTS))])
+    yield c.UpdateServiceAccount(name, _chosen_secret(s), s.often(), s.pick(None, "", "{}"), restriction, s.name())
+
+
 def _revoke_person(s: CommandSource) -> Script:
     yield from _sign_in(s)
     yield c.RevokePerson("provider", s.name(), s.often(), s.often(), s.pick(False, True))
@@ -685,6 +715,10 @@ GENERATORS: Final[dict[type, Callable[[CommandSource], c.Command | Script]]] = {
     c.TokenCreate: _token_create,
     c.TokenRevoke: lambda s: c.TokenRevoke(s.name(), s.often(), s.pick(False, True)),
     c.CreateDependentKey: _create_dependent_key,
+    c.SetAccessPolicy: lambda s: c.SetAccessPolicy(_access_policy(s)),
+    c.DeleteAccessPolicy: _delete_access_policy,
+    c.SetUser: _set_user,
+    c.UpdateServiceAccount: _update_service_account,
     c.SetBinding: _set_binding,
     c.DeleteBinding: lambda s: c.DeleteBinding(s.pick(s.name(), *(one.name for one in s.reader.bindings()))),
     c.SignIn: _sign_in,

@@ -41,6 +41,7 @@ _REVOKE_DESCENDANTS: Final = Parameter(
     "others, as far as you are permitted to revoke them. This is atomic, and works after the token was revoked, too.",
     FLAG_SCHEMA,
 )
+_DISABLED: Final = Parameter("disabled", "Also find keys that are disabled or have expired.", FLAG_SCHEMA)
 _TEMPORARY_NAME_DIGITS: Final = 20
 
 
@@ -156,12 +157,18 @@ class TokenRoutes(RouteGroup):
         return created_token_response(self.service, request, digest.hex())
 
     @operation(
-        "GET /v1/tokens/{name}/s3", "Get the secret of an S3 key, which S3 gateways use to verify signatures.",
-        responses={200: ResponseSpec("The secret of the S3 key.", S3Secret)}, raises=(NotFound,),
-    )  # fmt: skip
+        "GET /v1/tokens/{name}/s3",
+        "Get the secret of an S3 key, which S3 gateways use to verify signatures.",
+        responses={200: ResponseSpec("The secret of the S3 key.", S3Secret)},
+        raises=(NotFound,),
+        query=(_DISABLED,),
+    )
     async def s3_secret(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
-        secret = self.service.access.s3_secret(request.path)
+        if request.query.get("disabled"):
+            secret = self.service.reader.s3_secret(request.path)
+        else:
+            secret = self.service.access.s3_secret(request.path)
         if secret is None:
             raise NotFound(f"there is no S3 key {request.path!r}")
         checks_keys = current_caller() is None and self.service.reader.applied_position().format >= Since.S3_KEY_CHECK
@@ -196,6 +203,7 @@ def token_json(reader: Reader, token: Token, unrecorded_uses: Mapping[int, int] 
     if token.person is not None and not token.is_session:
         found["label"] = token.name.rpartition("-")[0]
     found |= {"issuer": token.is_issuer, "parent": token.parent_name or None}
+    found |= {"policies": token.policies, "disabled": token.is_disabled}
     return found | lineage_json(token.lineage) | _person_json(token)
 
 

@@ -31,6 +31,7 @@ _EXPORTS: Final[Mapping[str, Callable[[sqlite3.Connection, str, int], Iterator[t
     "history_policies": exports.export_history_policies,
     "rules": exports.export_rules,
     "bindings": exports.export_bindings,
+    "access_policies": exports.export_access_policies,
     "tokens": exports.export_tokens,
     "links": exports.export_links,
     "public_shares": exports.export_public_shares,
@@ -50,8 +51,8 @@ class ConfigurationRoutes(RouteGroup):
     @operation(
         "GET /v1/configuration",
         "Export the cluster's configuration, for a backup or a standby cluster.",
-        text="Requires `reader:/`. Without `admin:/`, the sections `bindings`, `tokens` and `links` are withheld. An "
-        "export of `tokens` or `links` contains secrets, and is recorded in the audit log.",
+        text="Requires `reader:/`. Without `admin:/`, the sections `bindings`, `access_policies`, `tokens` and `links` "
+        "are withheld. An export of `tokens` or `links` contains secrets, and is recorded in the audit log.",
         query=(_SECTIONS, CURSOR, _STAMP),
         responses={200: ResponseSpec("One page of the configuration.", models.ConfigurationPage)},
         raises=(errors.UpgradeUnfinished,),

@@ -50,6 +50,9 @@ def to_record(found: object) -> models.PathRecord | models.NamedRecord:
             return models.RulesRecord.model_validate(_rules_fields(found))
         case commands.ImportBinding():
             return models.BindingRecord.model_validate(_binding_fields(found))
+        case commands.SetAccessPolicy():
+            grants = [msgspec.structs.asdict(grant) for grant in found.policy.grants]
+            return models.AccessPolicyRecord.model_validate(msgspec.structs.asdict(found.policy) | {"grants": grants})
         case commands.ImportToken():
             return models.TokenRecord.model_validate(_token_fields(found))
         case commands.ImportShare():
@@ -105,6 +108,10 @@ def _token_fields(found: commands.ImportToken) -> Fields:
         "ancestors": _ancestor_records(found.lineage),
         "issuer": token.is_issuer,
         "parent": found.parent or None,
+        "policies": found.policies,
+        "disabled": found.is_disabled,
+        "parent_grants": None if found.parent_grants is None else [*map(msgspec.structs.asdict, found.parent_grants)],
+        "details": None if found.details is None else msgspec.structs.asdict(found.details),
         "restriction": None if found.restriction is None else [*map(msgspec.structs.asdict, found.restriction)],
     }
     person = None if found.person is None else msgspec.structs.asdict(found.person)
@@ -177,6 +184,8 @@ def import_command(record: models.PathRecord | models.NamedRecord) -> commands.C
             conditions = all_conditions(record.claim, record.value, record.conditions)
             binding = binding_command(record.name, record.provider, conditions, _grants(record.grants))
             return commands.ImportBinding(binding, record.created_ms, _lineage(record.ancestors))
+        case models.AccessPolicyRecord():
+            return commands.SetAccessPolicy(commands.AccessPolicy(record.name, record.document, _grants(record.grants)))
         case models.TokenRecord():
             return _token_command(record)
         case models.LinkRecord() | models.PublicShareRecord():
@@ -222,6 +231,10 @@ def _token_command(record: models.TokenRecord) -> commands.ImportToken:
         owner=_owner(record.owner),
         lineage=_lineage(record.ancestors),
         parent=record.parent or "",
+        policies=record.policies,
+        is_disabled=record.disabled,
+        parent_grants=None if record.parent_grants is None else _grants(record.parent_grants),
+        details=None if record.details is None else commands.AccountDetails(**record.details.model_dump()),
         restriction=None if record.restriction is None else _grants(record.restriction),
     )
 

@@ -48,6 +48,7 @@ ALLOWED_WHEN_FULL = (
     commands.PauseLifecycle, commands.SkipCounters, commands.ImportToken, commands.ImportBinding, commands.ImportShare,
     commands.ImportQuota, commands.ImportHistoryPolicy, commands.ImportLifecycle, commands.ImportSnapshot,
     commands.WithholdVersions, commands.ReleaseWithheld, commands.ImportRemoval, commands.CreateDependentKey,
+    commands.SetAccessPolicy, commands.DeleteAccessPolicy, commands.SetUser, commands.UpdateServiceAccount,
 )  # fmt: skip
 """These commands free space, are needed to free space safely or to withdraw access, or reference stored data."""
 

@@ -22,13 +22,28 @@ from raftfs.server.state.access.tokens import (
     token_has_role,
     validate_token_create,
 )
-from raftfs.server.state.commands import Code, CreateDependentKey, Grant, Result, Token, TokenCreate
+from raftfs.server.state.commands import AccountDetails, Code, CreateDependentKey, Grant, Result, Token, TokenCreate
 from raftfs.server.state.rejections import Rejected, check_range
+from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import StateMeta
 
 
 def encode_restriction(restriction: list[Grant] | None) -> bytes | None:
     return None if restriction is None else msgspec.msgpack.encode(restriction)
+
+
+def encode_details(details: AccountDetails | None) -> bytes | None:
+    return None if details is None else msgspec.msgpack.encode(details)
+
+
+def check_account_details(details: AccountDetails | None, restriction: list[Grant] | None, rules: Rules) -> None:
+    if details is None:
+        return
+    if details.policy and restriction is None:
+        raise Rejected(Code.INVALID, "the policy of a service account needs a restriction that enforces it")
+    check_range("the length of a policy", len(details.policy.encode()), 0, rules.policy_bytes_max)
+    for text in (details.label, details.description):
+        check_range("the length of a label or description", len(text.encode()), 0, rules.account_text_bytes_max)
 
 
 def check_parent(parent: Token, *, is_temporary: bool) -> None:
@@ -74,7 +89,7 @@ class DependentKeyHandler:
         now_ms = self._meta.clock_ms
         self._db.execute(
             "INSERT INTO token (name, grants, digest, created_ms, expires_at_ms, requests_per_s, kind, parent,"
-            " restriction) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
+            " restriction, details) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
             (
                 command.name,
                 msgspec.msgpack.encode([]),
@@ -85,6 +100,7 @@ class DependentKeyHandler:
                 "temporary" if command.is_temporary else None,
                 parent.id,
                 encode_restriction(command.restriction),
+                encode_details(command.details),
             ),
         )
         self._db.execute("INSERT INTO s3_key VALUES (last_insert_rowid(), ?)", (command.s3_secret,))
@@ -103,6 +119,7 @@ class DependentKeyHandler:
         )
         validate_token_create(key, rules)
         check_grants("key", command.restriction or [], rules)
+        check_account_details(command.details, command.restriction, rules)
         if command.is_temporary:
             longest_ms = rules.temporary_key_s_max * 1000
             check_range("the lifetime of a temporary key in ms", command.expires_ms or 0, 1, longest_ms)
@@ -127,7 +144,8 @@ class DependentKeyHandler:
         for found in (find_token(self._db, name=command.name), find_token(self._db, digest=command.digest)):
             if found is None or self._has_expired(found):
                 continue
-            if (found.name, found.digest, found.parent, found.restriction, found.is_temporary) == wanted:
+            stored = (found.name, found.digest, found.parent, found.restriction, found.is_temporary)
+            if stored == wanted and found.details == command.details and not found.is_disabled:
                 return True
             what = f"the name {command.name!r}" if found.name == command.name else "this secret"
             raise Rejected(Code.ALREADY_EXISTS, f"{what} is already in use")

@@ -21,14 +21,27 @@ from raftfs.compatibility.formats import Since
 from raftfs.errors import InvalidRequest
 from raftfs.server.state.access.ancestors import decode_lineage, person_ancestor_id, without_importers
 from raftfs.server.state.access.anonymous_writers import ANONYMOUS_AUTHOR, is_anonymous, load_anonymous_token
+from raftfs.server.state.access.policies import grants_of_policies
 from raftfs.server.state.access.shares import shares_of_token
-from raftfs.server.state.commands import Ancestor, Author, Code, Grant, Person, Result, Token, TokenCreate, TokenRevoke
+from raftfs.server.state.commands import (
+    AccountDetails,
+    Ancestor,
+    Author,
+    Code,
+    Grant,
+    Person,
+    Result,
+    Token,
+    TokenCreate,
+    TokenRevoke,
+)
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import StateMeta
 
 _encode = msgspec.msgpack.Encoder().encode
 decode_grants = msgspec.msgpack.Decoder(list[Grant]).decode
+_decode_details = msgspec.msgpack.Decoder(AccountDetails).decode
 
 EXPORTED_TOKENS: Final = "coalesce(kind, 'key') = 'key'"
 """An SQL condition that excludes sessions and temporary keys, which their clients can request again."""
@@ -57,6 +70,13 @@ def find_s3_secret(db: sqlite3.Connection, name: str) -> str | None:
 def list_tokens(db: sqlite3.Connection, version: int) -> list[Token]:
     """Return the ordinary tokens, without sessions and personal keys. ``version`` is the active data format."""
     return _select(db, f"{_is_ordinary(version)} ORDER BY name")
+
+
+def list_service_accounts(db: sqlite3.Connection, parent: str | None) -> list[Token]:
+    """Return the permanent dependent keys of the token with this name, or of all. Requires format 6."""
+    if parent is None:
+        return _select(db, "kind IS NULL AND parent IS NOT NULL ORDER BY name")
+    return _select(db, "kind IS NULL AND parent = (SELECT id FROM token WHERE name = ?) ORDER BY +name", (parent,))
 
 
 def list_personal_tokens(
@@ -120,12 +140,13 @@ def is_token_valid(db: sqlite3.Connection, token: int, now_ms: int) -> bool:
 
 
 def _load_expiry_ms(db: sqlite3.Connection, token: int) -> float:
-    """Return the time from which a token is invalid: infinite if it never expires, and negative if it is revoked."""
+    """Return the time from which a token is invalid: infinite if it never expires, and negative if it is revoked
+    or disabled."""
     if is_anonymous(token):
         found = load_anonymous_token(db, token)
         return -math.inf if found is None else found.expires_at_ms or math.inf
     rows = _select_rows(db, "id = ?", (token,))
-    if not rows:
+    if not rows or rows[0].get("is_disabled"):
         return -math.inf
     row = rows[0]
     expiry_ms: float = math.inf if row["expires_at_ms"] is None else row["expires_at_ms"]
@@ -193,6 +214,13 @@ def _select_rows(db: sqlite3.Connection, condition: str, values: Sequence[object
 def _load_from_row(db: sqlite3.Connection, row: Mapping[str, Any]) -> Token:
     """Return the token as it takes effect. A dependent key whose parent is gone counts as expired."""
     token = _token_from_row(row)
+    if row.get("is_disabled"):
+        token = msgspec.structs.replace(token, is_disabled=True)
+    if row.get("details") is not None:
+        token = msgspec.structs.replace(token, details=_decode_details(row["details"]))
+    if row.get("policies") is not None:
+        names = row["policies"].split()
+        return msgspec.structs.replace(token, policies=names, grants=grants_of_policies(db, names))
     if row.get("parent") is None:
         return token
     restriction = None if row["restriction"] is None else decode_grants(row["restriction"])
@@ -380,7 +408,7 @@ def validate_token_create(command: TokenCreate, rules: Rules) -> None:
 
 def _is_same_token(existing: Token, command: TokenCreate) -> bool:
     """Return True if the command would create the same token. The expiry time differs on each retry, and is ignored."""
-    if existing.person is not None or existing.parent or existing.is_issuer != command.is_issuer:
+    if existing.person is not None or existing.has_changing_grants or existing.is_issuer != command.is_issuer:
         return False
     return (existing.grants, existing.digest, existing.requests_per_s, existing.expires_at_ms is None) == (
         command.grants, command.digest, command.requests_per_s, command.expires_ms is None,

@@ -15,8 +15,9 @@ from raftfs import limits, paths
 from raftfs.server.state import commands
 from raftfs.server.state.access.ancestors import without_importers
 from raftfs.server.state.access.bindings import find_binding, list_bindings
+from raftfs.server.state.access.policies import iter_access_policies
 from raftfs.server.state.access.shares import find_share, is_share_active
-from raftfs.server.state.access.tokens import EXPORTED_TOKENS, find_s3_secret, load_token
+from raftfs.server.state.access.tokens import EXPORTED_TOKENS, find_s3_secret, load_token, load_token_grants
 from raftfs.server.state.commands import (
     ImportBinding,
     ImportHistoryPolicy,
@@ -99,6 +100,11 @@ def export_bindings(db: sqlite3.Connection, after: str, now_ms: int) -> Export[I
             yield one.name, ImportBinding(binding, one.created_ms, without_importers(one.lineage))
 
 
+def export_access_policies(db: sqlite3.Connection, after: str, now_ms: int) -> Export[commands.SetAccessPolicy]:
+    for policy in iter_access_policies(db, after):
+        yield policy.name, commands.SetAccessPolicy(policy)
+
+
 def export_tokens(db: sqlite3.Connection, after: str, now_ms: int) -> Export[ImportToken]:
     """Sessions and temporary keys are left out: their clients request new ones."""
     query = f"SELECT name, id, used_ms, bindings FROM token WHERE name > ? AND {EXPORTED_TOKENS} ORDER BY name"
@@ -131,6 +137,10 @@ def export_tokens(db: sqlite3.Connection, after: str, now_ms: int) -> Export[Imp
             lineage=without_importers(found.lineage),
             parent=found.parent_name,
             restriction=found.restriction,
+            policies=found.policies,
+            is_disabled=found.is_disabled,
+            details=found.details,
+            parent_grants=load_token_grants(db, found.parent) if found.parent else None,
         )
         yield name, command
 
@@ -219,6 +229,7 @@ def count_access_records(db: sqlite3.Connection, now_ms: int) -> dict[str, int]:
     unexpired = "coalesce(expires_at_ms > :now, 1)"
     queries = {
         "bindings": "SELECT count(*) FROM binding",
+        "access_policies": "SELECT count(*) FROM access_policy",
         "tokens": f"SELECT count(*) FROM token WHERE {EXPORTED_TOKENS} AND {unexpired}",
         "links": f"SELECT count(*) FROM share WHERE digest IS NOT NULL AND {unexpired}",
     }

@@ -14,7 +14,14 @@ import msgspec
 
 from raftfs import paths, permissions
 from raftfs.server.state.access.bindings import BindingCommandHandler, encode_binding_numbers, find_binding
-from raftfs.server.state.access.dependents import check_dependents_limit, check_parent, encode_restriction
+from raftfs.server.state.access.dependents import (
+    check_account_details,
+    check_dependents_limit,
+    check_parent,
+    encode_details,
+    encode_restriction,
+)
+from raftfs.server.state.access.policies import find_access_policy, grants_of_policies
 from raftfs.server.state.access.shares import ShareCommandHandler
 from raftfs.server.state.access.tokens import (
     check_grants,
@@ -25,8 +32,10 @@ from raftfs.server.state.access.tokens import (
     load_token,
     validate_token_create,
 )
+from raftfs.server.state.access.users import check_new_secret, check_policy_names, encode_policy_names, store_secret
 from raftfs.server.state.commands import (
     Binding,
+    ChosenSecret,
     Code,
     ImportBinding,
     ImportHistoryPolicy,
@@ -112,7 +121,10 @@ class ConfigurationImporter:
         existing = find_token(self._db, name=command.token.name)
         if existing is not None and existing.parent == parent and self._is_same_credential(existing, command):
             token_id = existing.id
-        else:  # the grants of an id never change
+        elif existing is not None and _is_same_user(existing, command):
+            token_id = existing.id
+            self._replace_secret(existing, command)
+        else:  # the grants of an ordinary token's id never change
             self._check_new_token(command, existing)
             token_id = self._replace_token(command)
         person = (None, None, None) if command.person is None else msgspec.structs.astuple(command.person)
@@ -133,6 +145,15 @@ class ConfigurationImporter:
                 token_id,
             ),
         )
+        self._db.execute(
+            "UPDATE token SET policies = ?, is_disabled = ?, details = ? WHERE id = ?",
+            (
+                encode_policy_names(command.policies),
+                command.is_disabled or None,
+                encode_details(command.details),
+                token_id,
+            ),
+        )
         store_imported_owner(self._db, "token", token_id, command.owner)
         if not bindings:
             self._adopt_shares(token_id)
@@ -145,6 +166,12 @@ class ConfigurationImporter:
         self._check_owner(command.owner)
         if command.person is not None:
             check_person(command.person, rules)
+        check_account_details(command.details, command.restriction, rules)
+        if command.policies is not None:
+            self._validate_user(command, command.policies)
+            return
+        if command.is_disabled and not command.parent:
+            raise Rejected(Code.INVALID, "only a user or a service account can be disabled")
         if command.bindings is None:
             check_grants("token", token.grants, rules)
             return
@@ -154,6 +181,28 @@ class ConfigurationImporter:
         check_range("the number of grants", len(token.grants), 1, rules.session_grants_max)
         for grant in token.grants:
             check_grants("personal key", [grant], rules)
+
+    def _validate_user(self, command: ImportToken, policies: list[str]) -> None:
+        """A policy of this cluster may have the same name as the source's, but allow more."""
+        token = command.token
+        check_policy_names(policies, self._meta.rules)
+        if token.digest is None or token.s3_secret is None:
+            raise Rejected(Code.INVALID, "a user needs a secret")
+        if command.parent or command.bindings is not None or token.is_issuer or command.expires_at_ms is not None:
+            raise Rejected(Code.INVALID, "a user has no parent, bindings or expiry, and is not an issuer")
+        for name in policies:
+            if find_access_policy(self._db, name) is None:
+                raise Rejected(Code.PRECONDITION_FAILED, f"this cluster lacks its policy {name}")
+        if grants_of_policies(self._db, policies) != token.grants:
+            raise Rejected(Code.PRECONDITION_FAILED, "its policies grant other permissions in this cluster")
+
+    def _replace_secret(self, user: Token, command: ImportToken) -> None:
+        token = command.token
+        assert token.digest is not None, "the user has been validated"
+        assert token.s3_secret is not None
+        secret = ChosenSecret(token.s3_secret, token.digest)
+        check_new_secret(self._db, user.name, secret, self._meta.rules)
+        store_secret(self._db, user.id, secret)
 
     def _find_parent(self, command: ImportToken) -> int:
         """Return the id of a dependent key's parent, or 0 for another token."""
@@ -168,6 +217,8 @@ class ConfigurationImporter:
         parent = find_token(self._db, name=command.parent)
         if parent is None or self._has_expired(parent.expires_at_ms):
             raise Rejected(Code.PRECONDITION_FAILED, f"this cluster lacks its parent, {command.parent}")
+        if command.parent_grants not in (None, parent.grants):  # an unrelated token may have the same name
+            raise Rejected(Code.PRECONDITION_FAILED, f"its parent, {parent.name}, has other grants in this cluster")
         check_parent(parent, is_temporary=False)
         check_dependents_limit(self._db, self._meta, parent, token.name)
         return parent.id
@@ -185,6 +236,8 @@ class ConfigurationImporter:
 
     def _is_same_credential(self, existing: Token, command: ImportToken) -> bool:
         token = command.token
+        if existing.policies is not None or command.policies is not None:
+            return False
         if command.bindings is None:
             is_same_kind = existing.person is None
         else:
@@ -216,9 +269,10 @@ class ConfigurationImporter:
         token = command.token
         delete_obsolete_tokens(self._db, self._meta, token.name, token.digest)
         kind = None if command.bindings is None else "key"
+        grants = token.grants if command.policies is None else []
         token_id = self._db.execute(
             "INSERT INTO token (name, grants, digest, created_ms, requests_per_s, kind) VALUES (?, ?, ?, 0, ?, ?)",
-            (token.name, msgspec.msgpack.encode(token.grants), token.digest, token.requests_per_s, kind),
+            (token.name, msgspec.msgpack.encode(grants), token.digest, token.requests_per_s, kind),
         ).lastrowid
         assert token_id is not None
         if token.s3_secret is not None:
@@ -302,3 +356,10 @@ class ConfigurationImporter:
         result = self._snapshots.store_imported(snapshot)
         store_imported_owner(self._db, "snapshot", snapshot.name, command.owner)
         return result
+
+
+def _is_same_user(existing: Token, command: ImportToken) -> bool:
+    """Return True if the import changes a user, whose service accounts must stay, instead of replacing it."""
+    if existing.policies is None or command.policies is None:
+        return False
+    return (existing.created_ms, existing.requests_per_s) == (command.created_ms, command.token.requests_per_s)

@@ -1,0 +1,269 @@
+"""``/v1/users`` and ``/v1/service-accounts``: S3 keys whose permissions come from access policies or from a parent."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+from raftfs.errors import AlreadyExists, NotFound, UpgradeUnfinished
+from raftfs.http import Request, Response, json_response
+from raftfs.models import users as models
+from raftfs.models.iam_policy import CANNED_POLICIES
+from raftfs.net.tokens import digest_of, s3_token
+from raftfs.paths import ROOT
+from raftfs.server.api.access.access_policies import UNRESTRICTED_ONLY, built_in_policy, translate_policy
+from raftfs.server.api.access.tokens import grants_json
+from raftfs.server.api.protocol.json_writes import json_write_endpoint
+from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
+from raftfs.server.service import WriteOptions
+from raftfs.server.service.authorization import current_caller, has_role, require_role
+from raftfs.server.state import Code, Reader, Token, TokenRevoke
+from raftfs.server.state.commands import (
+    AccessPolicy,
+    AccountDetails,
+    ChosenSecret,
+    CreateDependentKey,
+    SetUser,
+    UpdateServiceAccount,
+)
+
+_PARENT: Final = Parameter("parent", "List only the service accounts of the user or token with this name.")
+_OWN_ONLY: Final = "Without `admin:/`, only the caller's own service accounts are found."
+
+
+class UserRoutes(RouteGroup):
+    @operation(
+        "GET /v1/users", "List the users.", responses={200: ResponseSpec("The users, by name.", models.UserList)}
+    )
+    async def list(self, request: Request) -> Response:
+        await self.service.access.require_valid_caller(request.remaining_s())
+
+        def respond(reader: Reader) -> Response:
+            return json_response({"users": [_user_json(one) for one in reader.tokens() if one.policies is not None]})
+
+        return await self.service.list_thread.call(respond)
+
+    @operation(
+        "GET /v1/users/{name}",
+        "Get a user.",
+        responses={200: ResponseSpec("The user.", models.User)},
+        raises=(NotFound,),
+    )
+    async def get(self, request: Request) -> Response:
+        await self.service.access.require_valid_caller(request.remaining_s())
+        user = self._find(request.path)
+        if user is None:
+            raise NotFound(f"there is no user {request.path!r}")
+        return json_response(_user_json(user))
+
+    @json_write_endpoint(
+        "PUT /v1/users/{name}",
+        "Create or change a user.",
+        text=f"{UNRESTRICTED_ONLY} A new secret does not affect the user's service accounts and temporary keys.",
+        body=models.UserRequest,
+        responses={
+            201: ResponseSpec("The user was created.", models.User),
+            200: ResponseSpec("The user was changed, or is unchanged.", models.User),
+        },
+        raises=(AlreadyExists, NotFound, UpgradeUnfinished),
+    )
+    async def set(self, request: Request, write: WriteOptions, body: models.UserRequest) -> Response:
+        name = request.path
+        command = SetUser(
+            name,
+            secret=None if body.secret is None else _chosen_secret(name, body.secret),
+            is_enabled=body.enabled,
+            policies=body.policies,
+            built_in=_built_in_among(body.policies or ()),
+        )
+        result = await self.service.proposer.write(command, write)
+        user = self._find(name)
+        if user is None:
+            raise NotFound(f"{name} was deleted while the request was in progress", outcome="applied")
+        return json_response(_user_json(user), status=201 if result.code is Code.CREATED else 200)
+
+    @json_write_endpoint(
+        "POST /v1/users/{name}/policies",
+        "Attach access policies to a user, or detach them.",
+        text=UNRESTRICTED_ONLY,
+        body=models.AttachmentRequest,
+        responses={200: ResponseSpec("The user has the new permissions.", models.AttachmentResult)},
+        raises=(NotFound, UpgradeUnfinished),
+    )
+    async def change_policies(self, request: Request, write: WriteOptions, body: models.AttachmentRequest) -> Response:
+        user = self._find(request.path)
+        before = frozenset(() if user is None else user.policies or ())
+        command = SetUser(request.path, attach=body.attach, detach=body.detach, built_in=_built_in_among(body.attach))
+        await self.service.proposer.write(command, write)
+        after = (before | {*body.attach}) - {*body.detach}
+        return json_response({"changed": sorted(before ^ after)})
+
+    @json_write_endpoint(
+        "DELETE /v1/users/{name}",
+        "Delete a user, and revoke its service accounts and temporary keys.",
+        text="Requires `admin:/`.",
+        responses={204: ResponseSpec("The user was deleted.")},
+        raises=(NotFound,),
+    )
+    async def delete(self, request: Request, write: WriteOptions) -> Response:
+        require_role("admin", ROOT)
+        await self.service.access.require_valid_caller(request.remaining_s())
+        found = self.service.reader.token(name=request.path)
+        if found is not None and found.policies is None:  # a missing one may be a retry, whose result is stored
+            raise NotFound(f"there is no user {request.path!r}", outcome="not_applied")
+        await self.service.proposer.write(TokenRevoke(request.path), write)
+        return Response(status=204)
+
+    def _find(self, name: str) -> Token | None:
+        found = self.service.reader.token(name=name)
+        return None if found is None or found.policies is None else found
+
+
+class ServiceAccountRoutes(RouteGroup):
+    @operation(
+        "GET /v1/service-accounts",
+        "List service accounts.",
+        text=_OWN_ONLY,
+        query=(_PARENT,),
+        responses={200: ResponseSpec("The service accounts, by name.", models.ServiceAccountList)},
+    )
+    async def list(self, request: Request) -> Response:
+        await self.service.access.require_valid_caller(request.remaining_s())
+        parent = request.query.get("parent")
+        if parent is None and (caller := current_caller()) is not None and not caller.has_role("admin", ROOT):
+            parent = caller.name
+        now_ms = self.service.access.lease_time_ms()
+
+        def respond(reader: Reader) -> Response:
+            accounts = [one for one in reader.service_accounts(parent) if _is_visible(one, now_ms)]
+            return json_response({"service_accounts": [_account_json(one) for one in accounts]})
+
+        return await self.service.list_thread.call(respond)
+
+    @json_write_endpoint(
+        "POST /v1/service-accounts",
+        "Create a service account: an S3 key that never exceeds its parent, and is revoked with it.",
+        text="Any token or user can create its own. Naming another parent requires `admin:/`.",
+        body=models.ServiceAccountRequest,
+        responses={
+            201: ResponseSpec("The service account was created.", models.ServiceAccount),
+            200: ResponseSpec("An identical service account exists.", models.ServiceAccount),
+        },
+        raises=(AlreadyExists, NotFound, UpgradeUnfinished),
+    )
+    async def create(self, request: Request, write: WriteOptions, body: models.ServiceAccountRequest) -> Response:
+        request.subject = body.name
+        command = CreateDependentKey(
+            body.name,
+            _chosen_secret(body.name, body.secret).digest,
+            body.secret,
+            parent=body.parent or "",
+            restriction=None if body.policy is None else translate_policy(body.policy),
+            expires_ms=None if body.expires_s is None else round(body.expires_s * 1000),
+            details=AccountDetails(body.policy or "", body.label, body.description),
+        )
+        result = await self.service.proposer.write(command, write)
+        return self._respond_after_write(body.name, 201 if result.code is Code.CREATED else 200)
+
+    @operation(
+        "GET /v1/service-accounts/{name}",
+        "Get a service account.",
+        text=_OWN_ONLY,
+        responses={200: ResponseSpec("The service account.", models.ServiceAccount)},
+        raises=(NotFound,),
+    )
+    async def get(self, request: Request) -> Response:
+        await self.service.access.require_valid_caller(request.remaining_s())
+        return json_response(_account_json(self._load_visible(request.path)))
+
+    @json_write_endpoint(
+        "PATCH /v1/service-accounts/{name}",
+        "Change a service account.",
+        text="Only its parent can, or `admin:/` without an expiry or a rate limit, or an issuer.",
+        body=models.ServiceAccountPatch,
+        responses={200: ResponseSpec("The service account was changed.", models.ServiceAccount)},
+        raises=(AlreadyExists, NotFound, UpgradeUnfinished),
+    )
+    async def update(self, request: Request, write: WriteOptions, body: models.ServiceAccountPatch) -> Response:
+        name = request.path
+        command = UpdateServiceAccount(
+            name,
+            secret=None if body.secret is None else _chosen_secret(name, body.secret),
+            is_enabled=body.enabled,
+            policy=body.policy,
+            restriction=translate_policy(body.policy) if body.policy else None,
+            label=body.label,
+            description=body.description,
+        )
+        await self.service.proposer.write(command, write)
+        return self._respond_after_write(name, 200)
+
+    @json_write_endpoint(
+        "DELETE /v1/service-accounts/{name}",
+        "Revoke a service account.",
+        text=_OWN_ONLY,
+        responses={204: ResponseSpec("The service account was revoked.")},
+        raises=(NotFound,),
+    )
+    async def delete(self, request: Request, write: WriteOptions) -> Response:
+        await self.service.access.require_valid_caller(request.remaining_s())
+        may_be_retry = has_role("admin", ROOT) and self.service.reader.token(name=request.path) is None
+        if not may_be_retry:
+            self._load_visible(request.path)
+        await self.service.proposer.write(TokenRevoke(request.path), write)
+        return Response(status=204)
+
+    def _load_visible(self, name: str) -> Token:
+        found = self.service.reader.token(name=name)
+        if found is None or not _is_visible(found, self.service.access.lease_time_ms()):
+            raise NotFound(f"there is no service account {name!r}", outcome="not_applied")
+        return found
+
+    def _respond_after_write(self, name: str, status: int) -> Response:
+        found = self.service.reader.token(name=name)
+        if found is None or not _is_visible(found, 0):
+            raise NotFound(f"{name} was revoked while the request was in progress", outcome="applied")
+        return json_response(_account_json(found), status=status)
+
+
+def _is_visible(token: Token, now_ms: int) -> bool:
+    """Return True for an unexpired service account that the caller may know about."""
+    if not token.is_service_account or (token.expires_at_ms is not None and token.expires_at_ms <= now_ms):
+        return False
+    caller = current_caller()
+    return caller is None or caller.token in (token.id, token.parent) or caller.has_role("admin", ROOT)
+
+
+def _chosen_secret(name: str, text: str) -> ChosenSecret:
+    digest = digest_of(s3_token(text, name))
+    assert digest is not None
+    return ChosenSecret(text, digest)
+
+
+def _built_in_among(names: Iterable[str]) -> list[AccessPolicy]:
+    return [built_in_policy(name) for name in sorted(CANNED_POLICIES.keys() & names)]
+
+
+def _user_json(user: Token) -> dict[str, Any]:
+    return {
+        "name": user.name,
+        "enabled": not user.is_disabled,
+        "policies": user.policies,
+        "grants": grants_json(user.grants),
+        "created_ms": user.created_ms,
+    }
+
+
+def _account_json(account: Token) -> dict[str, Any]:
+    details = account.details or AccountDetails()
+    return {
+        "name": account.name,
+        "parent": account.parent_name,
+        "enabled": not account.is_disabled,
+        "policy": details.policy or None,
+        "grants": grants_json(account.grants),
+        "label": details.label,
+        "description": details.description,
+        "created_ms": account.created_ms,
+        "expires_ms": account.expires_at_ms,
+    }
