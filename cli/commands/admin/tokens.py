@@ -98,7 +98,7 @@ def create(
     if secret_env is not None and (not s3 or file is not None):
         raise typer.BadParameter("requires --s3, and cannot be combined with --file", param_hint="--secret-env")
     expires_s = parse_expiry(expires)
-    given = _read_s3_secret(file, secret_env) if s3 else None if file is None else _load_or_create_token(file)[0]
+    given = read_s3_secret(file, secret_env) if s3 else None if file is None else _load_or_create_token(file)[0]
 
     wanted = _NewCredential(name, grants or [], given, expires_s, rate, certificate, s3, replace, issuer)
     token, has_auth = connection.run_with_client(partial(_register, wanted))
@@ -410,7 +410,7 @@ def _load_or_create_token(file: Path) -> tuple[str, str]:
     return token, digest.hex()
 
 
-def _read_s3_secret(file: Path | None, variable: str | None) -> str | None:
+def read_s3_secret(file: Path | None, variable: str | None) -> str | None:
     """Return the secret that the user chose, if any. Arguments are visible to other users, so none holds a secret."""
     from raftfs.net.tokens import read_secret_file
 
@@ -442,8 +442,11 @@ def creator_text(credential: TokenEntry | Binding) -> str:
 
 
 def _type_text(token: TokenEntry) -> str:
+    status = " (disabled)" if token.disabled else ""
     if token.parent is not None:
-        return f"key of {token.parent}"
+        return f"key of {token.parent}{status}"
+    if token.policies is not None:
+        return f"user{status}"
     text = (token.kind or token.type).replace("_", " ")
     return f"{text} (issuer)" if token.issuer else text
 

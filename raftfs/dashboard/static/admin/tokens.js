@@ -31,9 +31,16 @@ function formatCreator({creator, imported_by: importer}) {
   return importer ? `${text} (imported by ${importer})` : text;
 }
 
+function formatType({policies, parent, disabled}, kind) {
+  let text = KIND_LABELS[kind];
+  if (parent) text = `Service account of ${parent}`;
+  else if (policies) text = `User with ${policies.join(", ") || "no policy"}`;
+  return disabled ? `${text} (disabled)` : text;
+}
+
 function makeRow(credential, _index, all) {
   const kind = credential.s3 ? "s3" : credential.type;
-  return make("tr", {}, make("th", {scope: "row"}, nameCell(credential.name)), make("td", {}, KIND_LABELS[kind]), make("td", {}, formatGrants(credential.grants)),
+  return make("tr", {}, make("th", {scope: "row"}, nameCell(credential.name)), make("td", {}, formatType(credential, kind)), make("td", {}, formatGrants(credential.grants)),
     make("td", {}, formatLastUse(credential.last_used_ms)), make("td", {}, credential.expires_ms === null ? "never" : formatTime(credential.expires_ms)),
     make("td", {}, formatCreator(credential)),
     make("td", {}, make("button", {"aria-label": `Revoke ${credential.name}`, onclick: () => askToRevoke(credential.name, kind, all)}, "Revoke")));
@@ -62,6 +69,7 @@ async function askToRevoke(name, kind, all) {
     }
     await reload();
   }, make("p", {}, `All further requests with this ${KIND_NOUNS[kind]} will be rejected. This cannot be undone.`),
+  all.some(one => one.parent === name) ? make("p", {}, "Its service accounts will be revoked, too.") : null,
   box && make("label", {}, box, ` Also revoke the ${sharesText} that it created (do this if it was stolen)`),
   descendantsBox && make("label", {}, descendantsBox,
     ` Also revoke all its descendants: ${tokens === 1 ? "1 token" : `${formatCount(tokens)} tokens`}, and any shares and bindings (do this if it was stolen)`));
