@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from contextvars import ContextVar
 from itertools import permutations
 from pathlib import Path
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, ClassVar, Final, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field, PrivateAttr
 
@@ -18,13 +18,15 @@ from raftfs.amounts import accept_minutes, parse_count, parse_size, parse_whole_
 from raftfs.buckets import ObjectOwnership
 from raftfs.client.api.cluster import parse_grants
 from raftfs.config import ConfigModel
+from raftfs.disk import text_files
 from raftfs.errors import ConfigError, InvalidRequest
 from raftfs.models import CorsRequest, SettingsPatch
 from raftfs.models.buckets import BucketSettings, CorsRule, PublicAccessBlock, is_bucket_name
+from raftfs.models.iam_policy import policy_grants
 from raftfs.models.lifecycle import LifecycleRule
 from raftfs.models.object_lock import ObjectLockConfigRequest
 from raftfs.models.validation import build_model
-from raftfs.net.tokens import CHOSEN_S3_SECRET, CHOSEN_S3_SECRET_RULE, read_secret_file
+from raftfs.net.tokens import CHOSEN_S3_SECRET, CHOSEN_S3_SECRET_RULE, digest_of, read_secret_file
 from raftfs_cli.arguments.history_limits import HistoryLimits, parse_age_limit, parse_versions_limit
 from raftfs_cli.arguments.history_shortening import guard_for_setting
 from raftfs_cli.terminal.confirmation import Confirmation
@@ -87,12 +89,26 @@ def _normalize_grant(text: str) -> str:
     return f"{grant.role}:{paths.normalize(grant.prefix)}"
 
 
+def _check_name(name: str) -> str:
+    if not KEY_ID.fullmatch(name):
+        raise ValueError(KEY_ID_RULE)
+    return name
+
+
+def _check_own_policy(document: str) -> str:
+    if document:
+        policy_grants(document)
+    return document
+
+
 def _require_unique(what: str, names: Iterable[str]) -> None:
     for name, count in Counter(names).items():
         if count > 1:
             raise ValueError(f"{what} {name} is listed more than once")
 
 
+_Name = Annotated[str, AfterValidator(_check_name)]
+_Grant = Annotated[str, AfterValidator(_normalize_grant)]
 _Age = Annotated[int, Field(ge=1, le=limits.LIFECYCLE_AGE_S_MAX), BeforeValidator(_parse_rule_age)]
 _Bounded = Annotated[int, Field(le=limits.QUOTA_BYTES_MAX)]
 _Size = Annotated[_Bounded, BeforeValidator(_parse_size)]
@@ -197,12 +213,11 @@ class DirectorySpec(ConfigModel):
         _require_unique("the rule", (rule.id for rule in self.rules))
 
 
-class KeySpec(ConfigModel):
-    id: str
-    grants: list[Annotated[str, AfterValidator(_normalize_grant)]] = Field(max_length=limits.TOKEN_GRANTS_MAX)
+class _CredentialSpec(ConfigModel):
+    """The base of the tables that name a secret."""
+
     secret_file: str | None = None
     secret_env: str | None = None
-    requests_per_s: int = Field(default=0, ge=0, le=limits.REQUESTS_PER_S_MAX)
     _secret: str = PrivateAttr("")
 
     @property
@@ -210,23 +225,93 @@ class KeySpec(ConfigModel):
         return self._secret
 
     def _check(self) -> None:
-        if not KEY_ID.fullmatch(self.id):
-            raise ValueError(f"id {KEY_ID_RULE}")
         if (self.secret_file is None) == (self.secret_env is None):
             raise ValueError("specify exactly one of secret_file and secret_env")
         if self.secret_env is not None and not re.fullmatch(r"[A-Z_][A-Z0-9_]*", self.secret_env):
             raise ValueError("secret_env must be the name of a variable, in upper case and without $")
 
+    def _read_secret(self, base: Path, target: str) -> str:
+        if self.secret_file is not None:
+            return read_secret_file(base / self.secret_file)
+        if secret := os.environ.get(self.secret_env or ""):
+            return secret
+        raise ConfigError(f"{target}: the environment variable {self.secret_env} is not set")
+
+
+class _S3KeySpec(_CredentialSpec):
+    noun: ClassVar[str]
+    id: str
+
+    @property
+    def target(self) -> str:
+        return f"{self.noun} {self.id}"
+
+    def _check(self) -> None:
+        if not KEY_ID.fullmatch(self.id):
+            raise ValueError(f"id {KEY_ID_RULE}")
+        super()._check()
+
     def load_secret(self, base: Path) -> None:
         """Read the secret. A relative ``secret_file`` is below ``base``. Raises ConfigError."""
-        if self.secret_file is not None:
-            self._secret = read_secret_file(base / self.secret_file)
-        elif secret := os.environ.get(self.secret_env or ""):
-            self._secret = secret
-        else:
-            raise ConfigError(f"key {self.id}: the environment variable {self.secret_env} is not set")
+        self._secret = self._read_secret(base, self.target)
         if not CHOSEN_S3_SECRET.fullmatch(self._secret):
-            raise ConfigError(f"key {self.id}: {self.secret_file or self.secret_env}: {CHOSEN_S3_SECRET_RULE}")
+            raise ConfigError(f"{self.target}: {self.secret_file or self.secret_env}: {CHOSEN_S3_SECRET_RULE}")
+
+
+class KeySpec(_S3KeySpec):
+    noun = "key"
+    grants: list[_Grant] = Field(max_length=limits.TOKEN_GRANTS_MAX)
+    requests_per_s: int = Field(default=0, ge=0, le=limits.REQUESTS_PER_S_MAX)
+
+
+class TokenSpec(_CredentialSpec):
+    name: _Name
+    grants: list[_Grant] = Field(max_length=limits.TOKEN_GRANTS_MAX)
+    requests_per_s: int = Field(default=0, ge=0, le=limits.REQUESTS_PER_S_MAX)
+
+    def load_secret(self, base: Path) -> None:
+        self._secret = self._read_secret(base, f"token {self.name}").strip()
+        if digest_of(self._secret) is None:
+            source = self.secret_file or self.secret_env
+            raise ConfigError(f"token {self.name}: {source} has no raftfs token: generate one with `raftfs token new`")
+
+
+class PolicySpec(ConfigModel):
+    name: _Name
+    document: str | None = None
+    file: str | None = None
+    _text: str = PrivateAttr("")
+
+    @property
+    def text(self) -> str:
+        return self._text
+
+    def _check(self) -> None:
+        if (self.document is None) == (self.file is None):
+            raise ValueError("specify exactly one of document and file")
+
+    def load_document(self, base: Path) -> None:
+        """Read and check the document. A relative ``file`` is below ``base``. Raises ConfigError."""
+        try:
+            self._text = (self.document or "") if self.file is None else text_files.read(base / self.file)
+            policy_grants(self._text)
+        except OSError as error:
+            raise ConfigError(f"policy {self.name}: cannot read {self.file}: {error.strerror}") from None
+        except ValueError as error:
+            raise ConfigError(f"policy {self.name}: {error}") from None
+
+
+class UserSpec(_S3KeySpec):
+    noun = "user"
+    policies: list[_Name] | None = Field(default=None, max_length=limits.USER_POLICIES_MAX)
+    enabled: bool | None = None
+
+
+class ServiceAccountSpec(_S3KeySpec):
+    noun = "service account"
+    parent: _Name
+    policy: Annotated[str, AfterValidator(_check_own_policy)] | None = None
+    enabled: bool | None = None
 
 
 class BindingSpec(ConfigModel):
@@ -234,9 +319,7 @@ class BindingSpec(ConfigModel):
     provider: str = Field(min_length=1)
     claim: str = Field(min_length=1)
     value: str = Field(min_length=1)
-    grants: list[Annotated[str, AfterValidator(_normalize_grant)]] = Field(
-        min_length=1, max_length=limits.TOKEN_GRANTS_MAX
-    )
+    grants: list[_Grant] = Field(min_length=1, max_length=limits.TOKEN_GRANTS_MAX)
 
     def _check(self) -> None:
         if not KEY_ID.fullmatch(self.name):
@@ -248,11 +331,22 @@ class ApplyFile(ConfigModel):
     default_cors: CorsRequest | None = None
     directories: list[DirectorySpec] = Field(default_factory=list)
     keys: list[KeySpec] = Field(default_factory=list)
+    tokens: list[TokenSpec] = Field(default_factory=list)
+    policies: list[PolicySpec] = Field(default_factory=list)
+    users: list[UserSpec] = Field(default_factory=list)
+    service_accounts: list[ServiceAccountSpec] = Field(default_factory=list)
     bindings: list[BindingSpec] = Field(default_factory=list)
+
+    @property
+    def credential_names(self) -> list[str]:
+        """All kinds of credentials share one namespace."""
+        s3_keys = (*self.keys, *self.users, *self.service_accounts)
+        return [key.id for key in s3_keys] + [token.name for token in self.tokens]
 
     def _check(self) -> None:
         _require_unique("the directory", (directory.path for directory in self.directories))
-        _require_unique("the key", (key.id for key in self.keys))
+        _require_unique("the credential", self.credential_names)
+        _require_unique("the policy", (policy.name for policy in self.policies))
         _require_unique("the binding", (binding.name for binding in self.bindings))
         for outer, inner in permutations([one.path for one in self.directories if one.object_lock], 2):
             if paths.is_inside(inner, outer):
@@ -267,6 +361,10 @@ def load_apply_file(path: Path, confirmation: Confirmation | None = None) -> App
         found = ApplyFile.load(path)
     finally:
         _confirmation.reset(token)
-    for key in found.keys:
+    for key in (*found.keys, *found.users, *found.service_accounts):
         key.load_secret(path.parent)
+    for token_spec in found.tokens:
+        token_spec.load_secret(path.parent)
+    for policy in found.policies:
+        policy.load_document(path.parent)
     return found

@@ -22,7 +22,7 @@ def load_desired_state(apply_file: Path | None) -> tuple[ApplyFile, str | None]:
     wanted = ApplyFile() if apply_file is None else load_apply_file(apply_file)
     key = _load_key(is_required=apply_file is None)
     if key is not None:
-        if any(other.id == key.id for other in wanted.keys):
+        if key.id in wanted.credential_names:
             raise ConfigError(f"both {_KEY} and {apply_file} define the key {key.id}: remove one of them")
         wanted.keys.append(key)
     for name in _read_variable(_BUCKETS).replace(",", " ").split():

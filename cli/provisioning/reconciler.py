@@ -15,7 +15,8 @@ from raftfs import buckets, errors
 from raftfs.client import AsyncClient
 from raftfs.models import Entry
 from raftfs_cli.arguments.history_limits import with_limits
-from raftfs_cli.provisioning.apply_file import ApplyFile, BindingSpec, DirectorySpec, KeySpec
+from raftfs_cli.provisioning.apply_file import ApplyFile, BindingSpec, DirectorySpec
+from raftfs_cli.provisioning.credentials import CredentialReconciler
 from raftfs_cli.provisioning.older_nodes import set_bucket_setting
 from raftfs_cli.terminal.history_policy import describe_policy
 
@@ -29,7 +30,7 @@ _SETTING_LABELS: Final = {"cors": "CORS rules", "public_access_block": "public a
 
 @dataclass(frozen=True)
 class Change:
-    """A change that was made, or would be in a dry run. ``target``: "cluster", a path, "key ID" or "binding NAME"."""
+    """A change that was made, or would be in a dry run. ``target``: "cluster", a path, or a name like "key ID"."""
 
     target: str
     action: str
@@ -59,7 +60,7 @@ class Reconciler:
                         raise
 
     def _steps(self, file: ApplyFile) -> Iterator[tuple[str, Callable[[], Awaitable[None]]]]:
-        """Keys and bindings come last, so that nobody can write before the directories are protected."""
+        """Credentials and bindings come last, so that nobody can write before the directories are protected."""
         yield "cluster", self._await_quorum
         yield "cluster", partial(self._apply_settings, file)
         yield "cluster", partial(self._apply_default_cors, file)
@@ -69,7 +70,7 @@ class Reconciler:
         )  # fmt: skip
         for directory in sorted(file.directories, key=lambda one: one.path):
             yield from ((directory.path, partial(step, directory)) for step in steps)
-        yield from ((f"key {key.id}", partial(self._apply_key, key)) for key in file.keys)
+        yield from CredentialReconciler(self._client, self._change).steps(file)
         yield from ((f"binding {one.name}", partial(self._apply_binding, one)) for one in file.bindings)
 
     async def _change(self, action: str, write: Callable[[], Awaitable[object]]) -> None:
@@ -199,30 +200,6 @@ class Reconciler:
 
         actions = {"no": "end public access", "read": "make public", "list": "make public, with listing"}
         await self._change(actions[spec.public], write)
-
-    async def _apply_key(self, spec: KeySpec) -> None:
-        found = next((one for one in await self._client.token_list() if one.name == spec.id), None)
-        action = "create"
-        if found is not None:
-            if not found.s3:
-                raise errors.Conflict("a token that is not an S3 key has this name: revoke it, or choose another id")
-            secret = None
-            with suppress(errors.NotFound):  # it has expired
-                secret = await self._client.token_s3_secret(spec.id)
-            differences = {
-                "secret": secret != spec.secret,
-                "grants": {f"{grant.role}:{grant.prefix}" for grant in found.grants} != set(spec.grants),
-                "rate limit": found.requests_per_s != spec.requests_per_s,
-                "expiry": found.expires_ms is not None,
-            }
-            if not any(differences.values()):
-                return
-            action = f"change {', '.join(name for name, differs in differences.items() if differs)}"
-        write = partial(
-            self._client.token_create, spec.id, spec.grants, token=spec.secret, s3=True, replace=found is not None,
-            requests_per_s=spec.requests_per_s,
-        )  # fmt: skip
-        await self._change(action, write)
 
     async def _apply_binding(self, spec: BindingSpec) -> None:
         found = next((one for one in await self._client.binding_list() if one.name == spec.name), None)

@@ -37,9 +37,9 @@ def apply(
     """Set up buckets, keys and settings from a file.
 
     The file describes directories with their bucket settings, history policies, quotas, lifecycle rules, object lock
-    and public access; S3 keys; bindings; and cluster settings. The command changes only what differs, and removes
-    nothing that the file does not mention, so it is safe to repeat. On a terminal, lowering a history policy or
-    reducing the history to less than half needs a confirmation.
+    and public access; S3 keys, tokens, access policies, users and service accounts; bindings; and cluster settings.
+    The command changes only what differs, and removes nothing that the file does not mention, so it is safe to repeat.
+    On a terminal, lowering a history policy or reducing the history to less than half needs a confirmation.
     """
     from raftfs_cli.provisioning.apply_file import load_apply_file
     from raftfs_cli.provisioning.reconciler import Change, Reconciler

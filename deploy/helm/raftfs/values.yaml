@@ -18,8 +18,9 @@ checkSecrets: true
 # Listen on IPv6 instead of IPv4, for a Kubernetes whose Services use IPv6.
 ipv6: false
 
-# Buckets, S3 keys, bindings and settings: the content of an apply file (docs/how-to/apply.md) as YAML. A key's secret
-# is the entry ID.secret of the Secret above, unless the key has `secretKeyRef: {name: ..., key: ...}`.
+# Buckets, credentials, bindings and settings: the content of an apply file (docs/how-to/apply.md) as YAML. The secret
+# of a key, user or service account is the entry ID.secret of the Secret above, unless it has
+# `secretKeyRef: {name: ..., key: ...}`. A token always needs a secretKeyRef.
 apply: {}
 
 members:

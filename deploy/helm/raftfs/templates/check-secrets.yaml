@@ -7,9 +7,11 @@ finds nothing, and skips the check.
 {{- range $token, $_ := include "raftfs.tokens" . | fromYaml }}
 {{- $entries = append $entries (printf "%s.token" $token) }}
 {{- end }}
-{{- range get .Values.apply "keys" | default list }}
+{{- range $section := list "keys" "users" "service_accounts" }}
+{{- range get $.Values.apply $section | default list }}
 {{- if not .secretKeyRef }}
 {{- $entries = append $entries (printf "%s.secret" .id) }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- $needed := dict (include "raftfs.secretName" .) $entries }}
@@ -25,7 +27,7 @@ finds nothing, and skips the check.
 {{- end }}
 {{- range $entries }}
 {{- if not (hasKey ($found.data | default dict) .) }}
-{{- fail (printf "the Secret %s has no entry %s. Create it with `%s`, passing --s3-key ID for each key in apply.keys" $secret . (include "raftfs.secretsCommand" $)) }}
+{{- fail (printf "the Secret %s has no entry %s. Create it with `%s`, passing --s3-key ID for each key, user and service account in apply" $secret . (include "raftfs.secretsCommand" $)) }}
 {{- end }}
 {{- end }}
 {{- end }}

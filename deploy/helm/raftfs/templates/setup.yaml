@@ -3,7 +3,11 @@
 {{- $tokens := include "raftfs.tokens" . | fromYaml }}
 {{- $apply := deepCopy .Values.apply }}
 {{- $secrets := list }}
-{{- range $n, $key := get $apply "keys" | default list }}
+{{- $credentials := list }}
+{{- range list "keys" "users" "service_accounts" "tokens" }}
+{{- $credentials = concat $credentials (get $apply . | default list) }}
+{{- end }}
+{{- range $n, $key := $credentials }}
 {{- $source := $key.secretKeyRef | default (dict "name" (include "raftfs.secretName" $) "key" (printf "%s.secret" $key.id)) }}
 {{- $secrets = append $secrets (dict "name" (printf "KEY_%d" $n) "valueFrom" (dict "secretKeyRef" $source)) }}
 {{- $_ := set (unset $key "secretKeyRef") "secret_env" (printf "KEY_%d" $n) }}

@@ -1,0 +1,153 @@
+"""The steps of ``raftfs apply`` for S3 keys, tokens, access policies, users and service accounts."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from functools import partial
+from typing import TypeVar
+from urllib.parse import quote
+
+from raftfs import errors
+from raftfs.client import AsyncClient
+from raftfs.client.http.request import Request
+from raftfs.models import S3Secret, TokenEntry, TokenList
+from raftfs.net.tokens import digest_of
+from raftfs_cli.provisioning.apply_file import ApplyFile, KeySpec, PolicySpec, ServiceAccountSpec, TokenSpec, UserSpec
+
+T = TypeVar("T")
+_Write = Callable[[], Awaitable[object]]
+
+
+class CredentialReconciler:
+    """``change`` makes a change, unless this is a dry run, and reports it."""
+
+    def __init__(self, client: AsyncClient, change: Callable[[str, _Write], Awaitable[None]]) -> None:
+        self._client = client
+        self._change = change
+
+    def steps(self, file: ApplyFile) -> Iterator[tuple[str, Callable[[], Awaitable[None]]]]:
+        """Yield each step with its target, after the steps that it depends on."""
+        yield from ((key.target, partial(self._apply_key, key)) for key in file.keys)
+        yield from ((f"token {token.name}", partial(self._apply_token, token)) for token in file.tokens)
+        yield from ((f"policy {policy.name}", partial(self._apply_policy, policy)) for policy in file.policies)
+        yield from ((user.target, partial(self._apply_user, user)) for user in file.users)
+        yield from ((one.target, partial(self._apply_service_account, one)) for one in file.service_accounts)
+
+    async def _apply_key(self, spec: KeySpec) -> None:
+        found = await self._find_plain_token(spec.id)
+        write = partial(
+            self._client.token_create,
+            spec.id,
+            spec.grants,
+            token=spec.secret,
+            s3=True,
+            replace=found is not None,
+            requests_per_s=spec.requests_per_s,
+        )
+        if found is None:
+            await self._change("create", write)
+            return
+        if not found.s3:
+            raise errors.Conflict("a token that is not an S3 key has this name: revoke it, or choose another id")
+        secret = await _unless_missing(self._client.token_s3_secret(spec.id))  # an expired key has none
+        await self._change_if_different({"secret": secret != spec.secret, **_compare_limits(found, spec)}, write)
+
+    async def _apply_token(self, spec: TokenSpec) -> None:
+        found = await self._find_plain_token(spec.name)
+        write = partial(
+            self._client.token_create,
+            spec.name,
+            spec.grants,
+            token=spec.secret,
+            replace=found is not None,
+            requests_per_s=spec.requests_per_s,
+        )
+        if found is None:
+            await self._change("create", write)
+            return
+        if found.s3 or found.type != "token":
+            raise errors.Conflict("an S3 key or a certificate has this name: revoke it, or choose another name")
+        request = Request("GET", "/v1/tokens", query={"hashes": "true"})
+        hashes = {one.name: one.sha256 for one in (await self._client._fetch_json(request, TokenList)).tokens}
+        has_other_secret = bytes.fromhex(hashes.get(spec.name) or "") != digest_of(spec.secret)
+        await self._change_if_different({"secret": has_other_secret, **_compare_limits(found, spec)}, write)
+
+    async def _apply_policy(self, spec: PolicySpec) -> None:
+        found = await _unless_missing(self._client.policy(spec.name))
+        write = partial(self._client.policy_set, spec.name, spec.text)
+        if found is None:
+            await self._change("create", write)
+        else:
+            await self._change_if_different({"document": _documents_differ(found.document, spec.text)}, write)
+
+    async def _apply_user(self, spec: UserSpec) -> None:
+        found = await _unless_missing(self._client.user(spec.id))
+        write = partial(
+            self._client.user_set, spec.id, secret=spec.secret, enabled=spec.enabled, policies=spec.policies
+        )
+        if found is None:
+            await self._change("create", write)
+            return
+        differences = {
+            "secret": await self._has_other_secret(spec.id, spec.secret),
+            "policies": spec.policies is not None and set(spec.policies) != set(found.policies),
+            "status": spec.enabled not in (None, found.enabled),
+        }
+        await self._change_if_different(differences, write)
+
+    async def _apply_service_account(self, spec: ServiceAccountSpec) -> None:
+        found = await _unless_missing(self._client.service_account(spec.id))
+        if found is None:
+            await self._change("create", partial(self._create_service_account, spec))
+            return
+        if found.parent != spec.parent:
+            raise errors.Conflict(f"it belongs to {found.parent}: delete it, or choose another id")
+        differences = {
+            "secret": await self._has_other_secret(spec.id, spec.secret),
+            "policy": spec.policy is not None and _documents_differ(found.policy or "", spec.policy),
+            "status": spec.enabled not in (None, found.enabled),
+        }
+        write = partial(
+            self._client.service_account_update, spec.id, secret=spec.secret, policy=spec.policy, enabled=spec.enabled
+        )
+        await self._change_if_different(differences, write)
+
+    async def _create_service_account(self, spec: ServiceAccountSpec) -> None:
+        await self._client.service_account_create(spec.id, spec.secret, parent=spec.parent, policy=spec.policy or None)
+        if spec.enabled is False:
+            await self._client.service_account_update(spec.id, enabled=False)
+
+    async def _find_plain_token(self, name: str) -> TokenEntry | None:
+        found = next((one for one in await self._client.token_list() if one.name == name), None)
+        if found is not None and (found.policies is not None or found.parent is not None):
+            raise errors.Conflict("a user or a service account has this name: delete it, or choose another name")
+        return found
+
+    async def _has_other_secret(self, name: str, secret: str) -> bool:
+        request = Request("GET", f"/v1/tokens/{quote(name, safe='')}/s3", query={"disabled": "true"})
+        return (await self._client._fetch_json(request, S3Secret)).secret != secret
+
+    async def _change_if_different(self, differences: Mapping[str, bool], write: _Write) -> None:
+        if names := [name for name, differs in differences.items() if differs]:
+            await self._change(f"change {', '.join(names)}", write)
+
+
+async def _unless_missing(lookup: Awaitable[T]) -> T | None:
+    try:
+        return await lookup
+    except errors.NotFound:
+        return None
+
+
+def _compare_limits(found: TokenEntry, spec: KeySpec | TokenSpec) -> dict[str, bool]:
+    return {
+        "grants": {f"{grant.role}:{grant.prefix}" for grant in found.grants} != set(spec.grants),
+        "rate limit": found.requests_per_s != spec.requests_per_s,
+        "expiry": found.expires_ms is not None,
+    }
+
+
+def _documents_differ(present: str, wanted: str) -> bool:
+    """Ignore the layout, which depends on the tool that stored the policy."""
+    return bool(json.loads(present or "null") != json.loads(wanted or "null"))
