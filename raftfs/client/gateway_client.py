@@ -27,7 +27,7 @@ from raftfs.http.conditions import ByteRange
 from raftfs.models import Entry, EntryList, S3Secret, UploadList, VersionList
 from raftfs.net import key_listing
 from raftfs.net.decoding import UNDECODABLE
-from raftfs.net.headers import BUCKET_STAMP, VERSION_ID
+from raftfs.net.headers import BUCKET_STAMP, CHECKS_ACTIONS, VERSION_ID
 from raftfs.net.key_listing import KeyListingPage
 from raftfs.outgoing.sessions import NodeResponse, response_url
 from raftfs.paths import StorePath
@@ -247,7 +247,8 @@ class GatewayClient(AsyncClient):
             found = await read_response_as_model(S3Secret, response)
             return found, header_names.CHECKS_S3_KEYS in response.headers
 
-        return await self._transport.send(Request("GET", f"/v1/tokens/{quote(name, safe='')}/s3"), consume)
+        request = Request("GET", f"/v1/tokens/{quote(name, safe='')}/s3", headers={CHECKS_ACTIONS: "true"})
+        return await self._transport.send(request, consume)
 
     async def first_entry_in_key_order(self, path: StorePath) -> Entry | None:
         """Return a directory's first entry in S3 key order: the directory itself if it is empty or has metadata."""

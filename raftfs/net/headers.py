@@ -36,3 +36,5 @@ STORE_REVISIONS: Final = "Raftfs-Store-Revisions"
 """Declares that the ``revision`` of each slice in a request is a point in time, and not the revision of a file."""
 
 TRANSFERRING: Final = "Raftfs-Transferring"  # set by /readyz while requests wait for chunk transfers
+CHECKS_ACTIONS: Final = "Raftfs-Checks-Actions"
+"""Sent with a request for the secret of an S3 key by clients that know grants with actions."""

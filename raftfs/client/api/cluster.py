@@ -37,6 +37,7 @@ from raftfs.models import (
     Whoami,
 )
 from raftfs.models.validation import build_model
+from raftfs.net.headers import CHECKS_ACTIONS
 from raftfs.net.tokens import CHOSEN_S3_SECRET, CHOSEN_S3_SECRET_RULE, digest_of, make_s3_secret, make_token, s3_token
 from raftfs.wording import plural
 
@@ -330,7 +331,8 @@ class ClusterAdminMixin(BaseClientMixin):
     async def token_s3_secret(self, name: str, *, timeout: float | None = None) -> str:
         """Return the secret key of the S3 access key ``name``. S3 gateways use it to verify signatures. Raises
         NotFound, Forbidden."""
-        request = Request("GET", f"/v1/tokens/{quote(name, safe='')}/s3", timeout_s=timeout)
+        headers = {CHECKS_ACTIONS: "true"}
+        request = Request("GET", f"/v1/tokens/{quote(name, safe='')}/s3", headers=headers, timeout_s=timeout)
         return (await self._fetch_json(request, S3Secret)).secret
 
     async def token_list(self, *, timeout: float | None = None) -> list[TokenEntry]:

@@ -365,6 +365,15 @@ def test_every_interface_enforces_actions(
         assert _allowed_actions(enter(way, name), fs) == actions
 
 
+def test_gateway_that_does_not_know_actions_gets_no_secret_of_a_restricted_key(servers: Servers) -> None:
+    with Client(servers.frontend, token=ROOT) as fs:
+        secret = fs.token_create("restricted", ["get:/a"], s3=True)
+        assert fs.token_s3_secret("restricted") == secret
+    for name, status in (("restricted", 404), ("reader", 200)):
+        url = f"{servers.frontend}/v1/tokens/{name}/s3"
+        assert urllib3.request("GET", url, headers={"Authorization": f"Bearer {ROOT}"}).status == status
+
+
 def _allowed_actions(caller: Interface, fs: Client) -> str:
     old, new = f"/a/b/old-{next(_numbers)}", f"/a/b/new-{next(_numbers)}"
     fs.write(old, b"old")

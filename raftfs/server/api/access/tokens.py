@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
+from raftfs import permissions
 from raftfs.compatibility.formats import Since
 from raftfs.errors import AlreadyExists, NotFound, UpgradeUnfinished
 from raftfs.http import Request, Response, header_names, json_response
 from raftfs.models import S3Secret, TokenEntry, TokenList, TokenRequest, Whoami
 from raftfs.models.temporary_keys import TemporaryKeyRequest
+from raftfs.net.headers import CHECKS_ACTIONS
 from raftfs.net.tokens import digest_of, s3_token
 from raftfs.paths import ROOT, normalize
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
@@ -159,6 +161,7 @@ class TokenRoutes(RouteGroup):
     @operation(
         "GET /v1/tokens/{name}/s3",
         "Get the secret of an S3 key, which S3 gateways use to verify signatures.",
+        headers=(Parameter(CHECKS_ACTIONS, "Must be sent if the key is restricted to actions."),),
         responses={200: ResponseSpec("The secret of the S3 key.", S3Secret)},
         raises=(NotFound,),
         query=(_DISABLED,),
@@ -173,6 +176,10 @@ class TokenRoutes(RouteGroup):
             raise NotFound(f"there is no S3 key {request.path!r}")
         checks_keys = current_caller() is None and self.service.reader.applied_position().format >= Since.S3_KEY_CHECK
         token = self.service.reader.token(name=request.path)
+        is_restricted = token is not None and any(map(permissions.is_restricted, token.grants))
+        if is_restricted and CHECKS_ACTIONS not in request.headers:
+            # An older gateway would not check the actions that only S3 tells apart.
+            raise NotFound(f"the S3 key {request.path!r} is restricted to actions: upgrade the gateway to use it")
         is_chosen = token is not None and token.digest == _chosen_key_digest(token.name, secret)
         found = {"secret": secret, "chosen": is_chosen}
         return json_response(found, headers={header_names.CHECKS_S3_KEYS: "true"} if checks_keys else None)
