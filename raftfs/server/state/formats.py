@@ -440,9 +440,6 @@ def min_format_for_command(command: Command) -> int:
         needed = max(needed, min_format_for_command(command.file))
     elif isinstance(command, UploadBegin) and command.plan is not None and command.plan.lock is not None:
         needed = max(needed, Since.OBJECT_LOCK)
-    elif isinstance(command, (TokenCreate, SetBinding, CreatePersonalKey)):
-        if any(map(permissions.is_restricted, command.grants)):
-            needed = max(needed, Since.ACTIONS)
     elif isinstance(command, SetPolicy) and command.policy is not None and command.policy.writable:
         needed = max(needed, Since.ANONYMOUS_WRITES)
     elif isinstance(command, Transaction):
@@ -453,6 +450,17 @@ def min_format_for_command(command: Command) -> int:
             needed = max(needed, Since.KEPT_VERSIONS)
         if any(type(operation) is Undelete for operation in command.operations):
             needed = max(needed, Since.REVERT)
+    return needed
+
+
+def min_format_to_propose(command: Command) -> int:
+    """Like ``min_format_for_command``, but also for values that an older format decodes and then rejects. The state
+    machine must not use this: it has to reject those at the same point as an older release, after other checks."""
+    needed = min_format_for_command(command)
+    if isinstance(command, (TokenCreate, SetBinding, CreatePersonalKey)) and any(
+        map(permissions.is_restricted, command.grants)
+    ):
+        return max(needed, Since.ACTIONS)
     return needed
 
 
