@@ -11,7 +11,7 @@ from typing import Final
 from raftfs import errors
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.models.bucket_policy import allowed_writes, matches
-from raftfs.s3.protocol.request import FORCE_DELETE, S3Request, is_bucket_name
+from raftfs.s3.protocol.request import FORCE_DELETE, SNOWBALL_EXTRACT, S3Request, is_bucket_name
 
 _ACTIONS: Final = {
     "PutObject": "put",
@@ -32,7 +32,9 @@ _ACTIONS: Final = {
 async def is_allowed(gateway_store: GatewayClient, request: S3Request, operation: str) -> bool:
     """Return True if the bucket's policy allows everyone this operation."""
     action = _ACTIONS.get(operation)
-    if action is None or not is_bucket_name(request.bucket) or FORCE_DELETE in request.headers:
+    if action is None or not is_bucket_name(request.bucket):
+        return False
+    if FORCE_DELETE in request.headers or SNOWBALL_EXTRACT in request.headers:  # these reach other keys
         return False
     try:
         document = await gateway_store.bucket_policy(request.bucket)

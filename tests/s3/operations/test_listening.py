@@ -64,12 +64,14 @@ def test_listener_for_all_buckets_sees_them_come_and_go(endpoint: Endpoint, s3: 
 
 
 def test_listener_sees_only_what_its_key_may_read_until_it_is_revoked(endpoint: Endpoint, s3: Any, bucket: str) -> None:
-    grants = f"listen:/{bucket}", f"list:/{bucket}/names", f"get,list:/{bucket}/open"
-    with listening(with_key(endpoint, "listener", *grants), bucket) as records:
-        for key in ("secret/k", "names/k", "open/k"):
+    confined = with_key(endpoint, "listener", f"reader:/{bucket}/open")
+    lister = with_key(endpoint, "lister", f"list,listen:/{bucket}", f"get:/{bucket}/open")
+    with listening(confined, bucket) as records, listening(lister, bucket) as names:
+        for key in ("secret/k", "open/k"):
             s3.put_object(Bucket=bucket, Key=key, Body=b"x", ContentType="a/b")
-        metadata = {"content-type": "a/b"}
-        assert take(records, 2, "size", "userMetadata") == [(PUT, "names/k", 1, None), (PUT, "open/k", 1, metadata)]
+        readable = (PUT, "open/k", 1, {"content-type": "a/b"})
+        assert take(records, 1, "size", "userMetadata") == [readable]
+        assert take(names, 2, "size", "userMetadata") == [(PUT, "secret/k", 1, None), readable]
         endpoint.fs.token_revoke("listener")
         s3.put_object(Bucket=bucket, Key="open/later")
         with pytest.raises(urllib3.exceptions.ProtocolError):
