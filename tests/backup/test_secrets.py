@@ -20,6 +20,7 @@ from raftfs.net.tokens import digest_of, s3_token
 from tests.backup.builders import read_local_files
 from tests.portable.conftest import Clusters
 from tests.support.host_resources import skip_unsupported
+from tests.support.iam_policies import allow, policy
 
 
 class Key(NamedTuple):
@@ -78,6 +79,20 @@ async def test_reader_backs_up_secrets_that_it_cannot_read(tmp_path: Path, clust
         done = await backup.restore(new, source, identity=key.file)
     assert "restored 2 credentials (app, nightly): revoke again any that were revoked after the backup" in done.notes
     await assert_access_works(clusters, new, secrets)
+
+
+async def test_users_are_restored_with_their_policies(tmp_path: Path, clusters: Clusters, key: Key) -> None:
+    root = await clusters.start("old", backup_recipients=[key.recipient])
+    await root.user_set("zoe", secret="correct horse", policies=["readonly"], enabled=False)
+    await root.service_account_create("job", "battery staple", parent="zoe", policy=policy(allow("GetObject", "a/*")))
+    await backup.create(root, tmp_path / "b")
+    new = await clusters.start("new")
+    with closing(backup.open_source(tmp_path / "b")) as source:
+        await backup.restore(new, source, identity=key.file)
+    for read in (AsyncClient.policy_list, AsyncClient.user_list, AsyncClient.service_account_list):
+        assert await read(new) == await read(root)
+    await new.user_set("zoe", enabled=True)
+    assert (await (await clusters.connect(new, s3_token("battery staple", "job"))).whoami()).name == "job"
 
 
 async def test_without_a_key_secrets_are_left_out_and_counted(tmp_path: Path, clusters: Clusters, key: Key) -> None:

@@ -37,6 +37,7 @@ PAGES = (
     "docs/how-to/lifecycle.md",
     "docs/how-to/object-lock.md",
     "docs/how-to/sharing.md",
+    "docs/how-to/users.md",
     "docs/how-to/leases.md",
     "docs/operations/certificates.md",
     "docs/operations/security.md",

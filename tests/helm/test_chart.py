@@ -51,6 +51,8 @@ EVERYTHING: dict[str, Any] = {
             {"id": "app", "grants": ["writer:/uploads"]},
             {"id": "a@b", "grants": [], "secretKeyRef": {"name": "elsewhere", "key": "password"}},
         ],
+        "users": [{"id": "ann", "policies": ["readonly"]}],
+        "service_accounts": [{"id": "job", "parent": "ann"}],
     },
 }
 PLAIN: dict[str, Any] = {

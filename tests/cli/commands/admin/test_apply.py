@@ -13,12 +13,14 @@ import pytest
 from raftfs import AsyncClient, Client
 from raftfs.errors import ConfigError
 from raftfs.models.lifecycle import LifecycleRule
+from raftfs.net.tokens import make_token
 from raftfs.testing import LocalCluster
 from raftfs_cli.provisioning.apply_file import load_apply_file
 from raftfs_cli.provisioning.reconciler import Change, Reconciler
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import CliResult, Raftfs
 from tests.docs.conftest import code_blocks
+from tests.support.iam_policies import allow, policy
 from tests.support.repository import ROOT
 
 SECRET = "correct horse"
@@ -99,6 +101,50 @@ def test_changed_secret_and_grants_converge(raftfs: Raftfs, fs: Client) -> None:
     Path("secret").write_text(SECRET)
     assert converge(raftfs, text.format("reader")) == ["change secret, grants"]
     assert fs.token_s3_secret("rotated") == SECRET
+
+
+def test_users_policies_and_tokens_converge(raftfs: Raftfs, fs: Client) -> None:
+    text = """
+        policies = [{name = "web", file = "web.json"}]
+        users = [{id = "ann", secret_file = "secret", policies = ["web"], enabled = false}]
+        service_accounts = [{id = "job", parent = "ann", secret_file = "secret", policy = '%s'}]
+        tokens = [{name = "ci", secret_file = "token", grants = ["put,get:/web"]}]
+    """
+    read = policy(allow("GetObject", "web/*"))
+    Path("web.json").write_text(read)
+    Path("secret").write_text("first secret")
+    Path("token").write_text(make_token())
+    assert converge(raftfs, text % read) == ["create"] * 4
+    Path("web.json").write_text(json.dumps(json.loads(read), indent=2))
+    assert apply(raftfs, text % read).out == "nothing to change\n"
+
+    Path("web.json").write_text(policy(allow("PutObject", "web/*")))
+    Path("secret").write_text(SECRET)
+    Path("token").write_text(make_token())
+    changed = (text % "").replace('["web"], enabled = false', '["web", "readonly"], enabled = true')
+    actions = ["change secret", "change document", "change secret, policies, status", "change secret, policy"]
+    assert converge(raftfs, changed) == actions
+    assert fs.service_account("job").grants == fs.user("ann").grants
+    assert fs.token_s3_secret("job") == SECRET
+    in_the_way = apply(raftfs, KEY.replace("app", "ann") + 'secret_file = "secret"')
+    assert "key ann: a user or a service account has this name" in in_the_way.err
+
+
+def test_commands_manage_users(raftfs: Raftfs, fs: Client) -> None:
+    Path("read.json").write_text(policy(allow("GetObject", "docs/*")))
+    assert raftfs("policy", "set", "docs", "read.json").out.startswith("docs: get")
+    secret = raftfs("user", "create", "bob", "docs").out.strip()
+    assert raftfs("user", "create", "bob").code == exit_codes.CONFLICT
+    assert fs.token_s3_secret("bob") == secret
+    assert raftfs("user", "edit", "bbo", "--secret-env=APP_SECRET").code == exit_codes.NOT_FOUND
+    assert raftfs("service-account", "create", "cron", "bob", "--policy=read.json", "--secret-env=APP_SECRET").code == 0
+    Path("empty.json").touch()
+    assert raftfs("service-account", "edit", "cron", "--policy=empty.json").code == exit_codes.USAGE
+    assert raftfs("user", "edit", "bob", "--disable").out == "bob: changed; it is disabled\n"
+    assert "user (disabled)" in raftfs("token", "list").out
+    assert raftfs("policy", "delete", "docs").code == exit_codes.CONFLICT
+    assert raftfs("user", "delete", "bob").code == 0
+    assert "cron" not in raftfs("service-account", "list").out
 
 
 def test_object_lock_is_enabled_but_never_disabled(raftfs: Raftfs, fs: Client) -> None:
@@ -203,6 +249,10 @@ def test_token_create_reads_a_chosen_secret(raftfs: Raftfs, fs: Client, monkeypa
         (KEY + f'secret_env = "{SECRET}"', "must be the name of a variable"),
         (KEY + 'secret_env = "NOT_SET"', "key app: the environment variable NOT_SET is not set"),
         (KEY + 'secret_file = "store.toml"', "8 to 128 printable"),
+        ("policies = [{name = 'p', document = '{\"Statement\": [{}]}'}]", "(?i)policy p: statement 1"),
+        ("policies = [{name = 'p', file = 'missing'}]", "policy p: cannot read missing"),
+        ("tokens = [{name = 't', grants = [], secret_file = 'store.toml'}]", "token t: store.toml has no raftfs token"),
+        (KEY + 'secret_env = "A"\n[[users]]\nid = "app"\nsecret_env = "A"', "app is listed more than once"),
         (KEY.replace("[]", '["write:/a"]'), "is not a valid permission"),
     ],
 )

@@ -1,0 +1,180 @@
+"""Users get their permissions from access policies, and nobody can gain any by managing them."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+import pytest
+
+from raftfs import AsyncClient, errors, limits
+from raftfs.models.iam_policy import CANNED_POLICIES
+from raftfs.net.tokens import s3_token
+from tests.portable.conftest import Clusters
+from tests.support.iam_policies import allow, policy
+
+SECRET = "correct horse"
+READ_A = policy(allow("GetObject", "a/*"))
+READ_B = policy(allow("GetObject", "b/*"))
+
+
+class Site:
+    """A cluster with the files /a/f and /b/f, and the user ann, who has the policy p, which reads /a."""
+
+    def __init__(self, clusters: Clusters, root: AsyncClient) -> None:
+        self.clusters = clusters
+        self.root = root
+
+    async def key(self, name: str, secret: str = SECRET) -> AsyncClient:
+        return await self.clusters.connect(self.root, s3_token(secret, name))
+
+    async def token(self, name: str, grant: str, **options: float) -> AsyncClient:
+        return await self.clusters.connect(self.root, await self.root.token_create(name, [grant], **options))
+
+
+@pytest.fixture
+async def site(tmp_path: Path) -> AsyncIterator[Site]:
+    async with AsyncExitStack() as stack:
+        clusters = Clusters(tmp_path, stack)
+        root = await clusters.start("site")
+        for path in ("/a/f", "/b/f"):
+            await root.write(path, b"data", parents=True)
+        await root.policy_set("p", READ_A)
+        await root.user_set("ann", secret=SECRET, policies=["p"])
+        yield Site(clusters, root)
+
+
+async def readable(client: AsyncClient) -> str:
+    found = ""
+    for bucket in "ab":
+        try:
+            await client.read(f"/{bucket}/f")
+        except errors.Forbidden:
+            continue
+        found += bucket
+    return found
+
+
+async def test_permissions_follow_policies_and_parents(site: Site) -> None:
+    root = site.root
+    ann = await site.key("ann")
+    await ann.service_account_create("all", SECRET)
+    await ann.service_account_create("only-b", SECRET, policy=READ_B)
+    keys = [ann, await site.key("all"), await site.key("only-b")]
+    assert [await readable(key) for key in keys] == ["a", "a", ""]
+    assert await root.policy_attach("ann", ["readonly", "p"]) == ["readonly"]
+    assert [await readable(key) for key in keys] == ["ab", "ab", "b"]
+    assert await root.policy_detach("ann", ["readonly", "unknown"]) == ["readonly"]
+    await root.policy_set("p", READ_B)
+    assert [await readable(key) for key in keys] == ["b", "b", "b"]
+
+    await ann.service_account_update("all", policy=READ_A)
+    await ann.service_account_update("all", label="kept")
+    assert await readable(keys[1]) == ""
+    assert (await ann.service_account_update("all", policy="")).label == "kept"
+    assert await readable(keys[1]) == "b"
+    await root.user_set("ann", policies=[])
+    assert [await readable(key) for key in keys] == ["", "", ""]
+    await ann.service_account_delete("all")
+    assert [one.name for one in await ann.service_account_list()] == ["only-b"]
+
+
+async def test_disabling_and_deleting_reach_dependent_keys(site: Site) -> None:
+    root = site.root
+    ann = await site.key("ann")
+    await ann.service_account_create("job", SECRET)
+    temporary = await ann.temporary_key_create(900)
+    keys = [ann, await site.key("job"), await site.clusters.connect(root, s3_token(temporary.secret))]
+
+    async def assert_rejected(*clients: AsyncClient) -> None:
+        for client in clients:
+            with pytest.raises(errors.Unauthorized):
+                await client.read("/a/f")
+            with pytest.raises(errors.Unauthorized):
+                await client.service_account_create("late", SECRET)
+
+    await root.user_set("ann", enabled=False)
+    assert not (await root.user_set("ann", secret=SECRET)).enabled
+    await assert_rejected(*keys)
+    with pytest.raises(errors.NotFound):
+        await root.token_s3_secret("job")
+
+    await root.user_set("ann", enabled=True, secret="another secret")
+    await assert_rejected(ann)
+    keys[0] = await site.key("ann", "another secret")
+    assert [await readable(key) for key in keys] == ["a", "a", "a"]
+    await root.service_account_update("job", enabled=False)
+    await assert_rejected(keys[1])
+
+    await root.user_delete("ann")
+    await root.user_set("ann", secret=SECRET, policies=["p"])
+    await assert_rejected(*keys)
+    assert await root.service_account_list() == []
+
+
+async def test_restricted_callers_gain_nothing(site: Site) -> None:
+    root = site.root
+    await root.service_account_create("job", SECRET, parent="ann", policy=READ_B)
+    await root.user_set("bob", secret=SECRET, policies=["readwrite"])
+    callers = [
+        await site.key("bob"),
+        await site.key("job"),
+        await site.token("subtree", "admin:/a"),
+        await site.token("expiring", "admin:/", expires_s=3600),
+        await site.token("limited", "admin:/", requests_per_s=1000),
+    ]
+    before = (await root.user_list(), await root.policy_list(), await root.service_account_list())
+    for caller in callers:
+        for attempt in (
+            caller.policy_set("p", CANNED_POLICIES["consoleAdmin"]),
+            caller.policy_attach("bob", ["consoleAdmin"]),
+            caller.user_set("new", secret=SECRET),
+            caller.user_set("ann", secret="stolen account"),
+            caller.service_account_update("job", secret="stolen account"),
+            caller.service_account_update("job", policy=""),
+        ):
+            with pytest.raises((errors.Forbidden, errors.NotFound)):
+                await attempt
+    for caller in callers[:3]:
+        with pytest.raises(errors.Forbidden):
+            await caller.service_account_create("new", SECRET, parent="ann")
+    for caller in (callers[0], callers[2]):
+        assert await caller.service_account_list("ann") == []
+        for attempt in (caller.service_account("job"), caller.service_account_delete("job")):
+            with pytest.raises(errors.NotFound):
+                await attempt
+    assert (await root.user_list(), await root.policy_list(), await root.service_account_list()) == before
+    assert {await root.token_s3_secret(name) for name in ("ann", "job")} == {SECRET}
+
+
+async def test_whoever_sets_a_secret_becomes_its_creator(site: Site) -> None:
+    thief = await site.token("thief", "admin:/")
+    await thief.user_set("ann", secret="stolen account")
+    await site.root.token_revoke("thief", descendants=True)
+    assert await site.root.user_list() == []
+
+
+async def test_mistakes_are_rejected_and_change_nothing(site: Site) -> None:
+    root = site.root
+    await root.token_create("plain", ["reader:/"], s3=True)
+    too_many = [f"p{number}" for number in range(limits.USER_POLICIES_MAX)]
+    before = ([one.name for one in await root.token_list()], await root.user_list(), await root.policy_list())
+    for attempt, error, text in (
+        (root.policy_delete("p"), errors.Conflict, "attached to the user ann"),
+        (root.policy_delete("readonly"), errors.InvalidRequest, "built in"),
+        (root.policy_set("p", READ_A.replace("Allow", "Deny")), errors.InvalidRequest, "(?i)statement 1"),
+        (root.policy_set("two words", READ_A), errors.InvalidRequest, "invalid policy name"),
+        (root.policy_attach("ann", ["readonly", "typo"]), errors.NotFound, "no policy 'typo'"),
+        (root.policy_attach("ann", too_many), errors.InvalidRequest, "number of policies"),
+        (root.policy_attach("plain", ["p"]), errors.NotFound, "no user"),
+        (root.user_set("bob", secret="short", policies=["readonly"]), errors.InvalidRequest, "8 to 128"),
+        (root.user_set("plain", secret=SECRET), errors.AlreadyExists, "not a user"),
+        (root.user_delete("plain"), errors.NotFound, "no user"),
+        (root.service_account_delete("ann"), errors.NotFound, "no service account"),
+        (root.service_account_create("ann", SECRET, parent="plain"), errors.AlreadyExists, "in use"),
+        (root.service_account_create("job", SECRET, parent="ann", policy=""), errors.InvalidRequest, "JSON"),
+    ):
+        with pytest.raises(error, match=text):
+            await attempt
+    assert ([one.name for one in await root.token_list()], await root.user_list(), await root.policy_list()) == before
