@@ -313,13 +313,17 @@ class _SettingsReader:
             return None
         document = body.decode(errors="replace")
         try:
-            parse_policy(document, self.bucket.name)
+            access = parse_policy(document, self.bucket.name)
         except (MalformedPolicy, UnsupportedPolicy) as error:
-            part = policy.supported_part(document, self.bucket.name)
-            outcome = "it is left out" if part is None else "only its anonymous reads are imported"
-            self._report("policy", f"{outcome}: {error}")
-            return part
-        return document
+            reason = str(error)
+        else:
+            if not access.writable or (await self._run.target.cluster_settings()).allow_anonymous_writes:
+                return document
+            reason = "its writes need `raftfs cluster settings allow_anonymous_writes=1`"
+        part = policy.supported_part(document, self.bucket.name)
+        outcome = "it is left out" if part is None else "only its anonymous reads are imported"
+        self._report("policy", f"{outcome}: {reason}")
+        return part
 
     async def _check_unsupported_settings(self) -> None:
         for name in ("encryption", *_UNSUPPORTED):

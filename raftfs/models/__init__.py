@@ -95,7 +95,8 @@ class Author(_Response):
       the time of the change; it does not identify the person.
     - "root": a root token from the nodes' configuration.
     - "member": the certificate of the cluster member ``name``.
-    - "system": the cluster itself; ``name`` is "lifecycle".
+    - "system": the cluster itself; ``name`` is "lifecycle". Also "import", and "anonymous" for a write without
+      credentials that a bucket policy allowed.
     """
 
     type: str
@@ -1221,7 +1222,7 @@ class SnapshotList(_Response):
 
 
 class Settings(_Response):
-    """The cluster-wide settings. All but the first two are null before data format 5, the last before format 6.
+    """The cluster-wide settings. All but the first two are null before data format 5, the last two before format 6.
 
     - ``history_age_s``, ``history_versions``: overwritten and deleted versions are retained for this many seconds, up
       to this many versions per file.
@@ -1232,6 +1233,7 @@ class Settings(_Response):
     - ``session_s``: how many seconds a session lasts after a sign-in.
     - ``personal_key_s``: how many seconds a personal key lasts after its owner's last sign-in; 0 allows no new keys.
     - ``ignore_public_acls``: 1 applies S3's ``IgnorePublicAcls`` to the whole cluster, whatever a bucket specifies.
+    - ``allow_anonymous_writes``: 1 lets bucket policies allow uploads and deletions without credentials.
     """
 
     history_age_s: int
@@ -1243,6 +1245,7 @@ class Settings(_Response):
     session_s: int | None = None
     personal_key_s: int | None = None
     ignore_public_acls: int | None = None
+    allow_anonymous_writes: int | None = None
 
 
 class SettingsPatch(_Request):
@@ -1257,6 +1260,7 @@ class SettingsPatch(_Request):
     session_s: int | None = Field(default=None, ge=1, le=limits.SESSION_S_MAX)
     personal_key_s: int | None = Field(default=None, ge=0, le=limits.PERSONAL_KEY_S_MAX)
     ignore_public_acls: int | None = Field(default=None, ge=0, le=1)
+    allow_anonymous_writes: int | None = Field(default=None, ge=0, le=1)
 
 
 class CorsOrigins(_Response):

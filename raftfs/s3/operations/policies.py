@@ -7,7 +7,7 @@ from contextlib import suppress
 from raftfs import errors, limits
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.http import Response
-from raftfs.models.bucket_policy import MalformedPolicy, UnsupportedPolicy, parse_policy
+from raftfs.models.bucket_policy import MalformedPolicy, UnsupportedPolicy, allowed_writes, parse_policy
 from raftfs.s3.call import S3Call, xml_response
 from raftfs.s3.operations import public_access
 from raftfs.s3.protocol.errors import S3Error
@@ -21,7 +21,7 @@ async def get_policy(call: S3Call) -> Response:
 
 
 async def get_policy_status(call: S3Call) -> Response:
-    """Report whether the policy or the bucket's ACL allows anonymous clients to read any object. A public access
+    """Report whether the policy or the bucket's ACL allows anonymous clients to read or write. A public access
     block that suspends them is taken into account."""
     await call.require_bucket()
     document = await call.store.bucket_policy(call.bucket)
@@ -29,6 +29,8 @@ async def get_policy_status(call: S3Call) -> Response:
         is_public = document is not None and bool(parse_policy(document, call.bucket).readable)
     except ValueError:  # the document describes a share that no policy could create, such as one that expires
         is_public = True
+    if not is_public and allowed_writes(document, call.bucket):
+        is_public = bool((await call.gateway_store.cluster_settings()).allow_anonymous_writes)
     if await _is_policy_suspended(call):
         is_public = False
     is_public = is_public or await public_access.is_public_path(call, call.bucket_path)

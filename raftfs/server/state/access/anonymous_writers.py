@@ -46,7 +46,7 @@ def load_anonymous_token(db: sqlite3.Connection, token: int) -> Token | None:
     if load_restrictions(db, share.path).block.restrict_public_buckets:
         return None
     grants = [Grant(_below(action), prefix.rpartition("/")[0]) for action, prefix in _prefixes(share)]
-    return Token(token, ANONYMOUS_AUTHOR.name, grants, None, share.created_ms, share.expires_at_ms, 0)
+    return Token(token, "an anonymous writer", grants, None, share.created_ms, share.expires_at_ms, 0)
 
 
 def exact_grants(share: Share, path: str) -> list[Grant]:
