@@ -28,7 +28,7 @@ from raftfs.server.service.authorization import (
 from raftfs.server.service.service import Service
 from raftfs.server.service.token_use import last_use_ms
 from raftfs.server.state import Code, Grant, Reader, Token, TokenCreate, TokenRevoke
-from raftfs.server.state.access.ancestors import without_importers
+from raftfs.server.state.access.ancestors import person_ancestor_id, without_importers
 from raftfs.server.state.commands import Ancestor, CreateDependentKey
 
 _REVOKE_SHARES: Final = Parameter(
@@ -211,7 +211,10 @@ def token_json(reader: Reader, token: Token, unrecorded_uses: Mapping[int, int] 
         found["label"] = token.name.rpartition("-")[0]
     found |= {"issuer": token.is_issuer, "parent": token.parent_name or None}
     found |= {"policies": token.policies, "disabled": token.is_disabled}
-    return found | lineage_json(token.lineage) | _person_json(token)
+    lineage = token.lineage
+    if token.person is not None:
+        lineage = [*lineage, Ancestor(person_ancestor_id(token.person))]
+    return found | lineage_json(lineage) | _person_json(token)
 
 
 def lineage_json(lineage: Sequence[Ancestor]) -> dict[str, Any]:
