@@ -64,7 +64,7 @@ async function listenAndForceDelete() {
     await client.putObject(bucket, "inbox/letter", "hello");
   }
   poller.stop();
-  assert.deepEqual([record.eventName, record.s3.object.key], ["s3:ObjectCreated:Put", "inbox%2Fletter"]);
+  assert.deepEqual([record.eventName, record.s3.object.key], ["s3:ObjectCreated:Put", "inbox/letter"]);
   await client.removeObject(bucket, "inbox/", { forceDelete: true });
 }
 
