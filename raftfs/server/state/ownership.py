@@ -20,14 +20,13 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from raftfs import paths
+from raftfs import paths, permissions
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.access.descendants import load_caller_grants, revoke_descendants
 from raftfs.server.state.access.shares import find_share
 from raftfs.server.state.access.tokens import (
     EXPORTED_TOKENS,
     find_token,
-    grants_allow,
     load_token,
     load_token_grants,
     may_revoke_as_owner,
@@ -196,7 +195,7 @@ class OwnershipGuard:
             if owner is not None:
                 needed |= {grant.prefix for grant in load_token_grants(self._db, owner)} if owner else {paths.ROOT}
         grants = load_token_grants(self._db, self._meta.token)
-        if not all(grants_allow(grants, "writer", path) for path in needed):
+        if not all(permissions.allows(grants, "writer", path) for path in needed):
             raise Rejected(
                 Code.FORBIDDEN,
                 "another client acquired this lease: changing its locks requires the writer role for all files that "

@@ -9,9 +9,9 @@ from __future__ import annotations
 import json
 import sqlite3
 
-from raftfs import paths
+from raftfs import paths, permissions
 from raftfs.server.state.access.ancestors import ancestor_pattern, decode_lineage, encode_lineage, person_ancestor_id
-from raftfs.server.state.access.tokens import decode_grants, delete_tokens_by_id, grants_allow, load_token
+from raftfs.server.state.access.tokens import decode_grants, delete_tokens_by_id, load_token
 from raftfs.server.state.commands import Ancestor, Grant, Person
 from raftfs.server.state.storage.schema import StateMeta
 
@@ -24,20 +24,20 @@ def load_caller_grants(db: sqlite3.Connection, meta: StateMeta) -> list[Grant]:
 def revoke_descendants(db: sqlite3.Connection, ancestor_id: str, grants: list[Grant]) -> int:
     """Revoke those descendants that a caller with these ``grants`` could revoke singly, and return their number."""
     pattern = ancestor_pattern(ancestor_id)
-    is_unlimited = grants_allow(grants, "admin", paths.ROOT)
+    is_unlimited = permissions.allows(grants, "admin", paths.ROOT)
     rows = db.execute(
         "SELECT id, grants FROM token WHERE (kind IS NULL OR kind = 'key') AND instr(lineage, ?)", (pattern,)
     ).fetchall()
     tokens = [token for token, stored in rows if is_unlimited or _administers(grants, decode_grants(stored))]
     rows = db.execute("SELECT id, path FROM share WHERE instr(lineage, ?)", (pattern,)).fetchall()
-    shares = [(share,) for share, path in rows if is_unlimited or grants_allow(grants, "publish", path)]
+    shares = [(share,) for share, path in rows if is_unlimited or permissions.allows(grants, "publish", path)]
     delete_tokens_by_id(db, tokens)
     db.executemany("DELETE FROM share WHERE id = ?", shares)
     return len(tokens) + len(shares) + (_delete_bindings(db, pattern) if is_unlimited else 0)
 
 
 def _administers(grants: list[Grant], others: list[Grant]) -> bool:
-    return bool(others) and all(grants_allow(grants, "admin", other.prefix) for other in others)
+    return bool(others) and all(permissions.allows(grants, "admin", other.prefix) for other in others)
 
 
 def _delete_bindings(db: sqlite3.Connection, pattern: str) -> int:

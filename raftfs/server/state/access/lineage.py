@@ -14,11 +14,11 @@ from typing import Any, Final, Literal, NamedTuple
 
 from msgspec.structs import replace
 
-from raftfs import paths
+from raftfs import paths, permissions
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.access.ancestors import author_id, encode_lineage, person_ancestor_id
 from raftfs.server.state.access.bindings import find_binding
-from raftfs.server.state.access.tokens import grants_allow, load_token
+from raftfs.server.state.access.tokens import load_token
 from raftfs.server.state.commands import (
     Ancestor,
     Author,
@@ -105,7 +105,7 @@ class LineageGuard:
             raise Rejected(Code.FORBIDDEN, "a temporary key cannot create credentials")
         if not caller.is_session:
             return Bounds(caller.expires_at_ms, caller.requests_per_s)
-        if grants_allow(caller.grants, "admin", paths.ROOT):  # a binding grants that, and bindings do not expire
+        if permissions.allows(caller.grants, "admin", paths.ROOT):  # a binding grants that, and bindings do not expire
             return Bounds()
         if caller.is_workload:
             return Bounds(caller.expires_at_ms)
@@ -118,7 +118,7 @@ class LineageGuard:
         caller = load_token(self._db, self._meta.token)
         if caller is None:
             return
-        if not grants_allow(caller.grants, "admin", paths.ROOT) or self.caller_bounds() != Bounds():
+        if not permissions.allows(caller.grants, "admin", paths.ROOT) or self.caller_bounds() != Bounds():
             raise Rejected(Code.FORBIDDEN, f"only an unrestricted administrator can {action}: use {_UNRESTRICTED}")
 
     def for_new_credential(self, prefixes: Sequence[str], parent: Token | None = None) -> list[Ancestor]:

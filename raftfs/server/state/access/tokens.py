@@ -168,11 +168,6 @@ def load_author(db: sqlite3.Connection, token: int) -> Author:
     return Author("person", person.name, person.provider, person.subject)
 
 
-def grants_allow(grants: Sequence[Grant], role: str, path: str) -> bool:
-    """Return True if the grants include ``role``, or a list of actions, for the normalized path and its subtree."""
-    return permissions.allows(grants, role, path)
-
-
 def load_token_grants(db: sqlite3.Connection, token: int) -> list[Grant]:
     """Return the grants of the token with this id; an empty list if it was revoked."""
     found = load_token(db, token)
@@ -198,7 +193,7 @@ def may_revoke_as_owner(caller: Token | None, token: Token) -> bool:
 def token_has_role(db: sqlite3.Connection, token: int, role: str, path: str) -> bool:
     """Return True if the token with this id has ``role`` at the path. The id 0 stands for unrestricted callers: root
     tokens, members, and clients of a cluster without access control."""
-    return not token or grants_allow(load_token_grants(db, token), role, path)
+    return not token or permissions.allows(load_token_grants(db, token), role, path)
 
 
 def _select(db: sqlite3.Connection, condition: str, values: Sequence[object] = ()) -> list[Token]:
@@ -337,7 +332,7 @@ class Tokens:
     def revoke(self, command: TokenRevoke) -> Result:
         shares = shares_of_token(self._db, command.name, self._meta.format) if command.shares else []
         grants = load_token_grants(self._db, self._meta.token)
-        ended = [(one.id,) for one in shares if not self._meta.token or grants_allow(grants, "writer", one.path)]
+        ended = [(one.id,) for one in shares if not self._meta.token or permissions.allows(grants, "writer", one.path)]
         if self._delete("name = ?", (command.name,)) == 0 and not ended:
             raise Rejected(Code.NOT_FOUND, f"there is no token {command.name!r}")
         if ended:

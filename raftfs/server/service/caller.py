@@ -1,0 +1,70 @@
+"""The client that sent a request, and the check of one of its permissions."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import msgspec
+
+from raftfs import limits, paths, permissions
+from raftfs.errors import (
+    Forbidden,
+)
+from raftfs.server.service import public_shares
+from raftfs.server.service.required_actions import Need
+from raftfs.server.state import Share, Token, commands
+from raftfs.server.state.access import anonymous_writers
+from raftfs.server.state.commands import Grant
+
+
+class Caller(msgspec.Struct):
+    """The client that sent a request, and its permissions. All paths are normalized."""
+
+    name: str  # for messages and the audit log
+    grants: Sequence[Grant]
+    token: int = 0  # token id in the state; 0 for callers that have none, such as root tokens and members
+    member: str = ""  # id of the cluster member whose certificate the caller presented; "" if none
+    # the share through which the caller reads (current state only); None if its token grants the access
+    share: Share | None = None
+    public_read: public_shares.PublicRead | None = None  # the request that ``share`` allows, unless that is a link
+    requests_per_s: int = 0
+    # the paths that the request has accessed so far, in order; at most AUDIT_PATHS_MAX
+    touched: dict[str, None] = msgspec.field(default_factory=dict)
+    author: commands.Author | None = None  # only for callers without ``token``; the state knows the authors of tokens
+    record: Token | None = None  # the stored token
+    # for an anonymous writer, the bucket policy that decides its permissions; its ``grants`` are only an upper bound
+    write_policy: Share | None = None
+
+    def record_path_for_audit(self, path: str) -> None:
+        if len(self.touched) < limits.AUDIT_PATHS_MAX:
+            self.touched[path] = None
+
+    def has_role(self, role: Need, path: str, *, is_directory: bool = False) -> bool:
+        grants = self.grants if self.write_policy is None else anonymous_writers.exact_grants(self.write_policy, path)
+        allowed = permissions.actions_at(grants, path, is_directory=is_directory)
+        if isinstance(role, str):
+            return permissions.actions_of(role) <= allowed
+        return any(permissions.actions_of(option) <= allowed for option in role)
+
+    def has_access_below(self, path: str) -> bool:
+        """Return True if the caller has any grant at or below the path."""
+        return any(paths.is_inside(grant.prefix, path) for grant in self.grants)
+
+    def require_role(self, role: Need, path: str, path_label: str = "") -> None:
+        """Raise Forbidden unless the caller has ``role`` for the path. ``path_label`` replaces the path in the message
+        when the caller did not supply the path and must not learn it."""
+        self.record_path_for_audit(path)
+        if self.has_role(role, path):
+            return
+        missing = role if isinstance(role, str) else role[0]
+        if self.write_policy is not None:
+            raise Forbidden(f"permission denied: the bucket policy does not allow {missing}", outcome="not_applied")
+        kind = "permission"
+        if not any(map(permissions.is_restricted, self.grants)):  # use the terms of the caller's own grants
+            missing = permissions.smallest_role(missing)
+            kind = "role"
+        needed = f"the {kind} {missing} {path_label}" if path_label else f"{missing}:{path}"
+        granted = ", ".join(f"{one.role}:{one.prefix}" for one in self.grants) or "no permissions"
+        raise Forbidden(
+            f"permission denied: this request requires {needed}, but {self.name} has {granted}", outcome="not_applied"
+        )
