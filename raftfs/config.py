@@ -11,7 +11,7 @@ import re
 import tomllib
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final, Self, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, Self, TypeAlias
 from urllib.parse import urlsplit
 
 from pydantic import (
@@ -200,12 +200,19 @@ class ProviderConfig(ConfigModel):
     """CA certificate used to verify the provider. Default: the system's CAs."""
     keys_file: Path | None = None
     """File with the provider's public keys (JWKS), for an issuer whose keys the nodes cannot download."""
+    client_auth: Literal["auto", "client_secret_basic", "client_secret_post"] = "auto"
+    """How the client secret is sent: in the `Authorization` header, or in the form. `auto` tries the methods that the
+    provider advertises, in this order."""
+    device_flow: bool = True
+    """Offer the device flow to `raftfs login`, if the provider has it."""
 
     def _check(self) -> None:
         if self.client_id is None and not self.audiences:
             raise ValueError(f"provider {self.name} requires client_id (for people), audiences (for workloads) or both")
         if self.client_id is None and self.client_secret_file is not None:
             raise ValueError("client_secret_file requires client_id")
+        if self.client_auth != "auto" and self.client_secret_file is None:
+            raise ValueError("client_auth requires client_secret_file")
         if "openid" not in self.scopes:
             raise ValueError('scopes must include "openid"')
         if self.keys_file is not None and self.client_id is None:

@@ -288,7 +288,7 @@ _HINTS = {
     "unavailable": "check the members with `raftfs cluster status`, or set another --endpoint or RAFTFS_ENDPOINTS",
     "no_answer_here": f"{DEV_UP_HINT}; to use another cluster, set --endpoint or RAFTFS_ENDPOINTS",
     "unauthorized": "run `raftfs login`, or pass an access token with --token or RAFTFS_TOKEN",
-    "no_binding": "ask an administrator to run `raftfs binding create`",
+    "no_binding": "ask an administrator to run `raftfs binding rejections`, then `raftfs binding create`",
     "not_trusted": "pass the servers' CA with --ca or RAFTFS_CA, and your client certificate with --cert and --key",
     "replaces_no_directory": "a file cannot replace a directory: specify a path inside it",
     "put is_a_directory": "use -r to copy directories",

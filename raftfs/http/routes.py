@@ -106,6 +106,7 @@ ROUTES: Final = {
     "provider": Route("/v1/providers/{name}", {"GET": RequiredAccess.ANYONE}),
     "provider/device": Route("/v1/providers/{name}/device", {"POST": RequiredAccess.ANYONE}),
     "session": Route("/v1/session", {"POST": RequiredAccess.ANYONE, "DELETE": RequiredAccess.NAME}),
+    "rejected-sign-ins": Route("/v1/rejected-sign-ins", {"GET": RequiredAccess.ADMIN}),
     "keys": Route("/v1/keys", dict.fromkeys(("GET", "POST"), RequiredAccess.NAME)),
     "key": Route("/v1/keys/{name}", {"DELETE": RequiredAccess.NAME}),
     "temporary-keys": Route("/v1/temporary-keys", {"POST": RequiredAccess.NAME}),

@@ -118,6 +118,9 @@ def binding_warnings(conditions: Sequence[Condition], issuer: str | None = None)
     if issuer in (_GITHUB, _GITLAB) and not any(map(_names_owner, conditions)):
         claim = "repository_id" if issuer == _GITHUB else "project_id"
         warnings.append(f"anybody's repository at {issuer} can match: add a condition on {claim}")
+    claims = {one.claim for one in conditions}
+    if issuer == _GITLAB and "ref" in claims and not claims & {"ref_type", "ref_path"}:
+        warnings.append("GitLab's ref matches both branches and tags: add ref_type=tag or ref_type=branch")
     return warnings
 
 
@@ -133,7 +136,7 @@ def _condition_warnings(condition: Condition, issuer: str | None) -> Iterator[st
     if re.match(r"[^=]*,\s*[\w.]+\^?=", text):  # but not an LDAP name, such as cn=staff,ou=groups
         yield f"{condition} is one condition, including its comma: add others with --and, or list them in conditions"
     if claim == "ref" and issuer == _GITLAB and text.startswith("refs/"):
-        yield f"{condition} matches no tag or branch, because GitLab reports the short name in ref: use ref_path"
+        yield f"{condition} matches no tag or branch, because GitLab's ref is only the name: see ref_type"
     if claim == "ref" and issuer == _GITHUB and not (text.startswith("refs/") or "refs/".startswith(text)):
         yield f"{condition} never matches, because GitHub's ref starts with refs/tags/ or refs/heads/"
 

@@ -109,6 +109,33 @@ class Credential(TokenEntry):
     secret: str = Field(repr=False)
 
 
+class RejectedSignIn(_Response):
+    """A sign-in that ``node`` rejected, with the code and the text of the error.
+
+    - ``provider``: null if it could not be determined.
+    - ``person``, ``display_name``, ``claims``: set only if the provider has confirmed the identity. ``claims`` has the
+      values of each claim, under the name by which a binding selects it.
+    - ``truncated``: true if values were left out because of their size.
+    """
+
+    time_ms: int
+    node: str
+    provider: str | None
+    error: str
+    reason: str
+    person: str | None = None
+    display_name: str | None = None
+    claims: dict[str, list[str]] = Field(default_factory=dict)
+    truncated: bool = False
+
+
+class RejectedSignInList(_Response):
+    """The latest rejected sign-ins, oldest first. ``unreachable``: the members whose rejections are missing."""
+
+    rejections: list[RejectedSignIn]
+    unreachable: list[str]
+
+
 class PersonalKeyRequest(_Request):
     """The body of ``POST /v1/keys``.
 

@@ -288,6 +288,7 @@ def test_personal_keys_are_created_used_and_revoked(browser: Browser, cluster: L
 def test_administrator_creates_and_deletes_a_binding_and_revokes_a_person(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:
+    client.binding_set("release", "npm", "ref_type", "tag", ["writer:/team"], conditions=["sub^=repo:a/b"])
     log_in(browser, cluster, "bindings")
     browser.click("button", "New binding")
     name = browser.find("dialog.form input")
@@ -298,6 +299,8 @@ def test_administrator_creates_and_deletes_a_binding_and_revokes_a_person(
     name.clear()
     name.send_keys("guests", Keys.ENTER)
     browser.find(".table tr", "groups = guests")
+    browser.find(".table tr", "ref_type = tag and sub starts with repo:a/b")
+    browser.find(".table tr .warn", "also matches")
     wait_for_dialog_to_close(browser)
 
     forget_user(browser)

@@ -24,7 +24,7 @@ def test_first_equals_sign_ends_the_claim() -> None:
     [
         (GITHUB, "repository_id=1 ref^=refs/tags/v event_name=push", None),
         (GITHUB, "sub^=repo:acme/app:ref:refs/tags/v", None),
-        (GITLAB, "project_id=1 ref_path^=refs/tags/v ref_protected=true", None),
+        (GITLAB, "project_id=1 ref^=v ref_type=tag ref_protected=true", None),
         (None, "groups=cn=staff,ou=groups groups=admins groups^=team-", None),
         (None, "sub^=system:serviceaccount:ci: kubernetes.io.serviceaccount.name=builder", None),
         (None, "ref^=refs/tags/ ref=refs/tags/v1", None),
@@ -39,7 +39,8 @@ def test_first_equals_sign_ends_the_claim() -> None:
         (GITHUB, "job_workflow_ref^=acme/app/.github/", "anybody's repository"),
         (GITHUB, "repository_id=1 ref^=v", "never matches"),
         (GITLAB, "ref_type=tag", "add a condition on project_id"),
-        (GITLAB, "project_id=1 ref^=refs/tags/v", "use ref_path"),
+        (GITLAB, "project_id=1 ref^=refs/tags/v ref_type=tag", "matches no tag"),
+        (GITLAB, "project_id=1 ref^=v", "both branches and tags"),
     ],
 )
 def test_warnings(issuer: str | None, conditions: str, warning: str | None) -> None:

@@ -20,7 +20,7 @@ from joserfc.jwk import ECKey, Key
 CLIENT_ID = "raftfs"
 DISCOVERY = "/.well-known/openid-configuration"
 Reply = tuple[int, Any]
-"""A status with a JSON value, with bytes, or with the target of a redirect."""
+"""A status with a JSON value, with bytes, or with the target of a redirect. Bytes that start like a JWT are one."""
 
 
 def new_key() -> ECKey:
@@ -51,6 +51,7 @@ class Issuer:
         """The claims in the ID tokens of the authorization code flow and the device flow."""
         self.userinfo: dict[str, Any] = {}  # further claims, which only the userinfo endpoint reports
         self.client_secret: str | None = None
+        self.client_auth: str | None = None  # the only method that the client is registered for
         self.device_errors: list[str] = []  # the next polls get these errors; then the sign-in is approved
         self.replies: dict[str, Reply] = {}  # by path, replacing the usual ones
         self.requests: list[str] = []  # the path of each request
@@ -115,14 +116,20 @@ class Issuer:
         return (200, self.metadata) if path == DISCOVERY else (404, {})
 
     def _is_client(self, form: Mapping[str, str], authorization: str) -> bool:
-        if authorization.startswith("Basic "):
+        is_basic = authorization.startswith("Basic ")
+        if self.client_auth not in (None, "client_secret_basic" if is_basic else "client_secret_post"):
+            return False
+        if is_basic and "grant_type" in form and "client_id" in form:  # as Okta does
+            return False
+        if is_basic:
             pair = base64.b64decode(authorization.removeprefix("Basic ")).decode()
             return parse_qsl(pair.replace(":", "=")) == [(CLIENT_ID, self.client_secret)]
         return (form.get("client_id"), form.get("client_secret")) == (CLIENT_ID, self.client_secret)
 
     def _redeem(self, form: Mapping[str, str]) -> Reply:
         if "device_code" in form and self.device_errors:
-            return 400, {"error": self.device_errors.pop(0)}
+            error = self.device_errors.pop(0)
+            return 503 if error == "temporarily_unavailable" else 400, {"error": error}
         request = self._codes.pop(form.get("code") or form["device_code"], None)
         presented = (_challenge(form["code_verifier"]), form.get("redirect_uri"))
         if request is None or presented != (request.get("code_challenge"), request.get("redirect_uri")):
@@ -138,9 +145,10 @@ class _Handler(BaseHTTPRequestHandler):
             url.path, dict(parse_qsl(body or url.query)), self.headers.get("Authorization", "")
         )
         data = value if isinstance(value, bytes) else json.dumps(value).encode()
+        content_type = "application/jwt" if data.startswith(b"eyJ") else "application/json"
         try:
             self.send_response(status)
-            self.send_header(*(("Location", value) if status == 302 else ("Content-Type", "application/json")))
+            self.send_header(*(("Location", value) if status == 302 else ("Content-Type", content_type)))
             self.send_header("Content-Length", str(len(data)))
             self.end_headers()
             self.wfile.write(data)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from typing import TYPE_CHECKING, Annotated
 
@@ -14,7 +15,7 @@ from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
-    from raftfs.models.sign_in import Binding
+    from raftfs.models.sign_in import Binding, RejectedSignIn
 
 app = typer.Typer(help="Grant permissions to the groups, people and workloads of identity providers.")
 
@@ -98,6 +99,36 @@ def delete(name: Annotated[str, typer.Argument(metavar="NAME", help="Name as in 
     """Delete a binding, and revoke the sessions and personal keys that depend on it."""
     connection.run_with_client(lambda client: client.binding_delete(name))
     output.result({"deleted": name}, f"{name}: deleted")
+
+
+@app.command()
+@connection.with_client_options
+def rejections(
+    person: Annotated[
+        str | None, typer.Argument(metavar="PERSON", help="Show only this PROVIDER:SUB or display name.")
+    ] = None,
+) -> None:
+    """Show the latest rejected sign-ins, with their reasons and the claims that bindings can use.
+
+    Each node remembers its latest rejections until it restarts. Claims are shown only if the provider has signed them.
+    """
+    found = connection.run_with_client(lambda client: client.rejected_sign_ins())
+    if person is not None:
+        found.rejections = [one for one in found.rejections if person in (one.person, one.display_name)]
+    lines = [line for one in found.rejections for line in _rejection_lines(one)]
+    output.result(found, *(lines or ["no rejected sign-ins"]))
+    if found.unreachable and not output.is_json_mode():
+        output.say(f"raftfs: warning: no response from {', '.join(found.unreachable)}, so some may be missing")
+
+
+def _rejection_lines(rejection: RejectedSignIn) -> list[str]:
+    origin = f"{output.local_time(rejection.time_ms)}  {rejection.node}  {rejection.provider or '-'}"
+    lines = [f"{origin}  {rejection.reason}"]
+    for name, values in rejection.claims.items():
+        lines.append(f"  {name} = {', '.join(json.dumps(value, ensure_ascii=False) for value in values)}")
+    if rejection.truncated:
+        lines.append("  (some values were too long to keep)")
+    return lines
 
 
 def _match_text(binding: Binding) -> str:

@@ -11,7 +11,15 @@ import typer
 
 from raftfs.client import environment, stored_sessions
 from raftfs.client.stored_sessions import StoredSession
-from raftfs.errors import ConfigError, RaftfsError, SignInFailed, Unauthorized, UpgradeUnfinished
+from raftfs.errors import (
+    AuthorizationPending,
+    ConfigError,
+    ProviderUnavailable,
+    RaftfsError,
+    SignInFailed,
+    Unauthorized,
+    UpgradeUnfinished,
+)
 from raftfs_cli.arguments import connection
 from raftfs_cli.commands.admin.tokens import grants_text, person_text
 from raftfs_cli.terminal import output
@@ -22,6 +30,8 @@ if TYPE_CHECKING:
 
 Flow = Literal["auto", "device", "redirect"]
 _REDIRECT_PORT_DEFAULT: Final = 7430
+_DEVICE_FLOW_ERRORS: Final = (SignInFailed, ProviderUnavailable, AuthorizationPending)
+"""A provider may offer the flow, but not to this client or not now. Older nodes report its rate limit as pending."""
 
 
 @connection.with_client_options
@@ -142,8 +152,8 @@ async def _run_flow(
     if flow == "device" or (flow == "auto" and provider.device_flow):
         try:
             device = await client.device_authorization(provider.name)
-        except SignInFailed as error:  # a provider may offer the flow, but not to this client
-            if flow == "device":
+        except _DEVICE_FLOW_ERRORS as error:
+            if flow == "device" or provider.authorization_endpoint is None:
                 raise
             output.say(f"The device flow is not available ({error.detail}).")
         else:

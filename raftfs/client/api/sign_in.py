@@ -9,12 +9,24 @@ from urllib.parse import quote
 
 from pydantic import BaseModel
 
+from raftfs import limits
 from raftfs.client.api.base import BaseClientMixin
 from raftfs.client.api.cluster import parse_grants
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import Model
 from raftfs.compatibility.formats import Since
-from raftfs.errors import AuthorizationPending, ConfigError, NoSuchRoute, SignInFailed, UpgradeUnfinished
+from raftfs.errors import (
+    AuthorizationPending,
+    ConfigError,
+    DeadlineExceeded,
+    NoSuchRoute,
+    ProviderUnavailable,
+    RaftfsError,
+    SignInFailed,
+    Unavailable,
+    UnknownOutcome,
+    UpgradeUnfinished,
+)
 from raftfs.models import TokenEntry, TokenList
 from raftfs.models.binding_conditions import Condition, all_conditions, as_fields, parse_condition
 from raftfs.models.sign_in import (
@@ -28,6 +40,7 @@ from raftfs.models.sign_in import (
     Provider,
     ProviderDetails,
     ProviderList,
+    RejectedSignInList,
     SignInRequest,
 )
 from raftfs.models.validation import build_model
@@ -83,15 +96,29 @@ class SignInMixin(BaseClientMixin):
         self, provider: str, device: DeviceAuthorization, *, timeout: float | None = None
     ) -> Credential:
         """Wait until the person has approved a device authorization, and return the session. ``timeout`` applies to
-        each poll. Raises SignInFailed if it is denied or expires, NoBinding, ProviderUnavailable."""
+        each poll, and a few polls in a row may fail. Raises SignInFailed if it is denied or expires, NoBinding,
+        ProviderUnavailable."""
         loop, interval_s = asyncio.get_running_loop(), device.interval_s
         end_s = loop.time() + device.expires_s
+        secret = make_token()  # the same in all polls, so that a session is found after its response was lost
+        failures: list[RaftfsError] = []
         while loop.time() < end_s:
-            await asyncio.sleep(interval_s)
+            await asyncio.sleep(interval_s * 2 ** len(failures))  # RFC 8628, section 3.5
             try:
-                return await self._sign_in(timeout, provider=provider, device_code=device.device_code)
+                return await self._sign_in(timeout, secret=secret, provider=provider, device_code=device.device_code)
             except AuthorizationPending as pending:
                 interval_s += pending.retry_after_s or 0
+                failures.clear()
+            except (ProviderUnavailable, Unavailable, DeadlineExceeded, UnknownOutcome) as error:
+                failures.append(error)
+                if len(failures) == limits.DEVICE_POLL_FAILURES_MAX:
+                    raise
+            except SignInFailed as error:
+                if failures:  # that poll may have spent the code
+                    error.detail += f" (the previous poll had failed: {failures[-1].detail})"
+                raise
+        if failures:
+            raise failures[-1]
         raise SignInFailed(f"the code {device.user_code} expired before the sign-in was approved: sign in again")
 
     async def sign_out(self, *, timeout: float | None = None) -> None:
@@ -170,6 +197,11 @@ class SignInMixin(BaseClientMixin):
         """Delete a binding, and revoke the sessions and personal keys that depend on it. Raises NotFound, Forbidden."""
         await self._delete_sign_in(_url_path("bindings", name), timeout)
 
+    async def rejected_sign_ins(self, *, timeout: float | None = None) -> RejectedSignInList:
+        """Return the latest rejected sign-ins of all nodes, with their reasons and verified claims. Raises Forbidden
+        without ``admin:/``."""
+        return await self._fetch_sign_in(Request("GET", "/v1/rejected-sign-ins", timeout_s=timeout), RejectedSignInList)
+
     async def person_tokens(self, person: str | None = None, *, timeout: float | None = None) -> list[TokenEntry]:
         """Return the personal keys and sessions of a person, given as ``PROVIDER:SUB``, or of everyone. ``token_list``
         does not include them. Raises Forbidden without ``admin:/``."""
@@ -208,9 +240,16 @@ class SignInMixin(BaseClientMixin):
         return await self._create_credential("/v1/session", SignInRequest, s3, timeout, **fields)
 
     async def _create_credential(
-        self, target: str, model: type[BaseModel], s3: bool, timeout: float | None, **fields: Any
+        self,
+        target: str,
+        model: type[BaseModel],
+        s3: bool,
+        timeout: float | None,
+        secret: str | None = None,
+        **fields: Any,
     ) -> Credential:
-        secret = make_s3_secret() if s3 else make_token()
+        if secret is None:
+            secret = make_s3_secret() if s3 else make_token()
         digest = digest_of(s3_token(secret) if s3 else secret)
         assert digest is not None
         body = build_model(model, sha256=digest.hex(), s3_secret=secret if s3 else None, **fields)

@@ -366,6 +366,7 @@ class Client(Configured):
     key_revoke = blocking_method(AsyncClient.key_revoke)
     binding_set = blocking_method(AsyncClient.binding_set)
     binding_list = blocking_method(AsyncClient.binding_list)
+    rejected_sign_ins = blocking_method(AsyncClient.rejected_sign_ins)
     binding_delete = blocking_method(AsyncClient.binding_delete)
     person_tokens = blocking_method(AsyncClient.person_tokens)
     person_revoke = blocking_method(AsyncClient.person_revoke)

@@ -43,6 +43,8 @@ def log_request(request: Request, response: Response) -> None:
         "paths": paths or None,
         "status": response.status,
         "error": headers.get(header_names.ERROR),
+        "provider": client.provider or None,
+        "reason": client.rejection or None,
         "outcome": headers.get(header_names.OUTCOME),
         "revision": headers.get(header_names.REVISION),
     }

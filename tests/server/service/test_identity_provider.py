@@ -21,6 +21,7 @@ from raftfs.config import ProviderConfig
 from raftfs.models.sign_in import AuthorizationCode
 from raftfs.server.service.sign_in.claims import Claims, claim_values
 from raftfs.server.service.sign_in.provider import IdentityProvider
+from raftfs.server.service.sign_in.rejections import summarize_claims
 from raftfs.server.service.sign_in.verification import Jwt
 from tests.support.issuer import CLIENT_ID, DISCOVERY, Issuer, new_key
 
@@ -69,6 +70,8 @@ async def test_each_invalid_jwt_gets_its_own_error(issuer: Issuer) -> None:
         (issuer.jwt(exp=None), "exp is required"),
         (issuer.jwt(exp="never"), "exp is required"),
         (issuer.jwt(nbf=time.time() + 3000), "becomes valid only in"),
+        (issuer.jwt(header={"typ": "logout+jwt"}), "reports an event"),
+        (issuer.jwt(events={"http://schemas.openid.net/event/backchannel-logout": {}}), "reports an event"),
         (issuer.jwt(sub=None), "subject"),
         (issuer.jwt(sub="a\nb"), "subject"),
         (issuer.jwt(key=secret, header={"alg": "HS256"}), "algorithm 'HS256' is not accepted"),
@@ -160,6 +163,66 @@ async def test_userinfo_adds_claims_but_never_overrides_signed_ones(issuer: Issu
     assert (claims["groups"], claims["department"]) == (["staff"], "sales")
 
 
+async def test_userinfo_fills_empty_lists_and_partial_objects(issuer: Issuer) -> None:
+    issuer.person |= {"groups": [], "access": {"level": "low"}}
+    issuer.userinfo = {"groups": ["staff"], "access": {"level": "high", "roles": ["storage"]}}
+    node = Node(issuer)
+    claims = await node.provider.add_userinfo(*await node.redeem())
+    assert (claims["groups"], claims["access"]) == (["staff"], {"level": "low", "roles": ["storage"]})
+
+
+async def test_signed_userinfo_is_verified(issuer: Issuer) -> None:
+    node = Node(issuer)
+    redeemed = await node.redeem()
+    issuer.replies["/userinfo"] = 200, issuer.jwt(department="sales", exp=None).encode()
+    assert (await node.provider.add_userinfo(*redeemed))["department"] == "sales"
+    for jwt in (issuer.jwt(key=new_key()), issuer.jwt(aud="other"), issuer.jwt(iss="https://other.invalid")):
+        issuer.replies["/userinfo"] = 200, jwt.encode()
+        with pytest.raises(errors.InvalidJwt, match="signed userinfo"):
+            await node.provider.add_userinfo(*redeemed)
+
+
+async def test_jwt_may_be_large_or_end_with_a_newline(issuer: Issuer) -> None:
+    node = Node(issuer)
+    await node.verify(issuer.jwt() + "\n")
+    issuer.person["picture"] = "x" * 110_000
+    await node.redeem()
+
+
+@pytest.mark.parametrize(
+    ("registered", "configured", "requests"),
+    [
+        ("client_secret_basic", "auto", 1),
+        ("client_secret_basic", "client_secret_basic", 1),
+        ("client_secret_post", "auto", 2),
+        ("client_secret_post", "client_secret_post", 1),
+        ("client_secret_post", "client_secret_basic", None),
+    ],
+)
+async def test_client_authenticates_as_configured(
+    issuer: Issuer, tmp_path: Path, registered: str, configured: str, requests: int | None
+) -> None:
+    issuer.client_secret = "secret"
+    issuer.client_auth = registered
+    (tmp_path / "secret").write_text("secret")
+    node = Node(issuer, client_secret_file=tmp_path / "secret", client_auth=configured)
+    if requests is None:
+        with pytest.raises(errors.SignInFailed, match="client_auth"):
+            await node.redeem()
+        return
+    await node.redeem()
+    assert issuer.requests.count("/token") == requests
+    await node.provider.redeem((await node.provider.start_device_flow()).device_code)
+
+
+async def test_device_flow_can_be_turned_off_or_limited(issuer: Issuer) -> None:
+    with pytest.raises(errors.SignInFailed, match="turned off"):
+        await Node(issuer, device_flow=False).provider.start_device_flow()
+    issuer.replies["/device"] = 429, {"error": "slow_down"}
+    with pytest.raises(errors.SignInFailed, match="no more device flows"):
+        await Node(issuer).provider.start_device_flow()
+
+
 async def test_code_works_only_for_its_own_flow(issuer: Issuer) -> None:
     node = Node(issuer)
     with pytest.raises(errors.InvalidJwt, match="nonce"):
@@ -236,7 +299,20 @@ async def test_closed_port_makes_the_provider_unavailable(issuer: Issuer) -> Non
 def test_claims_may_be_lists_strings_or_nested() -> None:
     claims = {"a": "x y", "b": ["x", 7, ["y"]], "c.d": {"e": {"f": True}}, "https://example.org/g": ["x"]}
     names = ("a", "b", "c.d", "c.d.e.f", "https://example.org/g", "a.x")
-    assert [list(claim_values(claims, name)) for name in names] == [["x y"], ["x", "7"], [], ["true"], ["x"], []]
+    assert [list(claim_values(claims, name)) for name in names] == [["x y"], ["x", "7"], ["e"], ["true"], ["x"], []]
+
+
+def test_only_keys_that_are_set_count_as_roles() -> None:
+    roles = {"storage": {"4711": "example.org"}, "editor": True, "admin": False, "owner": "false", "guest": {}}
+    assert list(claim_values({"roles": roles}, "roles")) == ["storage", "editor"]
+
+
+def test_summary_of_claims_is_bounded_and_keeps_those_of_bindings() -> None:
+    claims = {"many": [f"{number:0100}" for number in range(1000)], "access": {"roles": ["a"]}, "nonce": "n1"}
+    summary, is_truncated = summarize_claims(claims, {"access.roles"})
+    assert is_truncated
+    assert list(summary) == ["access.roles", "many"]
+    assert sum(map(len, summary["many"])) < limits.REJECTED_CLAIMS_BYTES_MAX
 
 
 @pytest.mark.parametrize(
@@ -246,6 +322,7 @@ def test_claims_may_be_lists_strings_or_nested() -> None:
         ({"issuer": f"https://login.example.org{DISCOVERY}"}, "must end before"),
         ({"client_id": None}, "requires client_id"),
         ({"scopes": ["groups"]}, "openid"),
+        ({"client_auth": "client_secret_post"}, "requires client_secret_file"),
         ({"client_secret": "text"}, "client_secret"),
     ],
 )

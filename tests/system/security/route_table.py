@@ -335,6 +335,7 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
     ("service-account", "DELETE"): [Row("/v1/service-accounts/missing", authenticated, 404)],
     ("people", "GET"): [Row("/v1/people", ADMIN), Row("/v1/people?person=a:b", ADMIN)],
     ("person", "DELETE"): [Row("/v1/people/a:b", ADMIN, 404), Row("/v1/people/a:b?shares&tokens", ADMIN, 404)],
+    ("rejected-sign-ins", "GET"): [Row("/v1/rejected-sign-ins", ADMIN)],
     ("bindings", "GET"): [Row("/v1/bindings", ADMIN)],
     ("binding", "PUT"): [Row("/v1/bindings/b<n>", ADMIN, 201, _BINDING)],
     ("binding", "DELETE"): [Row("/v1/bindings/b<n>", ADMIN, 204, None, [("PUT", "/v1/bindings/b<n>", _BINDING)])],

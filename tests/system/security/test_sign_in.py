@@ -193,7 +193,8 @@ async def test_editable_claim_must_be_trusted_once(site: Site) -> None:
 
 
 async def test_keys_select_the_provider_among_those_with_one_issuer(tmp_path: Path, issuer: Issuer) -> None:
-    keys, providers = {"east": new_key(), "west": new_key()}, []
+    keys = {"east": new_key(), "west": new_key()}
+    providers = [issuer.provider("unreadable", client_id=None, keys_file=tmp_path / "missing")]
     for name, key in keys.items():
         (tmp_path / name).write_text(json.dumps({"keys": [key.as_dict(private=False)]}))
         providers.append(issuer.provider(name, client_id=None, keys_file=tmp_path / name))
@@ -206,7 +207,7 @@ async def test_keys_select_the_provider_among_those_with_one_issuer(tmp_path: Pa
             assert (session.person, [grant.prefix for grant in session.grants]) == (f"{name}:u1", [f"/{name}"])
             with pytest.raises(errors.JwtExpired):
                 await site.anonymous.sign_in_with_jwt(issuer.jwt(key=key, exp=1))
-        with pytest.raises(errors.InvalidJwt, match="signature"):
+        with pytest.raises(errors.ProviderUnavailable, match="keys_file"):  # its keys might have matched
             await site.anonymous.sign_in_with_jwt(issuer.jwt())
 
 
@@ -254,6 +255,72 @@ async def test_failing_userinfo_fails_the_sign_in_and_spares_the_keys(site: Site
     with pytest.raises(errors.NoBinding):
         await site.sign_in()
     await assert_revoked(key)
+
+
+@pytest.mark.parametrize("cause", ["overage", "userinfo"])
+async def test_unknown_claim_affects_only_its_own_bindings(site: Site, cause: str) -> None:
+    await site.admin.binding_set("operators", "company", "roles", "storage", ["writer:/ops"])
+    owner = site.client(await site.sign_in(roles=["storage"]))
+    keys = {name: await owner.key_create(name, [f"writer:/{name}"]) for name in ("ops", "team")}
+    if cause == "overage":
+        site.issuer.person["_claim_names"] = {"roles": "elsewhere"}
+    else:
+        site.issuer.replies["/userinfo"] = 401, {"error": {"code": "InvalidAuthenticationToken"}}
+    del site.issuer.person["roles"]
+
+    session = await site.sign_in()
+    assert [grant.prefix for grant in session.grants] == ["/team"]
+    expiries = {key.name: key.expires_ms for key in await site.client(session).key_list()}
+    extended_ms = session.created_ms + limits.PERSONAL_KEY_S_DEFAULT * 1000
+    assert expiries == {keys["ops"].name: keys["ops"].expires_ms, keys["team"].name: extended_ms}
+
+    with pytest.raises((errors.NoBinding, errors.ProviderUnavailable), match=r"withheld the claim roles|status 401"):
+        await site.sign_in(groups=["former"])
+    await assert_revoked(site.client(keys["team"]))  # the groups are known
+    await site.client(keys["ops"]).whoami()
+    await site.admin.binding_delete("operators")
+    await assert_revoked(site.client(keys["ops"]))
+
+
+@pytest.mark.parametrize("site", [{"nodes": 1, "version": 5}], indirect=True)
+async def test_format_5_rejects_a_sign_in_that_would_revoke_keys_without_evidence(site: Site) -> None:
+    await site.admin.binding_set("staff", "company", "groups", "staff", ["writer:/team"])
+    key = await site.client(await site.sign_in()).key_create("laptop")
+    with pytest.raises(errors.NoBinding, match="withheld the claim groups"):
+        await site.sign_in(groups=None, hasgroups=True)
+    await site.client(key).whoami()
+
+
+async def test_device_flow_survives_some_failed_polls(site: Site) -> None:
+    failures = ["temporarily_unavailable"] * limits.DEVICE_POLL_FAILURES_MAX
+    site.issuer.device_errors = [*failures[1:], "authorization_pending", *failures[1:]]
+    await site.anonymous.sign_in_with_device("company", await site.anonymous.device_authorization("company"))
+    site.issuer.device_errors = failures
+    with pytest.raises(errors.ProviderUnavailable, match="status 503"):
+        await site.anonymous.sign_in_with_device("company", await site.anonymous.device_authorization("company"))
+
+
+@pytest.mark.parametrize("site", [{"nodes": 2}], indirect=True)
+async def test_administrator_sees_the_rejections_of_all_nodes(site: Site, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.INFO, "raftfs.audit")
+    for _ in range(2):
+        with pytest.raises(errors.NoBinding):
+            await site.sign_in(groups=["/staff"], realm={"roles": ["a"]}, _claim_sources={"a": {"access_token": "x"}})
+    for _ in range(limits.REJECTED_SIGN_INS_MAX + 1):
+        with pytest.raises(errors.InvalidJwt):
+            await site.anonymous.sign_in_with_jwt(site.issuer.jwt(key=new_key(), sub="forged"))
+    audited = [record.audit for record in caplog.records if record.name == "raftfs.audit"]  # type: ignore[attr-defined]
+    assert audited[-1]["provider"] == "company"
+    assert "matches no key" in audited[-1]["reason"]
+
+    for url in site.cluster.urls:
+        site.url = url
+        found = await site.client(ROOT).rejected_sign_ins()
+        (person,) = [one for one in found.rejections if one.person or one.claims]
+        assert (len(found.rejections), found.unreachable) == (limits.REJECTED_SIGN_INS_MAX + 1, [])
+        assert (person.person, person.display_name, person.error) == ("company:u1", "editor", "no_binding")
+        assert (person.claims["groups"], person.claims["realm.roles"]) == (["/staff"], ["a"])
+        assert "access_token" not in person.model_dump_json()
 
 
 async def test_personal_keys_belong_to_their_person(site: Site) -> None:

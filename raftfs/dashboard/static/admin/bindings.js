@@ -15,9 +15,12 @@ const bindingUrl = name => `v1/bindings/${encodeURIComponent(name)}`;
 
 const loadBindings = async () => (await getJson("v1/bindings")).bindings;
 
-function makeRow({name, provider, claim, value, grants}) {
+const formatCondition = ({claim, value, prefix}) => prefix ? `${claim} starts with ${prefix}` : `${claim} = ${value}`;
+
+function makeRow({name, provider, claim, value, conditions = [{claim, value}], grants, warnings = []}) {
+  const matches = [conditions.map(formatCondition).join(" and "), ...warnings.map(text => make("div", {class: "warn"}, `Warning: ${text}`))];
   const warning = providers.some(each => each.name === provider) ? null : make("span", {class: "warn"}, " (not configured)");
-  return make("tr", {}, make("th", {scope: "row"}, name), make("td", {}, provider, warning), make("td", {}, `${claim} = ${value}`),
+  return make("tr", {}, make("th", {scope: "row"}, name), make("td", {}, provider, warning), make("td", {}, ...matches),
     make("td", {}, formatGrants(grants)),
     make("td", {}, make("button", {"aria-label": `Delete ${name}`, onclick: () => askToDelete(name)}, "Delete")));
 }

@@ -1,6 +1,6 @@
 // Pages that reload their content while they are visible. An error replaces the content until a reload succeeds.
 
-import {getJson} from "../api/client.js";
+import {getJson, isSignedOut} from "../api/client.js";
 import {make} from "../common/dom.js";
 
 const POLL_INTERVAL_MS = 3000;
@@ -76,6 +76,6 @@ export class LivePage {
 
   #poll = () => {
     if (!this.element.checkVisibility()) return;
-    if (document.hidden) this.#timer = setTimeout(this.#poll, POLL_INTERVAL_MS); else this.reload();
+    if (document.hidden || isSignedOut()) this.#timer = setTimeout(this.#poll, POLL_INTERVAL_MS); else this.reload();
   };
 }

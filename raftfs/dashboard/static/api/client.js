@@ -27,6 +27,13 @@ export const session = new EventTarget();
 
 export const nextSignIn = () => new Promise(resolve => session.addEventListener("login", resolve, {once: true}));
 
+let isRejected = false;
+session.addEventListener("unauthorized", () => { isRejected = true; });
+session.addEventListener("login", () => { isRejected = false; });
+
+/** Return true from a 401 until the next sign-in. Polling must pause, or each poll adds a line to the audit log. */
+export const isSignedOut = () => isRejected;
+
 export const token = {
   get: () => localStorage.getItem(TOKEN_KEY),
   set(value) {

@@ -1,7 +1,7 @@
 // Receives file change events from /v1/watch. The connection is closed while the page is hidden, because all tabs share
 // six connections per host. No event is missed: the next connection resumes after the last event.
 
-import {sleep, request, session} from "./client.js";
+import {isSignedOut, nextSignIn, sleep, request, session} from "./client.js";
 import {onStatus} from "../cluster/status.js";
 import {isInside} from "./paths.js";
 import {readMessages} from "./server_sent_events.js";
@@ -73,6 +73,7 @@ export async function startEvents(path) {
     since = await streamEvents(since);
     const ended = Date.now();
     if (!connection.signal.aborted) await sleep(RECONNECT_DELAY_MS);
+    if (isSignedOut()) await nextSignIn();
     if (document.hidden) await waitForEvent(document, "visibilitychange");
     if (Date.now() - ended > RESUME_GAP_MAX_MS) since = null;
   }

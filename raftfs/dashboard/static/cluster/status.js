@@ -1,6 +1,6 @@
 // Polls the cluster status every two seconds while the page is visible, and passes it to the listeners.
 
-import {ApiError, getJson, session} from "../api/client.js";
+import {ApiError, getJson, isSignedOut, session} from "../api/client.js";
 import {byId, make} from "../common/dom.js";
 
 const POLL_INTERVAL_MS = 2000;
@@ -51,7 +51,7 @@ async function poll() {
     for (const listener of failureListeners) listener();
   } finally {
     clearTimeout(timer);
-    if (!document.hidden) timer = setTimeout(poll, POLL_INTERVAL_MS);
+    if (!document.hidden && !isSignedOut()) timer = setTimeout(poll, POLL_INTERVAL_MS);
   }
 }
 

@@ -1,6 +1,6 @@
 // The file browser: loads and searches the open directory, and shows the list and the selection.
 
-import {session} from "../api/client.js";
+import {isSignedOut, session} from "../api/client.js";
 import {actionsFor} from "./actions.js";
 import {createDirectory} from "./operations.js";
 import {onStatus} from "../cluster/status.js";
@@ -306,5 +306,5 @@ export function startFileBrowser() {
   });
   onStatus(status => { if (listing?.warning ? status.quorum : !isLive() && status.revision > listing?.revision) reload(); });
   setInterval(() => updateRelativeTimes(body), TIMES_REFRESH_MS);
-  setInterval(() => { if (!document.hidden && body.checkVisibility()) refreshShareMarks(); }, SHARES_REFRESH_MS);
+  setInterval(() => { if (!document.hidden && !isSignedOut() && body.checkVisibility()) refreshShareMarks(); }, SHARES_REFRESH_MS);
 }

@@ -5,16 +5,13 @@ All routes require ``admin:/``, because deleting a binding also ends sessions th
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from collections.abc import Set as AbstractSet
 from typing import Any
 
 from raftfs.errors import NotFound, UpgradeUnfinished
 from raftfs.http import Request, Response, json_response
 from raftfs.models.binding_conditions import (
-    Condition,
     all_conditions,
-    as_fields,
     binding_warnings,
     reject_display_claims,
     reject_editable_claims,
@@ -26,6 +23,7 @@ from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
 from raftfs.server.service import Service, WriteOptions
 from raftfs.server.service.authorization import require_role
+from raftfs.server.service.sign_in.conditions import binding_command, condition_model
 from raftfs.server.state import Code, Grant, commands
 
 
@@ -73,20 +71,6 @@ class BindingRoutes(RouteGroup):
     async def delete(self, request: Request, write: WriteOptions) -> Response:
         await self.service.proposer.write(commands.DeleteBinding(request.path), write)
         return Response(status=204)
-
-
-def binding_command(
-    name: str, provider: str, conditions: Sequence[Condition], grants: list[Grant]
-) -> commands.SetBinding:
-    claim, value, others = as_fields(conditions)
-    stored = [commands.ClaimCondition(one.claim, one.text, is_prefix=one.prefix is not None) for one in others]
-    return commands.SetBinding(name, provider, claim, value, grants, replace=True, conditions=stored)
-
-
-def condition_model(stored: commands.ClaimCondition) -> Condition:
-    if stored.is_prefix:
-        return Condition(claim=stored.claim, prefix=stored.text)
-    return Condition(claim=stored.claim, value=stored.text)
 
 
 def binding_json(service: Service, binding: commands.Binding | commands.SetBinding) -> dict[str, Any]:

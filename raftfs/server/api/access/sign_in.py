@@ -6,6 +6,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final
 
 from raftfs import limits
+from raftfs.compatibility.formats import Since
 from raftfs.errors import (
     AlreadyExists,
     AuthorizationPending,
@@ -22,7 +23,7 @@ from raftfs.errors import (
 from raftfs.http import Request, Response, json_response, problem_response
 from raftfs.http.rate_limits import AddressRateLimiter
 from raftfs.models import TokenEntry
-from raftfs.models.sign_in import DeviceAuthorization, ProviderDetails, ProviderList, SignInRequest
+from raftfs.models.sign_in import DeviceAuthorization, ProviderDetails, ProviderList, RejectedSignInList, SignInRequest
 from raftfs.server.api.access.tokens import created_token_response
 from raftfs.server.api.protocol.json_writes import check_no_body, json_write_endpoint
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
@@ -65,9 +66,10 @@ class SignInRoutes(RouteGroup):
         async with provider_deadline(provider, request.remaining_s()):
             metadata = (await provider.discover(allow_stale=False)).metadata
         is_for_people = provider.config.client_id is not None
+        has_device_flow = provider.config.device_flow and metadata.device_authorization_endpoint is not None
         flows = {
             "authorization_endpoint": metadata.authorization_endpoint if is_for_people else None,
-            "device_flow": is_for_people and metadata.device_authorization_endpoint is not None,
+            "device_flow": is_for_people and has_device_flow,
         }
         return json_response(_provider_json(provider.config) | flows)
 
@@ -122,6 +124,19 @@ class SignInRoutes(RouteGroup):
         request.subject = session.name
         await self.service.proposer.write(TokenRevoke(session.name), write)
         return Response(status=204)
+
+    @operation(
+        "GET /v1/rejected-sign-ins",
+        "List the latest rejected sign-ins, with their claims.",
+        text=f"Each node keeps the last {limits.REJECTED_SIGN_INS_MAX} with claims, and as many without, until it "
+        "restarts. The responding node collects them from all members.",
+        responses={200: ResponseSpec("The rejected sign-ins.", RejectedSignInList)},
+        raises=(UpgradeUnfinished,),
+    )
+    async def rejections(self, request: Request) -> Response:
+        await self.service.access.require_valid_caller(request.remaining_s())
+        self.service.proposer.require_data_format(Since.REJECTED_SIGN_INS)
+        return json_response((await self.service.sign_in.rejections.collect()).model_dump())
 
 
 def _provider_json(config: ProviderConfig) -> dict[str, Any]:

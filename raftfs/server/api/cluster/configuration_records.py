@@ -13,7 +13,7 @@ from raftfs.models import Grant
 from raftfs.models import configuration as models
 from raftfs.models.binding_conditions import all_conditions
 from raftfs.models.bucket_policy import parse_policy
-from raftfs.server.api.access.bindings import binding_command, condition_model
+from raftfs.server.service.sign_in.conditions import binding_command, condition_model
 from raftfs.server.state import commands
 from raftfs.server.state.lifecycle_records import LifecycleRule
 from raftfs.server.state.lock_records import LockConfiguration

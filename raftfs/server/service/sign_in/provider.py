@@ -24,7 +24,7 @@ from raftfs.http.rate_limits import RateLimiter
 from raftfs.models.sign_in import AuthorizationCode, DeviceAuthorization
 from raftfs.net.addresses import in_the_clear
 from raftfs.outgoing.sessions import CachingResolver, read_body
-from raftfs.server.service.sign_in.claims import Claims
+from raftfs.server.service.sign_in.claims import Claims, fill_in
 from raftfs.server.service.sign_in.provider_files import KeySet, ProviderFiles, read_provider_files
 from raftfs.server.service.sign_in.verification import Jwt, import_keys, quoted
 
@@ -38,6 +38,10 @@ _Url = Annotated[str, msgspec.Meta(pattern=r"^https?://[!-~]+\Z")]
 _Seconds = Annotated[float, msgspec.Meta(ge=0, le=86_400)]
 _DEVICE_GRANT: Final = "urn:ietf:params:oauth:grant-type:device_code"
 _DEVICE_INTERVAL_S: Final = 5.0  # the default of RFC 8628
+_BASIC: Final = "client_secret_basic"
+_POST: Final = "client_secret_post"
+_CLIENT_ERRORS: Final = ("invalid_client", "unauthorized_client")
+_UNDECODABLE: Final = (msgspec.DecodeError, UnicodeError, RecursionError)
 
 
 class Metadata(msgspec.Struct):
@@ -70,6 +74,24 @@ class _Device(msgspec.Struct):
     verification_url: _Url | None = None  # Google's name for it
     verification_uri_complete: _Url | None = None
     interval: _Seconds | None = None
+
+
+class _Response(NamedTuple):
+    url: str
+    status: int
+    content_type: str
+    body: bytes
+
+    def rejection(self) -> _Rejection | None:
+        """Return the OAuth error, if this is one."""
+        if 400 <= self.status < 500:
+            with suppress(*_UNDECODABLE):
+                return msgspec.json.decode(self.body, type=_Rejection)
+        return None
+
+    def rejects_client(self) -> bool:
+        rejection = self.rejection()
+        return self.status in (401, 403) if rejection is None else rejection.error in _CLIENT_ERRORS
 
 
 class Discovered(NamedTuple):
@@ -131,12 +153,19 @@ class IdentityProvider:
     async def start_device_flow(self) -> DeviceAuthorization:
         """Some providers require PKCE in this flow too. Its verifier is put before the device code, so that any node
         can finish the flow."""
+        if not self.config.device_flow:
+            raise SignInFailed(f"the device flow is turned off for the identity provider {self.config.name}")
         if (url := (await self.discover()).metadata.device_authorization_endpoint) is None:
             raise SignInFailed(f"the identity provider {self.config.name} does not support the device flow")
         verifier = secrets.token_urlsafe(32)
         challenge = base64.urlsafe_b64encode(hashlib.sha256(verifier.encode()).digest()).rstrip(b"=").decode()
         form = {"scope": " ".join(self.config.scopes), "code_challenge": challenge, "code_challenge_method": "S256"}
-        found = await self._post_as_client(url, form, _Device)
+        if self.config.client_auth == "auto":  # some providers look for it only here, even with Basic authentication
+            form["client_id"] = self.config.client_id or ""
+        try:
+            found = await self._post_as_client(url, form, _Device)
+        except AuthorizationPending:  # slow_down
+            raise SignInFailed(f"the identity provider {self.config.name} allows no more device flows now") from None
         if (page := found.verification_uri or found.verification_url) is None:
             raise self.unavailable(f"the response from {url} has no verification_uri")
         return DeviceAuthorization(
@@ -168,10 +197,23 @@ class IdentityProvider:
         discovered = await self.discover()
         if (url := discovered.metadata.userinfo_endpoint) is None:
             return claims
-        found = await self._request(url, dict[str, Any], discovered.files.tls, f"Bearer {access_token}")
+        accept = "application/json, application/jwt"
+        response = await self._request(url, discovered.files.tls, f"Bearer {access_token}", accept=accept)
+        if response.status == 200 and response.content_type == "application/jwt":
+            found = await self._verify_userinfo(Jwt(response.body.decode(errors="replace")))
+        else:
+            found = self._decode(response, dict[str, Any])
         if found.get("sub") != claims["sub"]:
             raise SignInFailed(f"the userinfo of {self.config.name} describes another subject than its ID token")
-        return {**found, **claims}
+        return fill_in(claims, found)
+
+    async def _verify_userinfo(self, jwt: Jwt) -> Claims:
+        """Unlike an ID token, a signed response has no expiry, and some providers omit its issuer and audience."""
+        is_other_issuer = jwt.claims.get("iss", self.config.issuer) != self.config.issuer
+        is_other_client = "aud" in jwt.claims and not jwt.has_audience([self.config.client_id or ""])
+        if is_other_issuer or is_other_client or not await self.has_signed(jwt):
+            raise InvalidJwt(f"the signed userinfo of {self.config.name} has a wrong issuer, audience or signature")
+        return jwt.claims
 
     async def _load_once(self) -> None:
         """Wait for a load, unless one failed recently. Concurrent callers share one load, which outlives them."""
@@ -195,7 +237,7 @@ class IdentityProvider:
         files, metadata = await asyncio.to_thread(read_provider_files, config), Metadata(config.issuer)
         if files.keys is None or config.client_id is not None:
             url = f"{config.issuer.rstrip('/')}/.well-known/openid-configuration"
-            metadata = await self._request(url, Metadata, files.tls)
+            metadata = self._decode(await self._request(url, files.tls), Metadata)
         if metadata.issuer != config.issuer:
             raise self.unavailable(
                 f"it reports the issuer {quoted(metadata.issuer)}, but {config.issuer!r} is configured"
@@ -205,30 +247,56 @@ class IdentityProvider:
         if (keys := files.keys) is None:
             if metadata.jwks_uri is None:
                 raise self.unavailable("its discovery document has no jwks_uri: set keys_file")
-            if not (keys := import_keys((await self._request(metadata.jwks_uri, KeySet, files.tls)).keys)):
+            published = self._decode(await self._request(metadata.jwks_uri, files.tls), KeySet)
+            if not (keys := import_keys(published.keys)):
                 raise self.unavailable(f"{metadata.jwks_uri} has no usable public key: let it sign with RS256 or ES256")
         return Discovered(files, metadata, keys, self._monotonic_s())
 
     async def _post_as_client(self, url: str, form: dict[str, str], model: type[T]) -> T:
-        name, client_id, discovered = self.config.name, self.config.client_id or "", await self.discover()
+        discovered = await self.discover()
+        method, *alternatives = self._client_auth_methods(discovered)
+        response = await self._post_with(method, url, form, discovered.files)
+        if alternatives and response.rejects_client():  # a client may be registered for only one of the methods
+            second = await self._post_with(alternatives[0], url, form, discovered.files)
+            if not second.rejects_client():
+                response = second
+        if (rejection := response.rejection()) is not None:
+            raise self._rejection_error(rejection)
+        return self._decode(response, model)
+
+    def _client_auth_methods(self, discovered: Discovered) -> list[str]:
+        if discovered.files.client_secret is None:
+            return ["none"]
+        if self.config.client_auth != "auto":
+            return [self.config.client_auth]
+        advertised = discovered.metadata.token_endpoint_auth_methods_supported or [_BASIC, _POST]
+        return [method for method in (_BASIC, _POST) if method in advertised] or [_POST]
+
+    async def _post_with(self, method: str, url: str, form: dict[str, str], files: ProviderFiles) -> _Response:
+        name = self.config.name
         self._rate_limiter.take(name, f"sign-in with {name}", limits.PROVIDER_REQUESTS_PER_S_MAX, self._monotonic_s())
-        secret, methods = discovered.files.client_secret, discovered.metadata.token_endpoint_auth_methods_supported
-        form, authorization = {**form, "client_id": client_id}, None
-        if secret is not None and methods and "client_secret_basic" not in methods:
+        client_id = self.config.client_id or ""
+        secret = files.client_secret or ""
+        if method == _BASIC:  # Okta rejects a request that also names the client in the form
+            credentials = base64.b64encode(f"{quote_plus(client_id)}:{quote_plus(secret)}".encode()).decode()
+            return await self._request(url, files.tls, f"Basic {credentials}", form=form)
+        form = {**form, "client_id": client_id}
+        if method == _POST:
             form["client_secret"] = secret
-        elif secret is not None:
-            authorization = (
-                "Basic " + base64.b64encode(f"{quote_plus(client_id)}:{quote_plus(secret)}".encode()).decode()
-            )
-        return await self._request(url, model, discovered.files.tls, authorization, form)
+        return await self._request(url, files.tls, form=form)
 
     async def _request(
-        self, url: str, model: type[T], tls: ssl.SSLContext, authorization: str | None = None,
+        self,
+        url: str,
+        tls: ssl.SSLContext,
+        authorization: str | None = None,
+        *,
         form: Mapping[str, str] | None = None,
-    ) -> T:  # fmt: skip
+        accept: str = "application/json",
+    ) -> _Response:
         """Send a GET request, or a POST request with ``form``. Redirects are not followed."""
         self._require_secure(url)
-        headers = {"Accept": "application/json", "Accept-Encoding": "identity"}
+        headers = {"Accept": accept, "Accept-Encoding": "identity"}
         if authorization is not None:
             headers["Authorization"] = authorization
         method, may_use_proxy = "GET" if form is None else "POST", url.startswith("https://")
@@ -239,7 +307,8 @@ class IdentityProvider:
                 aiohttp.ClientSession(connector=connector, trust_env=may_use_proxy, auto_decompress=False) as session,
                 session.request(method, url, data=form, headers=headers, allow_redirects=False) as response,
             ):
-                status, body = response.status, await read_body(response, limits.PROVIDER_RESPONSE_BYTES_MAX, TooLarge)
+                body = await read_body(response, limits.PROVIDER_RESPONSE_BYTES_MAX, TooLarge)
+                return _Response(url, response.status, response.content_type, body)
         except TimeoutError:
             raise self.unavailable(f"{url} did not respond within {limits.PROVIDER_REQUEST_S_MAX:g} s") from None
         except aiohttp.ClientConnectorCertificateError as error:
@@ -249,15 +318,14 @@ class IdentityProvider:
             raise self.unavailable(f"the request to {url} failed: {quoted(error.message)}") from None
         except (aiohttp.ClientError, OSError, ValueError, TooLarge) as error:
             raise self.unavailable(f"the request to {url} failed: {error}") from None
+
+    def _decode(self, response: _Response, model: type[T]) -> T:
+        if response.status != 200:
+            raise self.unavailable(f"{response.url} responded with status {response.status}")
         try:
-            if status == 200:
-                return msgspec.json.decode(body, type=model, strict=False)
-            if form is not None and 400 <= status < 500:
-                raise self._rejection_error(msgspec.json.decode(body, type=_Rejection))
-        except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
-            if status == 200:
-                raise self.unavailable(f"the response from {url} is invalid: {error}") from None
-        raise self.unavailable(f"{url} responded with status {status}")
+            return msgspec.json.decode(response.body, type=model, strict=False)
+        except _UNDECODABLE as error:
+            raise self.unavailable(f"the response from {response.url} is invalid: {error}") from None
 
     def _require_secure(self, url: str) -> None:
         """Plain HTTP is allowed only on loopback, and only for an issuer that uses it itself."""
@@ -270,10 +338,10 @@ class IdentityProvider:
     def _rejection_error(self, rejection: _Rejection) -> SignInFailed | AuthorizationPending:
         if rejection.error in ("authorization_pending", "slow_down"):
             return AuthorizationPending(retry_after_s=_DEVICE_INTERVAL_S if rejection.error == "slow_down" else None)
-        is_configuration = rejection.error in ("invalid_client", "unauthorized_client", "invalid_scope")
+        is_configuration = rejection.error in (*_CLIENT_ERRORS, "invalid_scope")
         reason = ": ".join(filter(None, (rejection.error, rejection.error_description)))
         advice = (
-            "check client_id, client_secret_file, scopes and the client's registration"
+            "check client_id, client_secret_file, client_auth, scopes and the client's registration"
             if is_configuration
             else "sign in again"
         )

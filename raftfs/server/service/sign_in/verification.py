@@ -30,10 +30,12 @@ ALGORITHMS: Final = (
 )
 """No HMAC: its key would be the client secret, so everyone who knows that secret could sign in as anyone."""
 _RSA_BITS_MIN: Final = 2048
+_LOGOUT_EVENT: Final = "http://schemas.openid.net/event/backchannel-logout"
 _MALFORMED: Final = (JoseError, ValueError, TypeError, LookupError, AttributeError, RecursionError)
 """What ``joserfc`` and the JSON decoders raise for input of the wrong shape."""
 _REGISTRY: Final = jws.JWSRegistry(algorithms=ALGORITHMS, strict_check_header=False)
 _REGISTRY.max_header_length = limits.JWT_BYTES_MAX  # some issuers include their certificate chain
+_REGISTRY.max_payload_length = limits.PROVIDER_RESPONSE_BYTES_MAX  # an ID token may contain a picture
 warnings.filterwarnings("ignore", category=SecurityWarning)  # about the name "EdDSA", and keys that are skipped here
 
 
@@ -55,7 +57,7 @@ class Jwt:
 
     def __init__(self, text: str) -> None:
         try:
-            self._signed = jws.extract_compact(text.encode("ascii"), registry=_REGISTRY)
+            self._signed = jws.extract_compact(text.strip().encode("ascii"), registry=_REGISTRY)
             self.claims = msgspec.json.decode(self._signed.payload, type=dict[str, Any])
             algorithm, self.key_id = self._signed.protected["alg"], self._signed.protected.get("kid")
         except (*_MALFORMED, msgspec.DecodeError):
@@ -80,6 +82,8 @@ class Jwt:
         if not self.has_audience(audiences):
             accepted = " or ".join(map(repr, audiences))
             raise InvalidJwt(f"the JWT's audience is {quoted(self.claims.get('aud'))}, but must be {accepted}")
+        if self._is_event():
+            raise InvalidJwt("the JWT reports an event, such as a logout, and is no proof of identity")
         expiry_s, start_s, subject = self.claims.get("exp"), self.claims.get("nbf", 0), self.claims.get("sub")
         if not (_is_time(expiry_s) and _is_time(start_s)):
             raise InvalidJwt("the JWT has no valid validity period: exp is required, and exp and nbf must be times")
@@ -91,6 +95,11 @@ class Jwt:
             isinstance(subject, str) and subject.isprintable() and 0 < len(subject.encode()) <= limits.CLAIM_BYTES_MAX
         ):
             raise InvalidJwt(f"the JWT's subject (sub) must be printable text of 1 to {limits.CLAIM_BYTES_MAX} bytes")
+
+    def _is_event(self) -> bool:
+        kind = str(self._signed.protected.get("typ")).lower().removeprefix("application/")
+        events = self.claims.get("events")
+        return kind in ("logout+jwt", "secevent+jwt") or (isinstance(events, dict) and _LOGOUT_EVENT in events)
 
 
 def quoted(value: object) -> str:

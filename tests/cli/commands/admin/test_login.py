@@ -8,6 +8,7 @@ import json
 import os
 import pickle
 import re
+import shlex
 import stat
 import subprocess
 import urllib.request
@@ -458,6 +459,53 @@ def test_binding_is_replaced_only_on_request(raftfs: Raftfs, cluster: LocalClust
     rows = [line.split() for line in raftfs("binding", "list", as_admin(cluster)).out.splitlines()]
     assert ["pods", match, "reader:/", "root", "token"] in rows
     assert "no identity provider is named compny" in raftfs(*create, "compny:a=b", *GRANTS, "--replace").err
+
+
+@pytest.mark.parametrize(
+    ("service", "release", "others"),
+    [
+        (
+            "github",
+            {"repository_id": "4711", "ref": "refs/tags/v2.0", "event_name": "push"},
+            [{"repository_id": "47110"}, {"ref": "refs/heads/v2.0"}, {"event_name": "pull_request_target"}],
+        ),
+        (
+            "gitlab",
+            {"project_id": "4711", "ref": "v2.0", "ref_type": "tag", "ref_protected": "true"},
+            [{"project_id": "47110"}, {"ref_type": "branch"}, {"ref": "nightly"}, {"ref_protected": "false"}],
+        ),
+    ],
+)
+def test_recipe_admits_only_release_tags(
+    raftfs: Raftfs,
+    cluster: LocalCluster,
+    issuer: Issuer,
+    admin: Client,
+    service: str,
+    release: dict[str, Any],
+    others: list[dict[str, Any]],
+) -> None:
+    recipe = next(line for line in PAGE.splitlines() if line.startswith(f"$ raftfs binding create {service}-release"))
+    created = raftfs(*shlex.split(recipe.replace(f" {service}:", " company:"))[2:], as_admin(cluster))
+    assert (created.code, created.err) == (0, "")
+    assert admin.sign_in_with_jwt(issuer.jwt(groups=None, **release)).grants[0].prefix == "/releases"
+    for other in others:
+        with pytest.raises(errors.NoBinding):
+            admin.sign_in_with_jwt(issuer.jwt(groups=None, **release | other))
+    admin.binding_delete(f"{service}-release")
+
+
+def test_administrator_sees_why_a_binding_does_not_match(
+    raftfs: Raftfs, cluster: LocalCluster, issuer: Issuer, admin: Client, person: str
+) -> None:
+    created = raftfs("binding", "create", "any", "company:groups=*", *GRANTS, as_admin(cluster))
+    assert "not a wildcard" in created.err
+    with pytest.raises(errors.NoBinding):
+        admin.sign_in_with_jwt(issuer.jwt(groups=["/staff", "a\nb"]))
+    admin.binding_delete("any")
+    header, *claims = raftfs("binding", "rejections", person, as_admin(cluster)).out.splitlines()
+    assert f"n1  company  {person} (editor) was authenticated" in header
+    assert claims[0] == '  groups = "/staff", "a\\nb"'
 
 
 def test_apply_revokes_sessions_only_if_it_changes_their_binding(
