@@ -21,6 +21,7 @@ from raftfs.config import ConfigModel
 from raftfs.disk import text_files
 from raftfs.errors import ConfigError, InvalidRequest
 from raftfs.models import CorsRequest, SettingsPatch
+from raftfs.models.binding_conditions import Condition, all_conditions, reject_display_claims
 from raftfs.models.buckets import BucketSettings, CorsRule, PublicAccessBlock, is_bucket_name
 from raftfs.models.iam_policy import policy_grants
 from raftfs.models.lifecycle import LifecycleRule
@@ -317,13 +318,31 @@ class ServiceAccountSpec(_S3KeySpec):
 class BindingSpec(ConfigModel):
     name: str
     provider: str = Field(min_length=1)
-    claim: str = Field(min_length=1)
-    value: str = Field(min_length=1)
+    claim: str | None = Field(default=None, min_length=1)
+    value: str | None = Field(default=None, min_length=1)
+    conditions: list[Condition] = Field(default_factory=list)
+    trust_claims: bool = False
     grants: list[_Grant] = Field(min_length=1, max_length=limits.TOKEN_GRANTS_MAX)
 
     def _check(self) -> None:
         if not KEY_ID.fullmatch(self.name):
             raise ValueError(f"name {KEY_ID_RULE}")
+        if not KEY_ID.fullmatch(self.provider):
+            raise ValueError(f"provider {KEY_ID_RULE}")
+        try:
+            conditions = self.all_conditions
+            reject_display_claims(conditions)
+        except InvalidRequest as error:
+            raise ValueError(error.detail) from None
+        if len(conditions) > limits.BINDING_CONDITIONS_MAX:
+            raise ValueError(f"a binding can have at most {limits.BINDING_CONDITIONS_MAX} conditions")
+        for condition in conditions:
+            if max(len(condition.claim.encode()), len(condition.text.encode())) > limits.CLAIM_BYTES_MAX:
+                raise ValueError(f"a claim, value or prefix can have at most {limits.CLAIM_BYTES_MAX} bytes")
+
+    @property
+    def all_conditions(self) -> list[Condition]:
+        return all_conditions(self.claim, self.value, self.conditions)
 
 
 class ApplyFile(ConfigModel):

@@ -14,6 +14,7 @@ from typing import Final
 from raftfs import buckets, errors
 from raftfs.client import AsyncClient
 from raftfs.models import Entry
+from raftfs.models.binding_conditions import is_editable, reject_editable_claims
 from raftfs_cli.arguments.history_limits import with_limits
 from raftfs_cli.provisioning.apply_file import ApplyFile, BindingSpec, DirectorySpec
 from raftfs_cli.provisioning.credentials import CredentialReconciler
@@ -62,6 +63,7 @@ class Reconciler:
     def _steps(self, file: ApplyFile) -> Iterator[tuple[str, Callable[[], Awaitable[None]]]]:
         """Credentials and bindings come last, so that nobody can write before the directories are protected."""
         yield "cluster", self._await_quorum
+        yield from ((f"binding {one.name}", partial(self._check_binding, one)) for one in file.bindings)
         yield "cluster", partial(self._apply_settings, file)
         yield "cluster", partial(self._apply_default_cors, file)
         steps = (
@@ -203,10 +205,22 @@ class Reconciler:
 
     async def _apply_binding(self, spec: BindingSpec) -> None:
         found = next((one for one in await self._client.binding_list() if one.name == spec.name), None)
-        match = spec.provider, spec.claim, spec.value
         if found is not None:
             grants = {f"{grant.role}:{grant.prefix}" for grant in found.grants}
-            if (found.provider, found.claim, found.value) == match and grants == set(spec.grants):
+            if (found.provider, found.conditions) == (spec.provider, spec.all_conditions) and grants == set(
+                spec.grants
+            ):
                 return
         action = "create" if found is None else "change, and revoke its sessions and personal keys"
-        await self._change(action, partial(self._client.binding_set, spec.name, *match, spec.grants))
+        await self._change(action, partial(self._set_binding, spec))
+
+    async def _set_binding(self, spec: BindingSpec) -> None:
+        await self._client.binding_set(
+            spec.name, spec.provider, grants=spec.grants, conditions=spec.all_conditions, trust_claims=spec.trust_claims
+        )
+
+    async def _check_binding(self, spec: BindingSpec) -> None:
+        """Reject what the cluster would reject, before anything has changed. That depends on its other bindings."""
+        if not spec.trust_claims and any(is_editable(one.claim) for one in spec.all_conditions):
+            present = [one for one in await self._client.binding_list() if one.provider == spec.provider]
+            reject_editable_claims(spec.all_conditions, {each.claim for one in present for each in one.conditions})

@@ -90,6 +90,10 @@ def as_fields(conditions: Sequence[Condition]) -> tuple[str, str, list[Condition
     return "", "", list(conditions)
 
 
+def is_editable(claim: str) -> bool:
+    return _EDITABLE_CLAIM.fullmatch(claim) is not None
+
+
 def reject_display_claims(conditions: Iterable[Condition]) -> None:
     for condition in conditions:
         if condition.claim in DISPLAY_CLAIMS:
@@ -102,7 +106,7 @@ def reject_display_claims(conditions: Iterable[Condition]) -> None:
 def reject_editable_claims(conditions: Iterable[Condition], claims_in_use: Collection[str]) -> None:
     """Reject other names and addresses, except those that the provider's bindings already rely on."""
     for condition in conditions:
-        if _EDITABLE_CLAIM.fullmatch(condition.claim) and condition.claim not in claims_in_use:
+        if is_editable(condition.claim) and condition.claim not in claims_in_use:
             raise InvalidRequest(
                 f"people can often change the claim {condition.claim} themselves: use sub or a group claim. If your "
                 "provider prevents that, pass --trust-claims or set trust_claims"
@@ -127,7 +131,7 @@ def binding_warnings(conditions: Sequence[Condition], issuer: str | None = None)
 def _condition_warnings(condition: Condition, issuer: str | None) -> Iterator[str]:
     claim = condition.claim
     text = condition.text
-    if _EDITABLE_CLAIM.fullmatch(claim):
+    if is_editable(claim):
         yield f"anybody who can change their {claim} at the provider can match {condition}"
     if "*" in text:
         yield f"the * in {condition} is not a wildcard: use a prefix, as in {claim}^={text.partition('*')[0] or 'TEXT'}"

@@ -48,6 +48,7 @@ def apply(
     wanted = load_apply_file(file, confirmation)
     changes: list[Change] = []
     if check:
+        _warn_about_bindings(wanted, {})
         output.result({"changed": False, "dry_run": True, "changes": []}, f"{file} is valid")
         return
     if confirmation.is_interactive:
@@ -61,10 +62,21 @@ def apply(
             output.print_lines(f"{change.target}: {change.action}")
 
     connection.run_with_client(lambda client: Reconciler(client, report, dry_run=dry_run).apply(wanted, wait_s=wait))
+    if wanted.bindings:
+        providers = connection.run_with_client(lambda client: client.providers())
+        _warn_about_bindings(wanted, {one.name: one.issuer for one in providers})
     summary = f"{plural(len(changes), 'change')} {'to make (dry run)' if dry_run else 'made'}"
     output.result(
         {"changed": bool(changes), "dry_run": dry_run, "changes": changes}, summary if changes else "nothing to change"
     )
+
+
+def _warn_about_bindings(wanted: ApplyFile, issuers: dict[str, str]) -> None:
+    from raftfs.models.binding_conditions import binding_warnings
+
+    for binding in wanted.bindings:
+        for warning in binding_warnings(binding.all_conditions, issuers.get(binding.provider)):
+            output.say(f"raftfs: warning: binding {binding.name}: {warning}")
 
 
 async def _find_drastic_changes(client: AsyncClient, wanted: ApplyFile, wait_s: float) -> list[str]:

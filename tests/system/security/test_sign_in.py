@@ -306,7 +306,7 @@ async def test_administrator_sees_the_rejections_of_all_nodes(site: Site, caplog
     for _ in range(2):
         with pytest.raises(errors.NoBinding):
             await site.sign_in(groups=["/staff"], realm={"roles": ["a"]}, _claim_sources={"a": {"access_token": "x"}})
-    for _ in range(limits.REJECTED_SIGN_INS_MAX + 1):
+    for _ in range(limits.SIGN_IN_REJECTIONS_MAX + 1):
         with pytest.raises(errors.InvalidJwt):
             await site.anonymous.sign_in_with_jwt(site.issuer.jwt(key=new_key(), sub="forged"))
     audited = [record.audit for record in caplog.records if record.name == "raftfs.audit"]  # type: ignore[attr-defined]
@@ -317,7 +317,7 @@ async def test_administrator_sees_the_rejections_of_all_nodes(site: Site, caplog
         site.url = url
         found = await site.client(ROOT).rejected_sign_ins()
         (person,) = [one for one in found.rejections if one.person or one.claims]
-        assert (len(found.rejections), found.unreachable) == (limits.REJECTED_SIGN_INS_MAX + 1, [])
+        assert (len(found.rejections), found.unreachable) == (limits.SIGN_IN_REJECTIONS_MAX + 1, [])
         assert (person.person, person.display_name, person.error) == ("company:u1", "editor", "no_binding")
         assert (person.claims["groups"], person.claims["realm.roles"]) == (["/staff"], ["a"])
         assert "access_token" not in person.model_dump_json()

@@ -128,7 +128,7 @@ class SignInRoutes(RouteGroup):
     @operation(
         "GET /v1/rejected-sign-ins",
         "List the latest rejected sign-ins, with their claims.",
-        text=f"Each node keeps the last {limits.REJECTED_SIGN_INS_MAX} with claims, and as many without, until it "
+        text=f"Each node keeps the last {limits.SIGN_IN_REJECTIONS_MAX} with claims, and as many without, until it "
         "restarts. The responding node collects them from all members.",
         responses={200: ResponseSpec("The rejected sign-ins.", RejectedSignInList)},
         raises=(UpgradeUnfinished,),

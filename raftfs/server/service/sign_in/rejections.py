@@ -29,8 +29,8 @@ class RejectionLog:
     def __init__(self, context: ServiceContext) -> None:
         self._context = context
         # Anybody can send an invalid JWT, which must not evict the claims of a real person.
-        self._authenticated: deque[RejectedSignIn] = deque(maxlen=limits.REJECTED_SIGN_INS_MAX)
-        self._anonymous: deque[RejectedSignIn] = deque(maxlen=limits.REJECTED_SIGN_INS_MAX)
+        self._authenticated: deque[RejectedSignIn] = deque(maxlen=limits.SIGN_IN_REJECTIONS_MAX)
+        self._anonymous: deque[RejectedSignIn] = deque(maxlen=limits.SIGN_IN_REJECTIONS_MAX)
         context.transport.set_handler(_RPC, self._on_request)
 
     def record(self, error: RaftfsError, provider: str | None, claims: Claims | None) -> None:

@@ -523,6 +523,19 @@ def test_apply_revokes_sessions_only_if_it_changes_their_binding(
     assert apply(example.replace("writer:", "reader:")).startswith("binding staff: change")
     assert raftfs("whoami").code == exit_codes.DENIED
     admin.binding_delete("staff")
+    admin.binding_delete("auditors")
+
+
+def test_apply_rejects_an_unsafe_binding_before_any_change(
+    raftfs: Raftfs, cluster: LocalCluster, admin: Client, home: Path
+) -> None:
+    text = '[[directories]]\npath = "/new"\n[[bindings]]\nname = "ada"\nprovider = "company"\ngrants = ["reader:/"]\n'
+    (home / "store.toml").write_text(text + 'claim = "email"\nvalue = "ada@example.org"')
+    assert "cannot use the claim email" in raftfs("apply", "store.toml", "--check").err
+    (home / "store.toml").write_text(text + 'claim = "upn"\nvalue = "ada@example.org"')
+    assert "warning: binding ada" in raftfs("apply", "store.toml", "--check").err
+    assert "set trust_claims" in raftfs("apply", "store.toml", as_admin(cluster)).err
+    assert not admin.exists("/new")
 
 
 def test_messages_in_the_manual_are_those_of_the_product() -> None:
