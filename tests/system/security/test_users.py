@@ -173,7 +173,7 @@ async def test_mistakes_are_rejected_and_change_nothing(site: Site) -> None:
         (root.user_delete("plain"), errors.NotFound, "no user"),
         (root.service_account_delete("ann"), errors.NotFound, "no service account"),
         (root.service_account_create("ann", SECRET, parent="plain"), errors.AlreadyExists, "in use"),
-        (root.service_account_create("job", SECRET, parent="ann", policy=""), errors.InvalidRequest, "JSON"),
+        (root.service_account_create("job", SECRET, parent="ann", policy=""), errors.InvalidRequest, "parsed"),
     ):
         with pytest.raises(error, match=text):
             await attempt

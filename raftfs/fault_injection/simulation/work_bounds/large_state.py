@@ -114,6 +114,7 @@ def _add_limited_objects(store: MeteredStore, names: list[str]) -> None:
     """Request one object of each kind per name, and then make room for the probes."""
     store.add((c.SnapshotCreate(name) for name in names), until_limit=True)
     store.add((c.TokenCreate(name, ADMIN, digest(int(name))) for name in names), until_limit=True)
+    store.add((c.SetAccessPolicy(c.AccessPolicy(name, "{}", ADMIN)) for name in names), until_limit=True)
     store.add((c.SetBinding(name, "sso", "groups", name, ADMIN) for name in names), until_limit=True)
     store.add(c.SignIn(c.Person("sso", name), [1], digest(int(name) + 1)[::-1]) for name in names)
     store.add((c.ShareCreate(name, f"/wide/{name}") for name in names), until_limit=True)
@@ -126,4 +127,5 @@ def _add_limited_objects(store: MeteredStore, names: list[str]) -> None:
     for name in names[TABLE_ROWS_MAX - 4 : TABLE_ROWS_MAX - 1]:
         store.add([c.SnapshotDelete(name), c.TokenRevoke(name), c.DeleteBinding(name), c.ShareRevoke(name)])
         store.add([c.SetLifecycle(f"/b{name}", []), c.SetQuota(f"/b{name}"), c.Remove(f"/b{name}")])
+        store.add([c.DeleteAccessPolicy(name)])
         store.add([c.LeaseRelease(f"/{name}"), c.LockSet("/hot", claim, int(name), "none", 0, 1)])

@@ -10,6 +10,7 @@ from raftfs.fault_injection.simulation.work_bounds.large_state import CHUNK_BYTE
 from raftfs.fault_injection.simulation.work_bounds.metered_store import MeteredStore
 from raftfs.revisions import StoreRevision
 from raftfs.server.state import Person, Reader
+from raftfs.server.state.access.policies import find_access_policy
 from raftfs.server.state.access.token_use import load_token_uses
 from raftfs.server.state.chunks.uploads import load_last_upload_chunks
 from raftfs.server.state.files.backup_reports import load_backup_reports
@@ -93,6 +94,7 @@ def _other_queries(store: MeteredStore) -> list[tuple[Query, *tuple[Any, ...]]]:
         (Reader.snapshot_overdue_ms, now_ms),
         (Reader.is_token_valid, 1, now_ms),
         (Reader.s3_secret, "000001"),
+        (find_access_policy, "000001"),
         (Reader.is_share_valid, store.reader.share(name="000001"), now_ms),
         (Reader.public_shares, "/wide/000001", now_ms),
         (Reader.policy_shares, "/wide", now_ms),

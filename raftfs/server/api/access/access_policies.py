@@ -89,8 +89,7 @@ class AccessPolicyRoutes(RouteGroup):
         return Response(status=204)
 
     def _find_stored(self, name: str) -> AccessPolicy | None:
-        reader = self.service.reader
-        return reader.run_query(find_access_policy, name) if _has_policies(reader) else None
+        return self.service.reader.run_query(find_access_policy, name) if _has_policies(self.service.reader) else None
 
 
 def translate_policy(document: str) -> list[Grant]:
