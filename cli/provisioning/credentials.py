@@ -6,12 +6,11 @@ import json
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from functools import partial
 from typing import TypeVar
-from urllib.parse import quote
 
 from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.client.http.request import Request
-from raftfs.models import S3Secret, TokenEntry, TokenList
+from raftfs.models import TokenEntry, TokenList
 from raftfs.net.tokens import digest_of
 from raftfs_cli.provisioning.apply_file import ApplyFile, KeySpec, PolicySpec, ServiceAccountSpec, TokenSpec, UserSpec
 
@@ -125,8 +124,7 @@ class CredentialReconciler:
         return found
 
     async def _has_other_secret(self, name: str, secret: str) -> bool:
-        request = Request("GET", f"/v1/tokens/{quote(name, safe='')}/s3", query={"disabled": "true"})
-        return (await self._client._fetch_json(request, S3Secret)).secret != secret
+        return await self._client.token_s3_secret(name, disabled=True) != secret
 
     async def _change_if_different(self, differences: Mapping[str, bool], write: _Write) -> None:
         if names := [name for name, differs in differences.items() if differs]:

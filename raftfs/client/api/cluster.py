@@ -328,11 +328,14 @@ class ClusterAdminMixin(BaseClientMixin):
         )
         await self._fetch_json(json_request("POST", "/v1/tokens", body, timeout), TokenEntry)
 
-    async def token_s3_secret(self, name: str, *, timeout: float | None = None) -> str:
-        """Return the secret key of the S3 access key ``name``. S3 gateways use it to verify signatures. Raises
-        NotFound, Forbidden."""
+    async def token_s3_secret(self, name: str, *, disabled: bool = False, timeout: float | None = None) -> str:
+        """Return the secret key of the S3 access key ``name``. S3 gateways use it to verify signatures.
+        ``disabled``: also find a key that is disabled or has expired. Raises NotFound, Forbidden."""
+        query = {"disabled": "true"} if disabled else {}
         headers = {CHECKS_ACTIONS: "true"}
-        request = Request("GET", f"/v1/tokens/{quote(name, safe='')}/s3", headers=headers, timeout_s=timeout)
+        request = Request(
+            "GET", f"/v1/tokens/{quote(name, safe='')}/s3", query=query, headers=headers, timeout_s=timeout
+        )
         return (await self._fetch_json(request, S3Secret)).secret
 
     async def token_list(self, *, timeout: float | None = None) -> list[TokenEntry]:

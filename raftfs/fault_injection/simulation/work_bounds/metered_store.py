@@ -44,6 +44,7 @@ _LOW_LIMITS: Final = replace(
     leases_max=TABLE_ROWS_MAX,
     tokens_max=TABLE_ROWS_MAX,
     bindings_max=TABLE_ROWS_MAX,
+    access_policies_max=TABLE_ROWS_MAX,
     sessions_max=TABLE_ROWS_MAX,
     shares_max=TABLE_ROWS_MAX,
     quotas_max=TABLE_ROWS_MAX,
