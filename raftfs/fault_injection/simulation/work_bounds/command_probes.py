@@ -28,6 +28,7 @@ from raftfs.server.state.standby_markers import Lag, StandbyMarkerChange
 
 
 def probe_commands(store: MeteredStore) -> None:
+    _probe_users(store)
     _probe_access(store)
     _probe_locks(store)
     _probe_configuration(store)
@@ -59,6 +60,14 @@ def _versions(store: MeteredStore, path: str) -> list[c.Stat]:
     return [one.stat for one in store.reader.history(path, limit=2 * store.size).entries]
 
 
+def _probe_users(store: MeteredStore) -> None:
+    secret_of_user = c.ChosenSecret("s" * 8, hash_chunk(b"user"))
+    store.probe(c.SetAccessPolicy(c.AccessPolicy("policy", "{}", ADMIN)))
+    store.probe(c.DeleteAccessPolicy("policy"))
+    store.probe(c.SetUser("user", secret_of_user, attach=["all"], built_in=[c.AccessPolicy("all", "{}", ADMIN)]))
+    store.probe(c.TokenRevoke("user"), "of a user")
+
+
 def _probe_access(store: MeteredStore) -> None:
     person = c.Person("sso", "person")
     secret = hash_chunk(b"session")
@@ -79,11 +88,7 @@ def _probe_access(store: MeteredStore) -> None:
     temporary = c.CreateDependentKey("temporary", hash_chunk(b"t"), "s" * 40, expires_ms=DAY_MS, is_temporary=True)
     store.probe(temporary, "temporary", token=parent.id)
     store.probe(c.CreateDependentKey("dependent", hash_chunk(b"d"), "s" * 40, "token"))
-    secret_of_user = c.ChosenSecret("s" * 8, hash_chunk(b"user"))
     store.probe(c.UpdateServiceAccount("dependent", c.ChosenSecret("s" * 8, hash_chunk(b"e")), is_enabled=False))
-    store.probe(c.SetAccessPolicy(c.AccessPolicy("policy", "{}", ADMIN)))
-    store.probe(c.DeleteAccessPolicy("policy"))
-    store.probe(c.SetUser("user", secret_of_user, attach=["all"], built_in=[c.AccessPolicy("all", "{}", ADMIN)]))
     store.probe(c.TokenRevoke("token", shares=True))
     store.probe(c.TokenRevoke("imported", descendants=True), "with descendants")
     binding = c.SetBinding("binding", "sso", "groups", "value", ADMIN)
