@@ -228,6 +228,19 @@ async def test_share_is_not_copied_without_its_restrictions(clusters: Clusters) 
     assert await anonymous_status(target, "/v1/files/site/www/index") == 401
 
 
+async def test_anonymous_writes_depend_on_the_copied_setting(clusters: Clusters) -> None:
+    source, target = await clusters.start("a"), await clusters.start("b")
+    await source.create_bucket("site")
+    await source.cluster_configure({"allow_anonymous_writes": 1})
+    await source.set_bucket_policy("site", POLICY.replace("GetObject", "PutObject"))
+    await target.create_bucket("site")
+    for is_allowed in (False, True):
+        await source.cluster_configure({"allow_anonymous_writes": int(is_allowed)})
+        assert await copy(await export(source), target) == []
+        assert await target.bucket_policy("site") == await source.bucket_policy("site")
+        assert (await target.bucket("site")).is_public == is_allowed
+
+
 async def test_cluster_in_use_keeps_what_it_has(clusters: Clusters) -> None:
     source, target = await clusters.start("a"), await clusters.start("b")
     await source.create_bucket("site", tags={"from": "a"}, ownership="ObjectWriter")

@@ -21,6 +21,7 @@ from raftfs.s3.server import S3Config
 from raftfs.testing.ports import free_ports
 from tests.s3.auth.test_scope import call_all_operations
 from tests.s3.conftest import Endpoint
+from tests.s3.operations.test_anonymous_writes import policy
 from tests.s3.test_fast_path import CountingServer, GatewayPair, exchange, signed
 from tests.s3.test_notifications import wait_for
 from tests.server.api.test_fast_path import requires_fast_path
@@ -126,3 +127,17 @@ def test_key_has_no_permissions_or_limits_without_access_control(ways: GatewayPa
     s3.put_bucket_acl(Bucket="bucket", ACL="public-read")
     assert [share.expires_ms for share in fs.shares()] == [None]
     s3.put_bucket_acl(Bucket="bucket", ACL="private")
+
+
+def test_anonymous_writes_end_with_the_setting(ways: GatewayPair) -> None:
+    fs = ways.endpoint.fs
+    fs.cluster_configure({"allow_anonymous_writes": 1})
+    fs.set_bucket_policy("bucket", policy("bucket", {"in/*": ["PutObject"]}))
+    url = f"{ways.endpoint.url}/bucket/in/anonymous"
+    assert urllib3.request("PUT", url, body=b"first").status == 200
+    assert urllib3.request("PUT", url, headers={"x-amz-copy-source": "bucket/k"}).status == 403
+    fs.cluster_configure({"allow_anonymous_writes": 0})
+    assert urllib3.request("PUT", url, body=b"second").status == 403
+    assert fs.read("/bucket/in/anonymous") == b"first"
+    fs.set_bucket_policy("bucket", None)
+    fs.remove("/bucket/in", recursive=True)

@@ -5,9 +5,10 @@ from __future__ import annotations
 import pytest
 
 from raftfs.errors import Forbidden, Unauthorized, Unavailable
-from raftfs.server.service.options import ReadOptions
+from raftfs.server.service.options import ReadOptions, WriteOptions
 from raftfs.server.service.public_shares import PublicRead, Scope
 from raftfs.server.state import CommitFile, MakeDirectory, Remove, SetPublic
+from raftfs.server.state.commands import Policy, SetPolicy, SetSettings
 from tests.support.three_services import FakeCluster
 
 
@@ -37,3 +38,17 @@ async def test_public_directory_that_replaces_a_public_file_is_not_listed(three:
         await service.proposer.propose(command)
     with visitor, pytest.raises(Unauthorized):
         await service.files.query("/f", ReadOptions(), lambda reader: reader.list("/f"))
+
+
+async def test_anonymous_write_in_progress_ends_with_the_setting(three: FakeCluster) -> None:
+    service = three.leader
+    policy = SetPolicy("policy", "/b", Policy("{}", [], [], [("put", "*")]))
+    for command in (MakeDirectory("/b"), SetSettings({"allow_anonymous_writes": 1}), policy):
+        await service.proposer.propose(command)
+    writer = await service.access.anonymous_writer("/b", 1.0)
+    with service.access.acting_as(writer):
+        await service.proposer.propose(CommitFile("/b/first", 1, b"x"))
+    await service.proposer.propose(SetSettings({"allow_anonymous_writes": 0}))
+    with service.access.acting_as(writer), pytest.raises(Unauthorized):
+        await service.proposer.write(CommitFile("/b/second", 1, b"x"), WriteOptions())
+    assert service.reader.stat("/b/second") is None

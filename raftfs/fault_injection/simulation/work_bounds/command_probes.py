@@ -20,6 +20,7 @@ from raftfs.fault_injection.simulation.work_bounds.large_state import (
 from raftfs.fault_injection.simulation.work_bounds.metered_store import MeteredStore
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.state import commands as c
+from raftfs.server.state.access.anonymous_writers import are_writes_allowed, load_anonymous_token, token_of
 from raftfs.server.state.lifecycle.table import lifecycle_version
 from raftfs.server.state.lifecycle_records import PassTotals
 from raftfs.server.state.lock_records import Retention
@@ -81,6 +82,7 @@ def _probe_access(store: MeteredStore) -> None:
     store.probe(c.ShareCreate("share", "/wide"), token=session.id)
     store.probe(c.ImportShare("imported", "/tree", None, None, "", 1, None, None, True, None, False, None))
     store.probe(c.SetPolicy("policy", "/bucket", c.Policy("{}", ["*"], [])))
+    _probe_anonymous_writes(store)
     store.probe(c.ShareRevoke("imported"))
     store.probe(c.RevokePerson(person.provider, person.subject, shares=True, created_tokens=True))
     parent = store.reader.token(name="token")
@@ -351,3 +353,14 @@ def _probe_background_work(store: MeteredStore) -> None:
     store.add([c.SetSettings({"history_age_s": 0}), c.Remove("/bucket", recursive=True)])
     store.prune("after deleting a bucket")
     assert store.reader.kept_usage("/bucket") == (0, 0)
+
+
+def _probe_anonymous_writes(store: MeteredStore) -> None:
+    store.add([c.SetSettings({"allow_anonymous_writes": 1})])
+    store.probe(c.SetPolicy("policy", "/bucket", c.Policy("{}", ["*"], [], [("put", "*")])), "with writes")
+    share = store.reader.share(name="policy")
+    assert share is not None
+    token = token_of(share)
+    store.query("are_writes_allowed", lambda reader: reader.run_query(are_writes_allowed))
+    store.query("load_anonymous_token", lambda reader: reader.run_query(load_anonymous_token, token))
+    store.probe(c.CommitFile("/bucket/anonymous", 1, b"x"), "anonymously", token=token)
