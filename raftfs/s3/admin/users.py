@@ -17,17 +17,13 @@ NO_SUCH_USER: Final = "XMinioAdminNoSuchUser"
 class _NewUser(msgspec.Struct, rename="camel"):
     secret_key: str
     status: str = ""
-    policy: str = ""
 
 
 async def add_user(call: AdminCall) -> Response:
     """Create a user, or replace its secret and status. It keeps its policies."""
     name = call.parameter("accessKey")
     body = await call.read_encrypted_json(_NewUser)
-    policies = body.policy.split(",") if body.policy else None
-    with missing_as("XMinioAdminNoSuchPolicy"):
-        enabled = parse_status(body.status or "enabled")
-        await call.store.user_set(name, secret=body.secret_key, enabled=enabled, policies=policies)
+    await call.store.user_set(name, secret=body.secret_key, enabled=parse_status(body.status or "enabled"))
     return Response()
 
 
