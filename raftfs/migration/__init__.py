@@ -1,7 +1,8 @@
 """``raftfs import``: copies buckets from MinIO or another S3 store, with their configuration, versions and locks.
 
 ``source``, ``listing``, ``objects`` and ``settings`` read the store into the records of ``raftfs.portable``, whose
-writers store them. An import keeps no local state: each run compares both sides. Start reading at ``run``.
+writers store them. ``users`` adds MinIO's users and policies. An import keeps no local state: each run compares both
+sides. Start reading at ``run``.
 
 This package must never write to the source, replace or delete what another client has written to the target unless it
 is told to, grant more access than the source does, or leave anything out without reporting it.

@@ -25,7 +25,7 @@ MISSING_IN_TARGET: Final = "it is missing in raftfs"
 
 class Difference(NamedTuple):
     """Something that is not in raftfs as it is in the source. ``what`` is a noun such as "version" or "setting", and
-    ``name`` begins with the bucket."""
+    ``name`` begins with the bucket, or with ``what`` for a policy, a user or a service account."""
 
     what: str
     name: str
@@ -39,6 +39,7 @@ class ImportReport:
     - ``bucket``: the bucket in progress. ``buckets``: the number of buckets that were started.
     - ``listed``: the source's versions, delete markers and directory keys.
     - ``copied``, ``updated``, ``deleted``: those that were added to raftfs, changed there, or deleted from it.
+    - ``identities``: the access policies, users and service accounts that were created or changed.
     - ``read_bytes``: the size of the data that was read from the source.
     - ``differences``: what remains different, by cause. The run was a complete success if this is false.
     - ``notes``: what the operator still has to check or do.
@@ -50,6 +51,7 @@ class ImportReport:
     copied: int = 0
     updated: int = 0
     deleted: int = 0
+    identities: int = 0
     read_bytes: int = 0
     differences: Omissions = field(default_factory=Omissions)
     notes: list[str] = field(default_factory=list)

@@ -1,4 +1,4 @@
-"""One run of an import: for each bucket, its configuration and then its keys."""
+"""One run of an import: for each bucket, its configuration and then its keys; finally, MinIO's users."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ from raftfs.migration.report import Difference, ImportReport, ImportRun, Mode
 from raftfs.migration.settings import NOT_ENCRYPTED, OPTIONAL_SETTINGS, SourceBucket, read_bucket
 from raftfs.migration.source import S3Source, SourceError, SourceUnavailable
 from raftfs.migration.target_bucket import TargetBucket
+from raftfs.migration.users import SKIP_USERS, import_users
 from raftfs.migration.verification import KeyVerifier
 from raftfs.models.buckets import is_bucket_name
 from raftfs.portable.version_export import read_histories
@@ -52,13 +53,15 @@ async def import_buckets(
 ) -> ImportReport:
     """Copy these buckets, or all, from an open ``source``: their configuration, and every version and delete marker
     with its ID, time, ETag, metadata, tags and lock. A repeated run copies only what has changed, so it also resumes an
-    interrupted one. Requires ``admin:/`` and data format 6. Check ``differences`` in the result.
+    interrupted one. Requires ``admin:/`` and data format 6. Check ``differences`` in the result. With all buckets
+    of a MinIO server, also copy its access policies, users and service accounts.
 
     - ``dry_run``: change nothing, but report what an import would leave out.
     - ``verify``: change nothing, but compare the configuration, the versions and all data.
     - ``delete``: also delete the imported versions that the source no longer has.
     - ``overwrite``: treat what other clients have written to these buckets as if it had been imported.
-    - ``skip``: neither import nor compare these of ``OPTIONAL_SETTINGS``. "BUCKET:SETTING" applies to one bucket.
+    - ``skip``: neither import nor compare these of ``OPTIONAL_SETTINGS``. "BUCKET:SETTING" applies to one bucket,
+      and "users" skips access policies, users and service accounts.
     - ``minio_drives``: directories of MinIO's drives, in which to search for the keys that it does not list.
     - ``jobs``: the number of concurrent requests to the source.
     - ``on_difference``: called with each difference; the result has only their numbers and some examples.
@@ -94,14 +97,20 @@ async def import_buckets(
             await _report_hidden_keys(run, name, drives)
     run.report.bucket = ""
     if not buckets:
-        for name in await target_bucket.list_imported_buckets(run):
-            if name not in selected:
-                run.add_difference("bucket", name, "the source no longer lists it; an import never deletes a bucket")
+        await _finish_whole_source(run, selected)
     if source.is_minio and not drives:
         run.add_note(_HIDDEN_KEYS_NOTE)
     if source.is_minio and not await client.cluster_cors():
         run.add_note(_CORS_NOTE)
     return run.report
+
+
+async def _finish_whole_source(run: ImportRun, buckets: Collection[str]) -> None:
+    for name in await target_bucket.list_imported_buckets(run):
+        if name not in buckets:
+            run.add_difference("bucket", name, "the source no longer lists it; an import never deletes a bucket")
+    if run.source.is_minio and SKIP_USERS not in run.skipped:
+        await import_users(run)
 
 
 async def _select_buckets(source: S3Source, names: Sequence[str]) -> dict[str, int | None]:
@@ -129,8 +138,9 @@ async def _select_buckets(source: S3Source, names: Sequence[str]) -> dict[str, i
 def _check_skipped(skipped: Collection[str], buckets: Collection[str]) -> None:
     for text in skipped:
         bucket, separator, setting = text.rpartition(":")
-        if setting not in OPTIONAL_SETTINGS:
-            raise errors.InvalidRequest(f"cannot skip {text!r}: the settings are {', '.join(OPTIONAL_SETTINGS)}")
+        if setting not in OPTIONAL_SETTINGS and text != SKIP_USERS:
+            choices = f"{', '.join(OPTIONAL_SETTINGS)} and, without a bucket, {SKIP_USERS}"
+            raise errors.InvalidRequest(f"cannot skip {text!r}: the settings are {choices}")
         if separator and bucket not in buckets:
             raise errors.InvalidRequest(f"cannot skip {text!r}: {bucket!r} is not one of the imported buckets")
 

@@ -109,7 +109,7 @@ class S3Source:
             raise errors.ConfigError(f"no access key for {self.url}: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
         if not all(text.isprintable() for text in (access_key, secret, session_token or "")):
             raise errors.ConfigError(f"the credentials for {self.url} contain a line break or a control character")
-        self._access_key = access_key
+        self.access_key = access_key
         self._secret = secret
         self._session_token = session_token
         self._region = region or os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION") or "us-east-1"
@@ -182,7 +182,7 @@ class S3Source:
         if self._session_token:
             signed["x-amz-security-token"] = self._session_token
         region = self._region
-        target = sign_request(method, path, query, signed, self._access_key, self._secret, region)
+        target = sign_request(method, path, query, signed, self.access_key, self._secret, region)
         url = URL(self.url + target, encoded=True)
         response = await self._session.request(
             method, url, headers=signed, allow_redirects=False, timeout=self._timeout

@@ -10,6 +10,8 @@ from typing import Any
 
 import boto3
 import pytest
+from minio import MinioAdmin
+from minio.credentials import StaticProvider
 
 from tests.docs.conftest import ExampleFailed, ExampleRunner, code_blocks, require_mounts, unmount_below
 from tests.support.host_resources import require_aws, skip_unsupported
@@ -88,6 +90,13 @@ def minio_with_buckets(reader: ExampleRunner) -> Iterator[None]:
         s3.put_bucket_policy(Bucket="uploads", Policy=json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
         for key in ("photo", "photo/thumb"):
             s3.put_object(Bucket="uploads", Key=key, Body=b"image")
+        address = options["endpoint_url"].removeprefix("http://")
+        admin = MinioAdmin(endpoint=address, credentials=StaticProvider(servers.KEY, servers.SECRET), secure=False)
+        resources = ["arn:aws:s3:::reports", "arn:aws:s3:::reports/*"]
+        statement = {"Effect": "Allow", "Action": ["s3:*"], "Resource": resources}
+        admin.policy_add("reports", policy={"Version": "2012-10-17", "Statement": [statement]})
+        admin.user_add("billing", "billing-secret")
+        admin.policy_set("reports", user="billing")
         variables = {
             "MINIO": options["endpoint_url"],
             "MINIO_DATA": directory / "data",

@@ -37,7 +37,7 @@ Skip = Annotated[
     list[str] | None,
     typer.Option(
         metavar="[BUCKET:]SETTING",
-        help="Neither import nor compare a setting, such as policy, quota or encryption. Repeatable.",
+        help="Neither import nor compare a setting, such as policy, quota, encryption or users. Repeatable.",
         show_default=False,
     ),
 ]
@@ -76,7 +76,8 @@ def import_(
 
     Copies each bucket's configuration, and every version and delete marker with its ID, time, ETag, metadata, tags,
     retention and legal hold. Repeat the command to resume it, or to copy what has changed since. It only reads the
-    source, with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and requires admin:/ in raftfs.
+    source, with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and requires admin:/ in raftfs. Without bucket
+    names, it also copies MinIO's access policies, users and service accounts.
 
     Prints everything that it leaves out or that differs, and then exits with 1.
     """
@@ -124,10 +125,14 @@ def _print_report(report: ImportReport, *, dry_run: bool, verify: bool) -> None:
         done = f"copied {report.copied} ({size}), updated {report.updated}, deleted {report.deleted}"
     found = f"{plural(report.buckets, 'bucket')} with {plural(report.listed, 'version')}"
     summary = f"{found}: {done}; {plural(report.differences.total, 'difference')}"
-    names = ("buckets", "listed", "copied", "updated", "deleted", "read_bytes", "notes")
+    names = ("buckets", "listed", "copied", "updated", "deleted", "identities", "read_bytes", "notes")
     fields = {name: getattr(report, name) for name in names}
     fields["differences"] = msgspec.to_builtins(list(report.differences))
-    output.result(fields, *(f"Note: {note}" for note in report.notes), summary)
+    lines = [f"Note: {note}" for note in report.notes]
+    if report.identities:
+        verb = "would copy" if dry_run else "copied"
+        lines.append(f"Policies, users and service accounts: {verb} {report.identities}")
+    output.result(fields, *lines, summary)
 
 
 @contextmanager

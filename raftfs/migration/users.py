@@ -1,0 +1,240 @@
+"""Imports MinIO's access policies, users and service accounts.
+
+Nothing records who created a user, so one that exists in raftfs is changed only with ``overwrite``, and never deleted.
+A user gets only policies that mean the same in raftfs, and a service account only a parent that is the same as at the
+source. Neither may reach a path that was not imported, although ``arn:aws:s3:::*`` stands for all paths.
+"""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from typing import Any, Final
+
+from raftfs import errors, paths, permissions
+from raftfs.migration import target_bucket
+from raftfs.migration.iam_export import IamExport, SourceAccount, SourceUser, read_export
+from raftfs.migration.report import MISSING_IN_TARGET, ImportRun
+from raftfs.migration.source import SourceError
+from raftfs.models import Grant
+from raftfs.models.bucket_policy import MalformedPolicy, UnsupportedPolicy
+from raftfs.models.iam_policy import policy_grants
+from raftfs.models.users import ServiceAccount, User
+
+SKIP_USERS: Final = "users"
+"""The word with which an import skips all of this."""
+_DIFFERS: Final = "it differs in raftfs; --overwrite restores the source's state"
+_UNUSED_BUILT_INS: Final = ("diagnostics",)
+_EXPIRY_TOLERANCE_S: Final = 300  # a lifetime counts from the cluster's clock, and from the end of any retries
+_Change = Callable[[], Awaitable[object]]
+
+
+async def import_users(run: ImportRun) -> None:
+    try:
+        export = await read_export(run.source)
+    except SourceError as error:
+        reason = f"the source cannot return them ({error})"
+        if error.is_denied:
+            reason = f"the source's access key lacks admin:ExportIAM; use another key, or pass --skip {SKIP_USERS}"
+        run.add_difference("setting", "users and policies", reason)
+        return
+    try:
+        await _UserImport(run, export, await _find_foreign_paths(run)).import_all()
+    except errors.Forbidden as error:
+        run.add_difference("setting", "users and policies", f"they are left out: {error.detail}")
+
+
+async def _find_foreign_paths(run: ImportRun) -> list[str]:
+    """Return the cluster's top-level entries that do not come from this source."""
+    if run.overwrites:
+        return []
+    imported = await target_bucket.list_imported_buckets(run)
+    entries = [entry async for entry in run.target.list("/")]
+    return [entry.path for entry in entries if entry.name not in imported and not entry.name.startswith(".raftfs")]
+
+
+class _UserImport:
+    def __init__(self, run: ImportRun, export: IamExport, foreign_paths: Sequence[str]) -> None:
+        self._run = run
+        self._client = run.target
+        self._export = export
+        self._foreign_paths = foreign_paths
+        self._policy_grants: dict[str, list[Grant]] = {}  # of the policies that are the same on both sides
+        self._parents: set[str] = set()  # the users that have at most the source's permissions
+
+    async def import_all(self) -> None:
+        policies = {policy.name: policy.grants for policy in await self._client.policy_list()}
+        for name, document in sorted(self._export.policies.items()):
+            await self._import_policy(name, json.dumps(document), policies.get(name))
+        users = {user.name: user for user in await self._client.user_list()}
+        for name, user in sorted(self._export.users.items()):
+            await self._import_user(name, user, users.get(name))
+        accounts = {account.name: account for account in await self._client.service_account_list()}
+        for name, account in sorted(self._export.accounts.items()):
+            await self._import_account(name, account, accounts.get(name))
+        self._add_notes(sorted({*users, *accounts} - {*self._export.users, *self._export.accounts}))
+
+    async def _import_policy(self, name: str, document: str, present: list[Grant] | None) -> None:
+        try:
+            grants = policy_grants(document)
+        except (MalformedPolicy, UnsupportedPolicy) as error:
+            if name not in _UNUSED_BUILT_INS:
+                self._report("policy", name, f"it is left out: {error}")
+            return
+        is_same = present is not None and _are_equivalent(present, grants)
+        change = partial(self._client.policy_set, name, document)
+        if is_same or await self._write("policy", name, change, exists=present is not None):
+            self._policy_grants[name] = grants
+
+    async def _import_user(self, name: str, user: SourceUser, present: User | None) -> None:
+        is_enabled = user.status == "enabled"
+        has_same_key = present is not None and present.enabled == is_enabled and await self._has_secret(name, user)
+        policies = self._select_policies(name, present.policies if present and has_same_key else ())
+        is_same = present is not None and has_same_key and sorted(present.policies) == policies
+        change = partial(self._client.user_set, name, secret=user.secret_key, enabled=is_enabled, policies=policies)
+        if is_same or await self._write("user", name, change, exists=present is not None):
+            self._parents.add(name)
+
+    def _select_policies(self, user: str, attached: Sequence[str]) -> list[str]:
+        """Return the policies that the user is to have. An administrator may have ``attached`` some of them already."""
+        export = self._export
+        for group in export.groups_of(user):
+            if export.groups[group].status != "enabled":  # MinIO then denies all requests of the user
+                self._report("user", user, f"it gets no policies, because its group {group} is disabled")
+                return []
+        names = export.policies_of(user)
+        for name in names:
+            if _may_deny(export.policies.get(name, {})):
+                self._report("user", user, f"it gets no policies, because its policy {name} restricts the others")
+                return []
+        selected = []
+        for name in names:
+            if name not in self._policy_grants:
+                self._report("user", user, f"its policy {name} is left out")
+            elif name not in attached and (reason := self._reaches_foreign_path(self._policy_grants[name])):
+                self._report("user", user, f"its policy {name} is left out: {reason}")
+            else:
+                selected.append(name)
+        return selected
+
+    async def _import_account(self, name: str, account: SourceAccount, present: ServiceAccount | None) -> None:
+        expiry_s = _expiry_s(account)
+        if expiry_s is not None and expiry_s <= time.time():
+            return
+        policy = None if account.session_policy is None else json.dumps(account.session_policy)
+        try:
+            grants = None if policy is None else policy_grants(policy)
+        except (MalformedPolicy, UnsupportedPolicy) as error:
+            self._report("service account", name, f"it is left out: {error}")
+            return
+        if present is not None and _is_same_account(present, account, grants) and await self._has_secret(name, account):
+            return
+        if reason := await self._why_left_out(account, grants):
+            revoke = partial(self._client.service_account_delete, name)
+            if present is None or await self._write("service account", name, revoke, exists=True):
+                self._report("service account", name, f"it is left out: {reason}")
+            return
+
+        async def replace() -> None:
+            if present is not None:  # its parent and its expiry cannot be changed
+                await self._client.service_account_delete(name)
+            await self._client.service_account_create(
+                name,
+                account.secret_key,
+                parent=account.parent,
+                policy=policy,
+                label=account.name,
+                description=account.description,
+                expires_s=None if expiry_s is None else expiry_s - time.time(),
+            )
+
+        await self._write("service account", name, replace, exists=present is not None)
+
+    async def _why_left_out(self, account: SourceAccount, grants: list[Grant] | None) -> str | None:
+        parent = account.parent
+        if account.status != "on":  # it would be usable between its creation and a second request
+            return "it is disabled"
+        if grants is None and account.claims.get("sa-policy") != "inherited-policy":
+            return "the source does not reveal its policy"
+        if parent in self._export.users:
+            return None if parent in self._parents else f"its parent {parent} is not imported"
+        # Only MinIO's root user can sign requests without being in the export.
+        if parent != self._run.source.access_key or parent in self._export.accounts:
+            return f"its parent {parent} is a user of an identity provider, or the root user: import with the root key"
+        if await self._read_secret(parent) is None:
+            return f"its parent is the root user, and raftfs has no S3 key named {parent}"
+        return self._reaches_foreign_path([Grant(role="admin")] if grants is None else grants)
+
+    def _reaches_foreign_path(self, grants: Sequence[Grant]) -> str | None:
+        for path in self._foreign_paths:
+            if any(paths.is_inside(path, grant.prefix) or paths.is_inside(grant.prefix, path) for grant in grants):
+                return f"it would give access to {path}, which was not imported; --overwrite imports it anyway"
+        return None
+
+    async def _write(self, what: str, name: str, change: _Change, *, exists: bool) -> bool:
+        """Make a change if this run may. Return True if it was made, or if a dry run would have made it."""
+        run = self._run
+        if exists and not run.overwrites:
+            self._report(what, name, _DIFFERS)
+            return False
+        if run.mode == "verify":
+            self._report(what, name, MISSING_IN_TARGET)
+            return False
+        if run.mode == "import":
+            try:
+                await change()
+            except (errors.InvalidRequest, errors.AlreadyExists, errors.Conflict, errors.NotFound) as error:
+                self._report(what, name, f"it is left out: {error.detail}")
+                return False
+        run.report.identities += 1
+        return True
+
+    async def _has_secret(self, name: str, key: SourceUser | SourceAccount) -> bool:
+        return await self._read_secret(name) == key.secret_key
+
+    async def _read_secret(self, name: str) -> str | None:
+        try:
+            return await self._client.token_s3_secret(name, disabled=True)
+        except errors.NotFound:
+            return None
+
+    def _report(self, what: str, name: str, reason: str) -> None:
+        self._run.add_difference(what, f"{what} {name}", reason)
+
+    def _add_notes(self, only_in_target: Sequence[str]) -> None:
+        export = self._export
+        if export.groups:
+            self._run.add_note("raftfs has no groups, so the policies of each group are attached to its members.")
+        if export.user_policies.keys() - export.users.keys() or export.group_policies.keys() - export.groups.keys():
+            self._run.add_note("The policies of LDAP users and groups are not attached: see `raftfs binding`.")
+        if only_in_target:
+            names = ", ".join(only_in_target)
+            self._run.add_note(f"The source lacks these users and service accounts; an import deletes none: {names}.")
+
+
+def _are_equivalent(first: Sequence[Grant], second: Sequence[Grant]) -> bool:
+    return permissions.covers(first, second) and permissions.covers(second, first)
+
+
+def _may_deny(document: dict[str, Any]) -> bool:
+    statements = document.get("Statement") or []
+    if not isinstance(statements, list):
+        statements = [statements]
+    return any(not isinstance(statement, dict) or statement.get("Effect") != "Allow" for statement in statements)
+
+
+def _expiry_s(account: SourceAccount) -> float | None:
+    expiry_s = 0 if account.expiration is None else account.expiration.timestamp()
+    return expiry_s if expiry_s > 0 else None
+
+
+def _is_same_account(present: ServiceAccount, account: SourceAccount, grants: list[Grant] | None) -> bool:
+    if (present.parent, present.enabled) != (account.parent, account.status == "on"):
+        return False
+    if abs((present.expires_ms or 0) / 1000 - (_expiry_s(account) or 0)) > _EXPIRY_TOLERANCE_S:
+        return False
+    if present.policy is None or grants is None:
+        return present.policy is None and grants is None
+    return _are_equivalent(policy_grants(present.policy), grants)
