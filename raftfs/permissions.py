@@ -25,6 +25,7 @@ READER_ACTIONS: Final = (
     "get-retention",  # also legal holds
     "get-settings",  # of buckets and directories
     # S3 tells the following apart, so that a policy can allow one alone. The S3 gateway checks them.
+    "get-attributes",  # also needs "get"
     "list-buckets",
     "listen",  # for events; also needs "list"
     "get-location",  # this and the next four are each a part of "get-settings"
@@ -59,7 +60,7 @@ BELOW: Final = "below"
 """In a list of actions: the grant does not apply to a file at the prefix itself, like S3's resource ``dir/*``."""
 _FILE_ACTIONS: Final = frozenset(
     {"get", "get-versions", "get-tags", "get-retention", "put", "delete", "delete-versions", "tag", "abort-uploads",
-     "set-retention", "set-legal-hold", "publish", "list-parts", "delete-tags"}
+     "set-retention", "set-legal-hold", "publish", "get-attributes", "list-parts", "delete-tags"}
 )  # fmt: skip
 
 _ROLE_ACTIONS: Final = {

@@ -560,12 +560,17 @@ class TokenRequest(_Request):
         return self
 
 
+KeyRestriction = Literal["actions", "policy"]
+
+
 class S3Secret(_Response):
     """The secret with which an S3 client signs its requests. ``chosen``: a user chose it, so the key's token is
-    derived from the key's ID too."""
+    derived from the key's ID too. ``restriction``: "policy" if the key's grants can change, as those of a user do;
+    "actions" if they are fixed and list actions; null if they are fixed roles."""
 
     secret: str
     chosen: bool = False
+    restriction: KeyRestriction | None = None
 
 
 class TokenEntry(_Response):

@@ -35,6 +35,7 @@ _LISTINGS: Final = frozenset({"ListBucket", "ListBucketVersions"})
 _OBJECT_ACTIONS: Final[Mapping[str, Sequence[str]]] = {
     "get": ["GetObject"],
     "get-versions": ["GetObjectVersion"],
+    "get-attributes": ["GetObjectAttributes", "GetObject"],
     "get-tags": ["GetObjectTagging"],
     "get-retention": ["GetObjectRetention", "GetObjectLegalHold"],
     "put": ["PutObject"],
@@ -80,7 +81,7 @@ _S3_ACTIONS: Final = _ON_OBJECTS | _ON_BUCKETS
 _IMPLIED: Final = {"GetObject": "GetObjectVersion", "GetObjectVersion": "GetObject", "ListBucket": "ListBucketVersions"}
 """S3 action → another one that MinIO allows with it."""
 _WITHOUT_EFFECT: Final = frozenset({
-    "DeleteBucketCors", "DeleteObjectVersionTagging", "GetObjectAttributes", "GetObjectVersionAttributes",
+    "DeleteBucketCors", "DeleteObjectVersionTagging", "GetObjectVersionAttributes",
     "GetObjectVersionTagging", "HeadBucket", "PutObjectVersionTagging",
     "GetObjectVersionForReplication", "ReplicateDelete", "ReplicateObject", "ReplicateTags", "RestoreObject",
 })  # fmt: skip

@@ -16,7 +16,7 @@ from raftfs.errors import InvalidPath, RaftfsError
 from raftfs.http import Response
 from raftfs.http.proxies import is_forwarded_from_https
 from raftfs.limits import COMPONENT_BYTES_MAX
-from raftfs.models import Entry, ObjectLockRequest
+from raftfs.models import Entry, Grant, ObjectLockRequest
 from raftfs.s3.auth.signature_v4 import Signer
 from raftfs.s3.body import VerifiedBody
 from raftfs.s3.bucket_settings import BucketSettings, BucketSettingsCache, new_version_header
@@ -70,6 +70,8 @@ class S3Call:
         self._signer, self._payload, self.defer = signer, payload, defer
         self.bucket, self.key = request.bucket, request.key
         self.writes_public = False  # whether the version that this request creates gets the public flag
+        self.grants: list[Grant] | None = None  # the current ones of a restricted key; see ``authorization``
+        self.is_authorized = False  # whether the gateway has found the operation's actions among them
 
     def __repr__(self) -> str:
         return f"<S3Call {self.request.method} {self.bucket}/{self.key}>"
@@ -80,7 +82,18 @@ class S3Call:
         other.request = request
         other.key = request.key
         other.writes_public = False
+        other.is_authorized = False
         vars(other).pop("requested_lock", None)  # a cached property
+        return other
+
+    def for_lookups(self) -> S3Call:
+        """Return a call for the lookups that the operation needs, such as that of the object whose tags it changes.
+        A restricted key may be unable to make them, so this uses the gateway's token once the operation is authorized.
+        Never write with it, and reveal only what the operation is meant to return."""
+        if not self.is_authorized:
+            return self
+        other = copy(self)
+        other.store = self.gateway_store
         return other
 
     def reject_unsupported_headers(self) -> None:
@@ -181,7 +194,7 @@ class S3Call:
 
     async def require_object_lock(self) -> None:
         """Raise S3Error unless object lock is enabled for the requested object."""
-        if await self.store.object_lock_config(self.path) is None:
+        if await self.for_lookups().store.object_lock_config(self.path) is None:
             await self.require_bucket()
             raise S3Error("InvalidRequest", "Object lock is not enabled for this bucket", BucketName=self.bucket)
 

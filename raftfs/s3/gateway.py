@@ -11,6 +11,7 @@ from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
 from raftfs import http
+from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.bucket_stamps import collecting_stamps
 from raftfs.client.http.pending_read import PendingRead
 from raftfs.errors import RaftfsError
@@ -27,7 +28,7 @@ from raftfs.s3.call import S3Call, S3GatewaySettings, bucket_path
 from raftfs.s3.fast_path import S3FastPath
 from raftfs.s3.fast_writes import S3FastWrites
 from raftfs.s3.notify.position import DeliveryPositionFile
-from raftfs.s3.operations import buckets, policies, post_forms, sts
+from raftfs.s3.operations import authorization, buckets, policies, post_forms, sts
 from raftfs.s3.operations.table import find_operation
 from raftfs.s3.protocol import xml
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
@@ -122,7 +123,8 @@ class S3Gateway:
         if await self._admin_api.is_addressed_by(request):
             return await self._admin_api.respond(request, partial(self._authenticate_admin, request, now), id)
         if sts.is_sts_request(request):
-            return await sts.respond(request, self._keys.gateway_store, id)
+            authenticate = partial(self._authenticate_sts, request, now)
+            return await sts.respond(request, self._keys.gateway_store, authenticate, id)
         if request.method == "POST" and request.bucket and not request.key and _has_multipart_form(request):
             return await self._handle_post_form(request, now)
         is_v2 = signature_v2.is_signed_with_v2(request)
@@ -133,7 +135,16 @@ class S3Gateway:
         request.copy_headers_from_query()
         operation, call = find_operation(request), self._build_request_context(request, signer, payload)
         call.reject_unsupported_headers()
+        try:
+            await self._authorize(call, operation.name, signer)
+        except S3Error as denial:
+            if denial.code != "AccessDenied" or operation.name not in _PUBLIC_READS:
+                raise
+            return await authorization.read_if_public(call, operation, denial)
         return await operation.handler(call)
+
+    async def _authorize(self, call: S3Call, operation: str, signer: Signer) -> None:
+        await authorization.authorize(call, operation, self._keys.restriction_of(signer.access_key, signer.secret))
 
     async def _authenticate(self, verify: Callable[[SecretLookup], Awaitable[_T]]) -> _T:
         """Run the signature check ``verify``. On a mismatch, retry with a fresh secret: the key may have changed."""
@@ -147,6 +158,12 @@ class S3Gateway:
     async def _authenticate_admin(self, request: S3Request, now: datetime) -> tuple[S3Call, Signer]:
         signer, payload = await self._authenticate(lambda secret_of: signature_v4.authenticate(request, secret_of, now))
         return self._build_request_context(request, signer, payload), signer
+
+    async def _authenticate_sts(self, request: S3Request, now: datetime, body: bytes) -> GatewayClient:
+        signer = await self._authenticate(
+            lambda secret_of: signature_v4.authenticate_sts(request, body, secret_of, now)
+        )
+        return self._keys.client_for_key(signer.access_key, signer.secret)
 
     async def _handle_anonymous(self, request: S3Request) -> Response:
         """Handle an unsigned request. The nodes decide whether its path is public."""
@@ -202,11 +219,9 @@ class S3Gateway:
         await form.read_fields()
         scheme = signature_v2 if "awsaccesskeyid" in form.fields else signature_v4
         signer = await self._authenticate(lambda secret_of: scheme.authenticate_form(form.fields, secret_of))
-        return await post_forms.post_object(
-            self._build_request_context(post_forms.apply_form_to_request(request, form), signer, UNSIGNED_PAYLOAD),
-            form,
-            now,
-        )
+        call = self._build_request_context(post_forms.apply_form_to_request(request, form), signer, UNSIGNED_PAYLOAD)
+        await self._authorize(call, "PostObject", signer)
+        return await post_forms.post_object(call, form, now)
 
     async def _handle_preflight(self, request: S3Request) -> Response:
         if not await self._cors_headers(request):

@@ -12,6 +12,7 @@ from typing import Final
 from raftfs.client.gateway_client import AnonymousClient, AnonymousWriterClient, GatewayClient, S3KeyClient
 from raftfs.client.options import Options, create_client_ignoring_env
 from raftfs.errors import NotFound
+from raftfs.models import KeyRestriction
 from raftfs.net.tokens import digest_of, s3_token
 
 _CACHE_TTL_S: Final = 10.0
@@ -24,6 +25,7 @@ class _Key:
     """A key's token, its client once a request has needed one, and the tasks of the requests that got the client."""
 
     token: str
+    restriction: KeyRestriction | None = None
     read_s: float = 0.0  # when the secret was last read, which happens every _CACHE_TTL_S while the key is in use
     stores: dict[str, GatewayClient] = dataclasses.field(default_factory=dict)  # by token, which rarely changes
     users: weakref.WeakSet[asyncio.Task[object]] = dataclasses.field(default_factory=weakref.WeakSet)
@@ -99,6 +101,7 @@ class AccessKeyCache:
         token = s3_token(key.secret, access_key if key.chosen else None)
         known = self._keys.setdefault((access_key, key.secret), _Key(token))
         known.token, known.read_s = token, time.monotonic()
+        known.restriction = key.restriction
         return key.secret
 
     async def _evict_idle_keys(self) -> None:
@@ -134,6 +137,10 @@ class AccessKeyCache:
         if key.token not in key.stores:
             key.stores[key.token] = self._create_client(key.token)
         return key.stores[key.token]
+
+    def restriction_of(self, access_key: str, secret: str) -> KeyRestriction | None:
+        """Return the kind of restriction of a key whose secret came from this cache."""
+        return self._keys[access_key, secret].restriction
 
     def anonymous_writer(self, bucket: str) -> GatewayClient:
         """Return the client for the unsigned writes to a bucket. It is kept, so check the bucket's policy first."""

@@ -105,11 +105,12 @@ def _derive_signing_key(secret: str, scope: str) -> bytes:
 
 
 @lru_cache(1024)
-def _parse_credential(text: str, error_code: str) -> _ParsedCredential:
+def _parse_credential(text: str, error_code: str, service: str = "s3") -> _ParsedCredential:
     """Parse ``KEY/20260131/REGION/s3/aws4_request``, in which the key may contain slashes."""
     parts = text.rsplit("/", 4)
-    if len(parts) != 5 or parts[-1] != "aws4_request" or parts[-2] != "s3":
-        raise S3Error(error_code, f"the credential {text!r} does not have the form KEY/YYYYMMDD/REGION/s3/aws4_request")
+    if len(parts) != 5 or parts[-1] != "aws4_request" or parts[-2] != service:
+        form = f"KEY/YYYYMMDD/REGION/{service}/aws4_request"
+        raise S3Error(error_code, f"the credential {text!r} does not have the form {form}")
     return _ParsedCredential(parts[0], parts[1], "/".join(parts[1:]))
 
 
@@ -145,10 +146,18 @@ async def authenticate(request: S3Request, get_secret: SecretLookup, now: dateti
     return claim.verify(request, await get_secret(claim.credential.access_key)), claim.payload
 
 
+async def authenticate_sts(request: S3Request, body: bytes, get_secret: SecretLookup, now: datetime) -> Signer:
+    """Like ``authenticate``, for a request to STS. Its signature is in a header, and always covers the ``body``."""
+    if not (text := request.headers.get("Authorization")):
+        raise S3Error("AccessDenied", "This request must be signed in the Authorization header.")
+    claim = _parse_header_signature(request, text, now, "sts", hashlib.sha256(body).hexdigest())
+    return claim.verify(request, await get_secret(claim.credential.access_key))
+
+
 def parse_signature(request: S3Request, now: datetime) -> UnverifiedSignature:
     """Parse a request's signature without verifying it. Raise S3Error if it is missing or not valid at ``now``."""
     if text := request.headers.get("Authorization"):
-        return _parse_header_signature(request, text, now)
+        return _parse_header_signature(request, text, now, "s3", request.headers.get(PAYLOAD_HASH))
     if request.query.get("X-Amz-Algorithm") is not None:
         return _parse_query_signature(request, now)
     raise S3Error("AccessDenied", "This request must be signed.")
@@ -165,17 +174,18 @@ def _unsupported_scheme_error() -> S3Error:
     )
 
 
-def _parse_header_signature(request: S3Request, text: str, now: datetime) -> UnverifiedSignature:
+def _parse_header_signature(
+    request: S3Request, text: str, now: datetime, service: str, payload: str | None
+) -> UnverifiedSignature:
     if (match := _AUTHORIZATION_PATTERN.fullmatch(text)) is None:
         raise S3Error("AuthorizationHeaderMalformed") if text.startswith(ALGORITHM) else _unsupported_scheme_error()
-    credential = _parse_credential(match[1], "AuthorizationHeaderMalformed")
+    credential = _parse_credential(match[1], "AuthorizationHeaderMalformed", service)
     time, time_text, day = _signing_time(request.headers)
     check_clock_skew(time, time_text, now)
     if day != credential.date:
         raise S3Error(
             "AuthorizationHeaderMalformed", "the date in the credential does not match the date of the request"
         )
-    payload = request.headers.get(PAYLOAD_HASH)
     if payload is None:
         raise S3Error("InvalidRequest", f"Missing required header for this request: {PAYLOAD_HASH}")
     return UnverifiedSignature(credential, time_text, match[3], match[2], payload)

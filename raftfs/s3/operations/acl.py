@@ -115,6 +115,7 @@ async def _canned_acl_from_body(call: S3Call) -> str:
 
 
 async def _stat_object_or_bucket(call: S3Call) -> Entry:
+    call = call.for_lookups()
     if call.key:
         return await stat_object(call)
     await call.require_bucket()

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any, Final, Unpack
 
 import msgspec
 
-from raftfs import errors, limits, paths
-from raftfs.buckets import BucketConfiguration, ObjectOwnership, encode_settings
+from raftfs import errors, limits, paths, permissions
+from raftfs.buckets import BucketConfiguration, ObjectOwnership, bucket_of, encode_settings
 from raftfs.client.api.buckets import BucketChanges
 from raftfs.client.api.transactions import Transaction
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
-from raftfs.models import Entry
+from raftfs.models import Entry, Grant
 from raftfs.models.buckets import is_new_bucket_name
 from raftfs.s3 import cors
 from raftfs.s3.bucket_settings import read_setting
@@ -57,7 +59,30 @@ async def list_buckets(call: S3Call) -> Response:
 
 async def _visible_buckets(call: S3Call) -> list[Entry]:
     """Return the buckets that the client may read at least in part."""
-    return [each async for each in call.store.list("/") if each.type == "directory" and is_bucket_name(each.name)]
+    if call.grants is None:
+        found = [each async for each in call.store.list(paths.ROOT)]
+    else:
+        found = await _top_directories_of(call, call.grants)
+    return [each for each in found if each.type == "directory" and is_bucket_name(each.name)]
+
+
+async def _top_directories_of(call: S3Call, grants: Sequence[Grant]) -> list[Entry]:
+    """Return the top-level entries that a restricted key may see. As on MinIO, one without any is denied."""
+    tops = set[str]()
+    for grant in grants:
+        actions = permissions.actions_of(grant.role)
+        top = bucket_of(grant.prefix) or grant.prefix
+        if "list-buckets" in actions or (grant.prefix == top and not actions.isdisjoint(("list", "get-location"))):
+            tops.add(top)
+    if not tops:
+        raise S3Error("AccessDenied", "This request requires one of the actions list-buckets, list and get-location")
+    if paths.ROOT in tops:
+        return [each async for each in call.gateway_store.list(paths.ROOT)]
+    found = []
+    for top in sorted(tops):
+        with suppress(errors.NotFound):
+            found.append(await call.gateway_store.stat(top))
+    return found
 
 
 async def create_bucket(call: S3Call) -> Response:
@@ -84,7 +109,7 @@ async def create_bucket(call: S3Call) -> Response:
     try:
         await _create_directory(call, settings, wants_lock=wants_lock)
     except (errors.AlreadyExists, errors.PreconditionFailed):
-        entry = await call.store.stat(call.bucket_path)
+        entry = await call.for_lookups().store.stat(call.bucket_path)
         if entry.type != "directory":
             raise S3Error("BucketAlreadyExists", BucketName=call.bucket) from None
         if wants_lock and await call.store.object_lock_config(call.bucket_path) is None:
@@ -129,7 +154,7 @@ async def delete_bucket(call: S3Call) -> Response:
         return await forced_deletion.delete_bucket(call)
     settings = await call.bucket_settings_for(call.bucket_path)
     try:
-        if settings.is_versioned and await bucket_has_versions(call, settings):
+        if settings.is_versioned and await bucket_has_versions(call.for_lookups(), settings):
             raise S3Error(
                 "BucketNotEmpty", "The bucket you tried to delete is not empty. You must delete all versions in the "
                 "bucket.", BucketName=call.bucket,
@@ -147,7 +172,7 @@ async def delete_bucket(call: S3Call) -> Response:
 
 async def stat_bucket(call: S3Call) -> Entry:
     try:
-        entry = await call.store.stat(call.bucket_path)
+        entry = await call.for_lookups().store.stat(call.bucket_path)
     except errors.NotFound:
         raise S3Error("NoSuchBucket", BucketName=call.bucket) from None
     except RaftfsError as error:

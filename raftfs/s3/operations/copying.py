@@ -130,7 +130,7 @@ async def copy_object(call: S3Call) -> Response:
         written = await writing.compose(call, operation, condition)
         if needs_share:
             await format5_acls.share_version(call, written.revision)
-    created = await _stat_copy(call, written.revision)
+    created = await _stat_copy(call.for_lookups(), written.revision)
     content: Value = {
         "LastModified": time_from_ms(created.modified_ms), "ETag": f'"{attributes.stored_checksums(created).etag}"',
         **attributes.stored_checksums(created).xml_elements,

@@ -67,7 +67,7 @@ async def finish_pending_delete(call: S3Call, pending: PendingWrite) -> Response
 async def _clean_up_and_respond(call: S3Call, result: _DeletionResult) -> Response:
     marker, may_be_empty = result
     if may_be_empty:
-        await writing.remove_empty_directories(call.store, call.bucket_path, [_parent_directory(call, call.key)])
+        await writing.remove_empty_directories(call, [_parent_directory(call, call.key)])
     return Response(status=204, headers={} if marker is None else delete_marker_headers(marker))
 
 
@@ -87,7 +87,7 @@ async def _delete_version(call: S3Call, version: str) -> Response:
         reject_if_malformed(version)
     if isinstance(is_marker, S3Error):
         raise is_marker
-    await writing.remove_empty_directories(call.store, call.bucket_path, [_parent_directory(call, call.key)])
+    await writing.remove_empty_directories(call, [_parent_directory(call, call.key)])
     return Response(status=204, headers=delete_marker_headers(version) if is_marker else {"x-amz-version-id": version})
 
 
@@ -158,8 +158,8 @@ async def _delete_file(
         try:
             done = await writing.commit_operations(call, [write, RemoveOperation(path=path, type="file")])
         except S3Error as error:
-            if error.code in ("InvalidRequest", "QuotaExceeded", "StorageFull"):
-                return _DeletionResult()
+            if error.code in ("InvalidRequest", "QuotaExceeded", "StorageFull", "AccessDenied"):
+                return _DeletionResult()  # the object is missing, as requested, but there is no marker
             if error.code != "PreconditionFailed":  # the file was created meanwhile, so retry the removal
                 raise
         else:
@@ -209,9 +209,7 @@ async def delete_objects(call: S3Call) -> Response:
 
     done = [each for some in await asyncio.gather(*map(delete, by_key.values())) for each in some]
     deleted_keys = {one.key for one, outcome in done if not isinstance(outcome, S3Error)}
-    await writing.remove_empty_directories(
-        call.store, call.bucket_path, {_parent_directory(call, key) for key in deleted_keys} - {""}
-    )
+    await writing.remove_empty_directories(call, {_parent_directory(call, key) for key in deleted_keys} - {""})
     failed: list[Value] = [
         {"Key": one.key, "VersionId": one.version, "Code": outcome.code, "Message": outcome.message}
         for one, outcome in done if isinstance(outcome, S3Error)

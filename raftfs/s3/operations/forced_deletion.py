@@ -58,13 +58,14 @@ async def delete_key_and_prefix(call: S3Call) -> Response:
             await _purge_key_and_prefix(call, settings)
         else:
             await _remove_tree(call)
-    await writing.remove_empty_directories(call.store, call.bucket_path, [paths.split(call.path)[0]])
+    await writing.remove_empty_directories(call, [paths.split(call.path)[0]])
     return Response(status=204)
 
 
 async def _reject_if_lock_is_enabled(call: S3Call) -> None:
     """As on MinIO. The nodes would stop at the first locked version, and leave the deletion half done."""
-    if await call.gateway_store.object_lock_config(call.bucket_path) is not None:
+    path = call.path if call.key else call.bucket_path  # a key may have access to only a part of the bucket
+    if await call.for_lookups().store.object_lock_config(path) is not None:
         raise S3Error("InvalidRequest", f"{FORCE_DELETE} is not allowed in a bucket with object lock")
 
 
@@ -87,7 +88,7 @@ async def _purge_key_and_prefix(call: S3Call, settings: BucketSettings) -> None:
         purges = (_purge_key(call, settings, key, deadline_s) for key in keys)
         outcomes = await asyncio.gather(*purges, return_exceptions=True)
         directories = {paths.split(f"{call.bucket_path}/{key}")[0] for key in keys}
-        await writing.remove_empty_directories(call.store, call.bucket_path, directories)
+        await writing.remove_empty_directories(call, directories)
         for outcome in outcomes:
             if isinstance(outcome, BaseException):
                 raise outcome

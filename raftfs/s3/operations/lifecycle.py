@@ -39,7 +39,7 @@ async def delete_lifecycle(call: S3Call) -> Response:
 async def _load_rules(call: S3Call) -> list[LifecycleRule]:
     await call.require_bucket()  # a node of an older release reports no rules for any path
     with _translate_missing_bucket(call):
-        return (await call.store.lifecycle(call.bucket_path)).rules
+        return (await call.for_lookups().store.lifecycle(call.bucket_path)).rules
 
 
 async def _store_rules(call: S3Call, rules: Sequence[LifecycleRule]) -> None:

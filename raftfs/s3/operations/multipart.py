@@ -422,7 +422,7 @@ def _completion_response(call: S3Call, sums: Checksums, headers: dict[str, str])
 async def _handle_retried_completion(call: S3Call, error: S3Error) -> Response:
     """Respond to a retried CompleteMultipartUpload. Raise ``error`` if this upload did not create the object."""
     try:
-        entry = await call.stat()
+        entry = await call.for_lookups().stat()
     except S3Error:
         raise error from None
     if attributes.multipart_upload_id_of(entry) != call.request.query.get_text("uploadId"):

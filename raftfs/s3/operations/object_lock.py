@@ -24,7 +24,7 @@ _INTEGER_PATTERN: Final = re.compile(r"[+-]?[0-9]{1,100}")
 
 async def get_configuration(call: S3Call) -> Response:
     await call.require_bucket()
-    config = await call.store.object_lock_config(call.bucket_path)
+    config = await call.for_lookups().store.object_lock_config(call.bucket_path)
     if config is None:
         raise S3Error("ObjectLockConfigurationNotFoundError", BucketName=call.bucket)
     rule: Value = None
@@ -82,7 +82,7 @@ async def put_retention(call: S3Call) -> Response:
     if document.stripped_text("Mode") or document.stripped_text("RetainUntilDate"):
         mode = _parse_mode(document)
         until_ms = lock_headers.parse_retain_until(document.required_text("RetainUntilDate").strip())
-    entry = await stat_object(call)
+    entry = await stat_object(call.for_lookups())
     if not call.is_directory_key:
         bypass = lock_headers.wants_bypass(call.request)
         await call.store.set_retention(call.path, mode, until_ms, revision=entry.revision, bypass_governance=bypass)
@@ -101,7 +101,7 @@ async def put_legal_hold(call: S3Call) -> Response:
     status = (await call.read_xml_body("LegalHold")).stripped_text("Status")
     if status not in ("ON", "OFF"):
         raise S3Error("MalformedXML", "Status must be ON or OFF")
-    entry = await stat_object(call)
+    entry = await stat_object(call.for_lookups())
     if not call.is_directory_key:
         await call.store.set_legal_hold(call.path, status == "ON", revision=entry.revision)
     elif status == "ON":
@@ -111,7 +111,7 @@ async def put_legal_hold(call: S3Call) -> Response:
 
 async def _read_lock(call: S3Call) -> tuple[Entry, ObjectLock]:
     """Return the requested version and its lock. Raise S3Error if object lock is not enabled for it."""
-    entry = await stat_object(call)
+    entry = await stat_object(call.for_lookups())
     if entry.object_lock is None:
         await call.require_object_lock()
     return entry, entry.object_lock or ObjectLock()

@@ -95,7 +95,7 @@ async def _missing_key_error(call: S3Call, path: str, bucket: str) -> S3Error:
     error.headers = {"x-amz-delete-marker": "false"}
     settings = await call.bucket_settings_for(path)
     if settings.is_versioned:
-        async for one in iter_key_history(call, path, settings, page_size=1):
+        async for one in iter_key_history(call.for_lookups(), path, settings, page_size=1):
             if one.entry is None and one.id:
                 error.headers = delete_marker_headers(one.id)
             break

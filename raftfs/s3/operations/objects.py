@@ -227,7 +227,7 @@ async def stat_object(
 async def _find_directory_key(call: S3Call, path: str) -> Entry | None:
     """Return the first entry of a directory in key order, which is the directory itself if it is a key."""
     try:
-        return await call.store.first_entry_in_key_order(path)
+        return await call.for_lookups().store.first_entry_in_key_order(path)
     except (errors.Unauthorized, errors.Forbidden):  # a public key can be read, but not listed
         with suppress(errors.Unauthorized, errors.Forbidden, errors.NotFound, errors.NotADirectory):
             if (found := await call.store.stat(path)).public:
@@ -336,7 +336,7 @@ async def get_object_attributes(call: S3Call) -> Response:
 
 
 async def get_tagging(call: S3Call) -> Response:
-    entry = await stat_object(call)
+    entry = await stat_object(call.for_lookups())
     return xml_response("Tagging", tag_set_xml(attributes.stored_tags(entry)), headers=await call.version_header(entry))
 
 
@@ -376,7 +376,7 @@ async def _tag_noncurrent_version(call: S3Call, tags: dict[str, str]) -> None:
 async def _set_tags_and_respond(call: S3Call, tags: dict[str, str], status: int) -> Response:
     changes = {**attributes.changes_to_remove_tags(), **attributes.tags_to_metadata(tags)}
     while True:
-        entry = await stat_object(call)
+        entry = await stat_object(call.for_lookups())
         try:
             if isinstance(entry, Version) and entry.until is not None:
                 await _tag_noncurrent_version(call, tags)

@@ -64,7 +64,7 @@ async def _has_file_directory_conflict(call: S3Call) -> bool:
     """Return True if the key is ``a`` but ``a/`` exists, or vice versa. The write will then fail, and must not change
     the other key's ACL."""
     try:
-        return ((await call.store.stat(call.path)).type == "directory") != call.is_directory_key
+        return ((await call.for_lookups().store.stat(call.path)).type == "directory") != call.is_directory_key
     except (errors.NotFound, errors.NotADirectory):
         return False
 

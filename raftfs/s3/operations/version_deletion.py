@@ -83,7 +83,7 @@ async def delete_directory_key(call: S3Call, path: str, if_match: FileRevision |
     try:
         await call.store.commit(Transaction(TransactionRequest(operations=[remove])))
     except errors.DirectoryNotEmpty:
-        entry = await call.store.stat(path)
+        entry = await call.for_lookups().store.stat(path)
         changes = Transaction()
         changes.set_metadata(path, dict.fromkeys(entry.metadata), if_match=if_match)
         if entry.public:

@@ -91,7 +91,7 @@ async def list_versions(call: S3Call) -> Response:
         cursor = await _parse_cursor(call, settings, marker)
         page = await _list_version_page(call, settings, prefix, delimiter, cursor, limit)
     else:
-        found = await list_page(call, prefix, delimiter, marker, limit)
+        found = await list_page(call.for_lookups(), prefix, delimiter, marker, limit)
         versions = [_ListedVersion(key, NULL_ID, entry, True) for key, entry in found.objects]
         page = _VersionPage(versions, found.prefixes, None if found.last_key is None else _Cursor(found.last_key))
     grants = await grants_for_metadata(call)
@@ -177,7 +177,7 @@ async def _list_version_page(
     if (
         prefix.endswith("/")
         and last.key < prefix
-        and (own_key := await _directory_key_listing_entry(call, prefix)) is not None
+        and (own_key := await _directory_key_listing_entry(call.for_lookups(), prefix)) is not None
     ):
         versions.append(own_key)
         last = _Cursor(prefix)

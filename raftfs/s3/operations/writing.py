@@ -9,7 +9,6 @@ from typing import Final, NamedTuple, TypeAlias
 
 from raftfs import errors, paths
 from raftfs.client.api.transactions import Transaction
-from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.pending_write import PendingWrite
 from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.errors import RaftfsError
@@ -28,6 +27,7 @@ from raftfs.models.transactions import (
     TransactionResult,
     WriteOperation,
 )
+from raftfs.net.key_listing import KeyListingPage
 from raftfs.net.memory_budget import MemoryBudget, Reservation
 from raftfs.net.spool import Spool, next_piece
 from raftfs.net.tokens import make_upload_name
@@ -196,7 +196,7 @@ async def create_directory_key(
     that ``remove_empty_directories`` leaves it alone."""
     new = {**metadata, attributes.DIRECTORY_FLAG: "true", attributes.CONTENT_TYPE_KEY: content_type}
     try:
-        present = await call.store.stat(call.path)
+        present = await call.for_lookups().store.stat(call.path)
     except (errors.NotFound, errors.NotADirectory):
         present = None
     old: dict[str, str | None] = {} if present is None else dict.fromkeys(present.metadata)
@@ -222,6 +222,7 @@ async def _commit_if_bucket_exists(call: S3Call, changes: Transaction) -> Transa
         try:
             return await call.store.commit(changes)
         except errors.Forbidden:  # a client with access to only a part of the bucket cannot check the bucket itself
+            await call.require_bucket()  # the denial may be that of creating the bucket
             changes.conditions = others
             return await call.store.commit(changes)
         except errors.PreconditionFailed as error:
@@ -230,22 +231,29 @@ async def _commit_if_bucket_exists(call: S3Call, changes: Transaction) -> Transa
             raise
 
 
-async def remove_empty_directories(store: GatewayClient, bucket: str, directories: Iterable[str]) -> None:
+async def remove_empty_directories(call: S3Call, directories: Iterable[str]) -> None:
     """Remove these directories and their ancestors if they are empty and have no metadata, because S3 clients would see
     each as a key. Directories that cannot be removed now are skipped."""
     pending = sorted(set(directories), key=len, reverse=True)
     while pending:
         path = pending.pop(0)
-        if path == bucket or not paths.is_inside(path, bucket):
+        if path == call.bucket_path or not paths.is_inside(path, call.bucket_path):
             continue
         try:
-            found = (await store.list_keys_page(path, limit=1)).entries
+            found = (await _list_first_key(call, path)).entries
             if len(found) != 1 or found[0].path != path or found[0].metadata:
                 continue
             remove = RemoveOperation(path=path, type="directory", if_match=found[0].revision)
-            await store.commit(Transaction(TransactionRequest(operations=[remove])))
+            await call.store.commit(Transaction(TransactionRequest(operations=[remove])))
         except RaftfsError:
             continue
         parent = paths.split(path)[0]
         if parent not in pending:
             pending.append(parent)
+
+
+async def _list_first_key(call: S3Call, directory: str) -> KeyListingPage:
+    try:
+        return await call.store.list_keys_page(directory, limit=1)
+    except errors.Forbidden:  # a key may delete without listing; the result is not shown to it
+        return await call.gateway_store.list_keys_page(directory, limit=1)

@@ -9,7 +9,7 @@ from raftfs import permissions
 from raftfs.compatibility.formats import Since
 from raftfs.errors import AlreadyExists, NotFound, UpgradeUnfinished
 from raftfs.http import Request, Response, header_names, json_response
-from raftfs.models import S3Secret, TokenEntry, TokenList, TokenRequest, Whoami
+from raftfs.models import KeyRestriction, S3Secret, TokenEntry, TokenList, TokenRequest, Whoami
 from raftfs.models.temporary_keys import TemporaryKeyRequest
 from raftfs.net.headers import CHECKS_ACTIONS
 from raftfs.net.tokens import digest_of, s3_token
@@ -181,7 +181,7 @@ class TokenRoutes(RouteGroup):
             # An older gateway would not check the actions that only S3 tells apart.
             raise NotFound(f"the S3 key {request.path!r} is restricted to actions: upgrade the gateway to use it")
         is_chosen = token is not None and token.digest == _chosen_key_digest(token.name, secret)
-        found = {"secret": secret, "chosen": is_chosen}
+        found = {"secret": secret, "chosen": is_chosen, "restriction": token and _restriction_of(token)}
         return json_response(found, headers={header_names.CHECKS_S3_KEYS: "true"} if checks_keys else None)
 
     @json_write_endpoint(
@@ -244,6 +244,14 @@ def _person_json(token: Token) -> dict[str, Any]:
         return {}
     kind = "session" if token.is_session else "personal_key"
     return {"kind": kind, "person": person_id(token.person), "display_name": token.person.name or None}
+
+
+def _restriction_of(token: Token) -> KeyRestriction | None:
+    if token.has_changing_grants:
+        return "policy"
+    if any(map(permissions.is_restricted, token.grants)):
+        return "actions"
+    return None
 
 
 def _chosen_key_digest(name: str, secret: str) -> bytes | None:

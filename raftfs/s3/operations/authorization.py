@@ -1,0 +1,189 @@
+"""Checks an operation against the actions of a restricted key, before it starts.
+
+The nodes enforce the actions that protect data. They cannot tell which S3 operation a lookup serves, and most
+operations need lookups that their own action does not allow. So the gateway makes S3's finer distinctions here, and
+then lends the operation its own token for those lookups (``S3Call.for_lookups``). Changes always use the key's token.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final, NamedTuple
+
+from raftfs import paths, permissions
+from raftfs.buckets import NULL_ID
+from raftfs.http import Response
+from raftfs.models import Grant, KeyRestriction
+from raftfs.s3.call import PUBLIC_READ, S3Call, directory_for_key_prefix
+from raftfs.s3.operations import forced_deletion
+from raftfs.s3.operations.copying import CopySourceObject
+from raftfs.s3.operations.listing import list_page
+from raftfs.s3.operations.table import S3Operation
+from raftfs.s3.protocol.errors import S3Error
+
+_OPERATIONS_BY_ACTION: Final[Mapping[str, Sequence[str]]] = {
+    "get": ["GetObject", "HeadObject"],
+    "get,get-attributes": ["GetObjectAttributes"],
+    "get-tags": ["GetObjectTagging"],
+    "get-retention": ["GetObjectRetention", "GetObjectLegalHold"],
+    "put": [
+        "PutObject", "PostObject", "CopyObject", "CreateMultipartUpload", "UploadPart", "UploadPartCopy",
+        "CompleteMultipartUpload",
+    ],
+    "delete": ["DeleteObject"],
+    "tag": ["PutObjectTagging"],
+    "tag,delete-tags": ["DeleteObjectTagging"],
+    "list-parts": ["ListParts"],
+    "abort-uploads": ["AbortMultipartUpload"],
+    "set-retention": ["PutObjectRetention"],
+    "set-legal-hold": ["PutObjectLegalHold"],
+    "list": ["ListObjects", "ListObjectsV2", "HeadBucket"],
+    "list-versions": ["ListObjectVersions"],
+    "list-uploads": ["ListMultipartUploads"],
+    "list,listen": ["ListenBucketNotification", "ListenNotification"],
+    "get-location": ["GetBucketLocation"],
+    "get-versioning": ["GetBucketVersioning"],
+    "get-lifecycle": ["GetBucketLifecycleConfiguration"],
+    "get-object-lock": ["GetObjectLockConfiguration"],
+    "get-policy": [  # as in MinIO, which has no actions for the others
+        "GetBucketPolicy", "GetBucketAcl", "GetObjectAcl", "GET ?accelerate", "GET ?logging", "GET ?requestPayment",
+        "GET ?website",
+    ],
+    "get-settings": [
+        "GetBucketCors", "GetBucketNotificationConfiguration", "GetBucketOwnershipControls", "GetBucketPolicyStatus",
+        "GetBucketTagging", "GetPublicAccessBlock", "GET ?encryption", "GET ?replication",
+    ],
+    "publish": [
+        "PutBucketPolicy", "DeleteBucketPolicy", "PutBucketAcl", "PutObjectAcl", "PutBucketOwnershipControls",
+        "PutPublicAccessBlock", "DeletePublicAccessBlock",
+    ],
+    "create-bucket": ["CreateBucket"],
+    "delete-bucket": ["DeleteBucket"],
+    "set-versioning": ["PutBucketVersioning"],
+    "set-lifecycle": ["PutBucketLifecycleConfiguration", "DeleteBucketLifecycle"],
+    "set-notifications": ["PutBucketNotificationConfiguration"],
+    "configure": [
+        "PutBucketCors", "DeleteBucketCors", "PutBucketTagging", "DeleteBucketTagging",
+        "PutBucketAccelerateConfiguration", "PutBucketLogging", "PutBucketRequestPayment", "DELETE ?encryption",
+        "DELETE ?replication", "DELETE ?website",
+    ],
+    "admin": ["PutObjectLockConfiguration"],
+}  # fmt: skip
+ACTIONS: Final = {operation: action for action, names in _OPERATIONS_BY_ACTION.items() for operation in names}
+CHECKED_PER_ITEM: Final = ("ListBuckets", "DeleteObjects")
+"""The operations that name no single path. They never get the gateway's token from here."""
+_SETTING_READS: Final = frozenset({"get-location", "get-versioning", "get-lifecycle", "get-object-lock", "get-policy"})
+"""The actions that ``get-settings`` includes."""
+_WITH_PREFIX: Final = (
+    "ListObjects",
+    "ListObjectsV2",
+    "ListObjectVersions",
+    "ListMultipartUploads",
+    "ListenBucketNotification",
+)
+_PROBES: Final = ("HeadBucket", "GetBucketLocation")
+"""Many clients send these before anything else. Any grant in the bucket allows them, unless a policy decides."""
+
+
+class _Need(NamedTuple):
+    actions: str
+    path: str
+    is_directory: bool
+
+
+async def authorize(call: S3Call, operation: str, restriction: KeyRestriction | None) -> None:
+    """Raise AccessDenied unless the key has the operation's actions. For a key with fixed roles, the nodes decide."""
+    if restriction is None or (restriction == "actions" and operation in _PROBES):
+        return
+    # This request counts against the key's rate limit, and fails if the key is revoked.
+    call.grants = (await call.store.whoami()).grants
+    if operation in CHECKED_PER_ITEM:
+        return
+    for need in _needs(call, operation):
+        if not _is_met(need, call.grants):
+            raise _denial(need, call.grants)
+    call.is_authorized = True
+
+
+async def read_if_public(call: S3Call, operation: S3Operation, denial: S3Error) -> Response:
+    """Handle a read that the key's own actions do not allow, as if it were unsigned. Raise ``denial`` if that fails."""
+    call.store = call.anonymous_store
+    call.request.pending_read = None  # it was sent with the key's token
+    try:
+        if operation.name in _WITH_PREFIX:  # a listing that must be empty would succeed without asking the nodes
+            prefix = call.request.query.get_text("prefix")
+            if directory_for_key_prefix(call.bucket, prefix) is None:
+                raise denial
+            await list_page(call, prefix, "/", "", 1)
+        return await operation.handler(call)
+    except S3Error as error:
+        if error.code in ("InvalidAccessKeyId", "AccessDenied"):
+            raise denial from None
+        raise
+
+
+def _denial(need: _Need, grants: Sequence[Grant]) -> S3Error:
+    granted = ", ".join(f"{grant.role}:{grant.prefix}" for grant in grants) or "no permissions"
+    message = f"permission denied: this request requires {need.actions}:{need.path}, but the key has {granted}"
+    return S3Error("AccessDenied", message)
+
+
+def _is_met(need: _Need, grants: Sequence[Grant]) -> bool:
+    if need.actions == "get-location":  # a key that is confined to a directory needs its bucket's region too
+        for grant in grants:
+            if paths.is_inside(grant.prefix, need.path) and need.actions in permissions.actions_of(grant.role):
+                return True
+    if need.actions in _SETTING_READS and permissions.allows(grants, "get-settings", need.path):
+        return True
+    return permissions.allows(grants, need.actions, need.path, is_directory=need.is_directory)
+
+
+def _needs(call: S3Call, operation: str) -> Iterator[_Need]:
+    actions = ACTIONS[operation]
+    if call.key:
+        yield from _needs_for_object(call, operation, actions)
+    elif operation in _WITH_PREFIX:
+        prefix = call.request.query.get_text("prefix")
+        if operation == "ListenBucketNotification":  # its prefix is a pattern
+            prefix = prefix.partition("*")[0]
+        yield _Need(actions, directory_for_key_prefix(call.bucket, prefix) or call.bucket_path, is_directory=True)
+    elif not call.bucket:
+        yield _Need(actions, paths.ROOT, is_directory=True)
+    else:
+        if operation == "DeleteBucket" and forced_deletion.is_forced(call.request):
+            actions = "writer"  # MinIO has an action of its own for this
+        if operation == "CreateBucket" and call.request.header("x-amz-acl") == PUBLIC_READ:
+            actions += ",publish,get,list"  # the nodes would reject the ACL only after creating the bucket
+        yield _Need(actions, call.bucket_path, is_directory=True)
+
+
+def _needs_for_object(call: S3Call, operation: str, actions: str) -> Iterator[_Need]:
+    version = call.request.query.get("versionId")
+    if operation == "DeleteObject" and version not in (None, NULL_ID):  # without versioning, "null" is the object
+        actions = "delete-versions"
+    elif actions.split(",")[0] == "get" and version not in (None, NULL_ID):
+        actions += ",get-versions"
+    elif operation == "CreateMultipartUpload":  # the nodes would reject these only at the completion
+        actions += _actions_for_upload_headers(call)
+    try:
+        path = call.path
+    except S3Error:  # the operation reports an invalid key, or finds nothing there
+        path = call.bucket_path
+    yield _Need(actions, path, call.is_directory_key)
+
+    if operation in ("CopyObject", "UploadPartCopy"):
+        source = CopySourceObject(call)
+        actions = "get" if source.version in (None, NULL_ID) else "get,get-versions"
+        yield _Need(actions, source.path, source.key.endswith("/"))
+
+
+def _actions_for_upload_headers(call: S3Call) -> str:
+    actions = ""
+    if call.request.header("x-amz-acl") == PUBLIC_READ:
+        actions += ",publish"
+    lock = call.requested_lock
+    if lock is not None and lock.mode is not None:
+        actions += ",set-retention"
+    if lock is not None and lock.legal_hold:
+        actions += ",set-legal-hold"
+    return actions
