@@ -1031,7 +1031,8 @@ class Version(Entry):
     - ``moved_by``: who put the version at this path by a rename or a restore, if it was written earlier.
     - ``ended_by``: who replaced, moved or deleted it.
     - ``is_kept``: true if a history policy keeps it beyond the cluster's history.
-    - ``is_hidden``: true if it had the ID "null" and was replaced or deleted, so that S3 does not list it.
+    - ``is_hidden``: true if S3 does not list it: it had the ID "null" and was replaced or deleted, or it belongs to a
+      deleted bucket with the same name.
 
     For a noncurrent version that was imported, ``since`` only orders it among the others, and only ``at`` reads it.
     """

@@ -49,6 +49,20 @@ async def test_a_promoted_standby_has_the_version_ids_of_the_source(sites):
     assert await read_versions(target, *names) == expected
 
 
+async def test_a_recreated_bucket_shows_no_old_versions_after_a_failover(sites):
+    source, target = sites
+    await source.create_bucket("docs", versioning="Enabled")
+    old = [await source.write(path, b"old") for path in ("/docs/plan", "/docs/plan", "/docs/gone", "/docs/gone")]
+    await catch_up(sites)
+    await source.delete_bucket("docs", force=True)
+    await source.create_bucket("docs", versioning="Enabled")
+    new = await source.write("/docs/plan", b"new")
+    await catch_up(sites)
+    await promote(target)
+    assert [await target.find_version(one.path, one.version_id) for one in old] == [None] * 4
+    assert await target.find_version(new.path, new.version_id) is not None
+
+
 async def test_promotion_skips_the_revisions_that_the_source_may_have_used(sites):
     source, target = sites
     await source.write("/a", b"")

@@ -34,7 +34,7 @@ CONFIGURATION = {
     "access_policy": "",
     "binding": "number",
     "cors_origin": "",
-    "history_policy": "",
+    "history_policy": "deleted_at",
     "lifecycle": "version since dated_after set_ms due_ms late_ms passed_ms totals",
     "lock_configuration": "",
     "owner": "key token account",

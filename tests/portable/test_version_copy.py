@@ -95,6 +95,23 @@ async def describe(client: AsyncClient) -> dict[str, list[VersionRecord]]:
     }
 
 
+@pytest.mark.parametrize("is_current", [False, True])
+async def test_versions_can_be_copied_again_into_a_recreated_bucket(clusters: Clusters, is_current: bool) -> None:
+    client = await start(clusters, "a")
+    records = [version(1, "null"), marker(2), version(3), version(4, is_current=is_current)]
+    await write(client, [*records[:-1], version(4), version(5, is_current=True)])
+    await client.delete_bucket("bucket", force=True)
+    await client.create_bucket("bucket", versioning="Enabled")
+    if not is_current:
+        records.append(marker(6))
+    await write(client, records)
+    await assert_history(client, records)
+    await client.write(KEY, b"newer")
+    for record in (records[0], records[2], records[3]):
+        found = await client.find_version(KEY, record.version_id)
+        assert await client.read(KEY, revision=found.at) == data_of(record)
+
+
 async def test_copy_has_the_same_versions_and_a_second_run_changes_nothing(clusters: Clusters) -> None:
     source = await start(clusters, "a", has_locks=True)
     target = await start(clusters, "b", has_locks=True)

@@ -73,10 +73,10 @@ def select_visible_entries(
             origin = item.contents_revision
             version = settings.version_id_of(item)
         is_null = version in ("", NULL_ID)
-        if is_null and (had_null or item.is_hidden):
+        if item.is_hidden or (is_null and had_null):
             # If an old file was renamed over a locked version, that must not hide it.
             is_locked = isinstance(item, Version) and item.object_lock is not None
-            version = str(origin) if is_locked else ""
+            version = str(origin) if is_null and is_locked else ""
         had_null = had_null or is_null
         if isinstance(item, Removal):
             start = first_visible_revision(item)

@@ -341,7 +341,9 @@ SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
         # The IDs of the delete markers that each revision created; see ``storage.version_ids``.
         "CREATE TABLE marker_id (revision INTEGER PRIMARY KEY, id TEXT NOT NULL)",
         # NULL means no limit; see ``storage.history_policies``.
-        "CREATE TABLE history_policy (path TEXT PRIMARY KEY, age_s INTEGER, versions INTEGER, ended_ms INTEGER)",
+        """CREATE TABLE history_policy (
+            path TEXT PRIMARY KEY, age_s INTEGER, versions INTEGER, ended_ms INTEGER,
+            deleted_at INTEGER NOT NULL DEFAULT 0)""",
         "CREATE INDEX history_policy_by_end ON history_policy (ended_ms) WHERE ended_ms IS NOT NULL",
         # See ``storage.kept_versions``. The columns from inode to metadata are those of ``version``.
         """CREATE TABLE kept_version (

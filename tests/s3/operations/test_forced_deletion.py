@@ -87,6 +87,22 @@ def test_bucket_is_deleted_with_its_contents(s3: Any, bucket: str) -> None:
             force_delete(s3, bucket, key)
 
 
+def test_new_bucket_lacks_the_versions_of_a_deleted_one(endpoint: Endpoint, s3: Any, bucket: str) -> None:
+    enable_versioning(s3, bucket)
+    old_ids = [s3.put_object(Bucket=bucket, Key=key)["VersionId"] for key in ("k", "k", "gone")]
+    s3.delete_object(Bucket=bucket, Key="gone")
+    force_delete(s3, bucket)
+    s3.create_bucket(Bucket=bucket)
+    enable_versioning(s3, bucket)
+    assert listed_keys(s3, bucket) == set()
+    for version in old_ids[:2]:
+        with pytest.raises(ClientError, match="NoSuchVersion"):
+            s3.get_object(Bucket=bucket, Key="k", VersionId=version)
+    s3.delete_object(Bucket=bucket, Key="k", VersionId=s3.put_object(Bucket=bucket, Key="k")["VersionId"])
+    assert listed_keys(s3, bucket) == set()
+    endpoint.fs.delete_bucket(bucket)  # it counts as empty
+
+
 def test_nothing_is_deleted_under_object_lock(s3: Any) -> None:
     s3.create_bucket(Bucket="forced-locked", ObjectLockEnabledForBucket=True)
     s3.put_object(Bucket="forced-locked", Key="d/free")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
@@ -175,22 +176,23 @@ class BucketRoutes(RouteGroup):
                 return False
             has_policy = reader.history_policy(path) or any(not one.ended_ms for one in reader.history_policies(path))
             kept_files, _ = reader.kept_usage(path)
-        if has_policy and kept_files:
-            return True
         try:
             versioning = buckets.decode_versioning(stat.metadata)
         except MalformedSetting:
             versioning = Versioning("Enabled", (0,))  # hides no version
         if versioning.status is None:
-            return False
+            return bool(has_policy and kept_files)
 
         page = KeyHistoryPage([], [], after="")
         while page.after is not None:
             read = partial(_read_next_versions, path, page)
             options = ReadOptions(timeout_s=request.remaining_s())
             page, _ = await self.service.files.query(path, options, read, needed="delete-bucket")
-            if any(one.until is None or not versioning.predates(one.until) for one in page.entries):
-                return True
+            for one in page.entries:
+                if one.is_hidden:
+                    continue
+                if one.until is None or (has_policy and one.is_kept) or not versioning.predates(one.until):
+                    return True
         return False
 
     async def _end_public_access_if_missing(self, path: str, write: WriteOptions) -> None:
@@ -223,7 +225,10 @@ def configure_command(path: str, settings: models.BucketSettings, if_match: int 
 
 def _read_next_versions(path: str, previous: KeyHistoryPage, reader: Reader) -> KeyHistoryPage:
     after = previous.after or ""
-    return reader.key_history(path, limit=limits.PAGE_ENTRIES_DEFAULT, after=after, before=previous.before)
+    page = reader.key_history(path, limit=limits.PAGE_ENTRIES_DEFAULT, after=after, before=previous.before)
+    with suppress(MalformedSetting):  # then no version is marked as hidden
+        reader.add_version_ids(page.entries, [])
+    return page
 
 
 def read_bucket_page(cursor: str | None, limit: int, now_ms: int, reader: Reader) -> models.BucketList:

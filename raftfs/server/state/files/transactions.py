@@ -33,7 +33,6 @@ from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.authorship import is_valid_author
 from raftfs.server.state.storage.batch_insert import InsertBuffer
 from raftfs.server.state.storage.counters import skip_used_numbers
-from raftfs.server.state.storage.kept_versions import find_kept_id
 from raftfs.server.state.storage.schema import StateMeta
 
 
@@ -88,8 +87,7 @@ class TransactionCommandHandler:
             check_path(path, self._meta.rules)
             present = namespace.find(self._db, path)
             is_current = present is not None and namespace.decode_record(present.metadata).version_id == version_id
-            kept = find_kept_id(self._db, path, version_id)
-            if is_current or (kept is not None and kept.version_id == version_id):
+            if is_current or self._tree.version_ids.is_kept(path, version_id):
                 raise Rejected(Code.ALREADY_EXISTS, f"do[{number}]: {path} already has the version {version_id!r}")
 
     def _apply_replicator_transaction(self, command: Transaction, change: StandbyMarkerChange) -> Result:

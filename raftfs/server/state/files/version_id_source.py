@@ -11,6 +11,8 @@ from blake3 import blake3
 from raftfs.buckets import NULL_ID, MalformedSetting, Versioning, bucket_of
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Envelope, Transaction
+from raftfs.server.state.storage.history_policies import load_bucket_deletion
+from raftfs.server.state.storage.kept_versions import KeptRow, find_kept_id
 from raftfs.server.state.storage.locked_versions import origin_of
 from raftfs.server.state.storage.namespace import VersionRow, decode_record
 from raftfs.server.state.storage.schema import StateMeta
@@ -63,6 +65,15 @@ class VersionIdSource:
             return NULL_ID
         # The revisions at which the source enables versioning later cannot be compared with a standby's.
         return NULL_ID if self._is_copy() and not is_marker else ""
+
+    def is_kept(self, path: str, version_id: str) -> bool:
+        """Return True if a kept version or marker of the path's present bucket has exactly this ID."""
+        row = find_kept_id(self._db, path, version_id)
+        return row is not None and row.version_id == version_id and not self.is_of_former_bucket(row)
+
+    def is_of_former_bucket(self, row: KeptRow) -> bool:
+        """Return True if the row's bucket was deleted, and a new one with versioning has its name."""
+        return row.until <= load_bucket_deletion(self._db, row.path) and self.versioning(row.path).status is not None
 
     def generate(self, revision: int) -> str:
         """Return a new ID. A cluster that was restored from older disks repeats revisions and state hashes, but its

@@ -2,6 +2,7 @@
 
 A key has one null version. A newer null entry, or a deletion that predates versioning, hides the older ones, but these
 can outlast it: a snapshot holds them after it is pruned, or it is forgotten or expires alone. They must stay hidden.
+So must all entries of a former bucket with the same name (see ``storage.history_policies``), whatever their IDs.
 """
 
 from __future__ import annotations
@@ -15,26 +16,38 @@ from raftfs.server.state.commands import HistoryPolicy
 from raftfs.server.state.queries.path_history import PastVersion, PathHistory, Removal, VersionSpan, history_position
 from raftfs.server.state.queries.pending_keeping import PendingEntries
 from raftfs.server.state.storage import namespace
-from raftfs.server.state.storage.history_policies import find_history_policy
+from raftfs.server.state.storage.history_policies import find_history_policy, load_bucket_deletion
 from raftfs.server.state.storage.kept_versions import find_kept_data, find_kept_id, supports_kept_versions
 from raftfs.server.state.storage.locked_versions import origin_of, rows_of_data
 from raftfs.server.state.storage.schema import INTEGER_MAX
 
 
+def end_of(entry: VersionSpan | PastVersion | Removal) -> int | None:
+    return entry.revision if isinstance(entry, Removal) else entry.until
+
+
 class ReplacedNulls:
-    """Those of one path. ``settled``: within a command, the revision before it; what ended later is not kept yet."""
+    """Those of one path. ``settled``: within a command, the revision before it; what ended later is not kept yet.
+    ``at``: the revision that is being read, after which a deletion of the bucket hides nothing."""
 
     def __init__(
         self, db: sqlite3.Connection, history: PathHistory, path: str, versioning: Versioning,
-        settled: int = INTEGER_MAX,
+        settled: int = INTEGER_MAX, at: int = INTEGER_MAX,
     ) -> None:  # fmt: skip
         self._db = db
         self._history = history
         self._path = path
         self._versioning = versioning
         self._settled = settled
+        self._at = at
+
+    def is_of_former_bucket(self, end: int | None) -> bool:
+        """Return True if an entry that ended at this revision belongs to a deleted bucket with the same name."""
+        return end is not None and self._versioning.status is not None and end <= self._deleted_at <= self._at
 
     def __contains__(self, entry: VersionSpan | PastVersion | Removal) -> bool:
+        if self.is_of_former_bucket(end_of(entry)):
+            return True
         versioning = self._versioning
         if versioning.status is None or entry.is_kept:
             return False
@@ -74,6 +87,10 @@ class ReplacedNulls:
         from its own revisions whether the source had versioning then."""
         was_suspended = len(self._versioning.toggles) > 1
         return end <= self._history.oldest_revision and (was_suspended or end <= self._versioning.copied_until)
+
+    @cached_property
+    def _deleted_at(self) -> int:
+        return load_bucket_deletion(self._db, self._path)
 
     @cached_property
     def _kept_null_position(self) -> int:

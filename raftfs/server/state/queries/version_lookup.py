@@ -23,7 +23,7 @@ from raftfs.server.state.queries.path_history import (
     is_file_or_marker,
 )
 from raftfs.server.state.queries.pending_keeping import has_jobs_around
-from raftfs.server.state.queries.replaced_nulls import ReplacedNulls
+from raftfs.server.state.queries.replaced_nulls import ReplacedNulls, end_of
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.history_policies import find_history_policy
 from raftfs.server.state.storage.kept_versions import KeptRow, find_kept_data, find_kept_id, find_kept_position
@@ -108,11 +108,14 @@ def find_versions(
         is_current = bool(entries) and isinstance(entries[0], VersionSpan) and entries[0].until is None
         return {NULL_ID: FoundVersion(entries[0], {entries[0].revision})} if is_current and NULL_ID in ids else {}
 
-    by_id = _group_by_id(db, history, path, entries, versioning)
     replaced = ReplacedNulls(db, history, path, versioning, settled)
+    entries = [one for one in entries if not replaced.is_of_former_bucket(end_of(one))]
+    by_id = _group_by_id(db, history, path, entries, versioning)
     found = {}
     for requested in ids:
         kept = find_kept_id(db, path, requested) if history.has_kept_versions else None
+        if kept is not None and replaced.is_of_former_bucket(kept.until):
+            kept = None
         # An imported decimal ID can also be the alias of another version, which must then be left alone.
         if requested in by_id or (kept is not None and kept.version_id == requested):
             same = by_id.get(requested, [])

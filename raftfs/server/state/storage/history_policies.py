@@ -2,6 +2,9 @@
 
 A policy belongs to a path, so replacing or recreating a directory does not remove it. Only the deletion of its
 top-level directory *ends* it: it then keeps nothing new, and is deleted once that directory can no longer be restored.
+
+The row of a bucket also has ``deleted_at``, the revision at which the bucket was last deleted, unless it has returned
+since. What ended up to then belongs to the *former bucket*, and not to a new one with the same name.
 """
 
 from __future__ import annotations
@@ -10,6 +13,7 @@ import sqlite3
 from typing import Any, NamedTuple
 
 from raftfs import paths
+from raftfs.buckets import bucket_of
 from raftfs.server.state.commands import HistoryPolicy
 from raftfs.server.state.storage.kept_versions import supports_kept_versions
 
@@ -45,6 +49,14 @@ def find_history_policy(db: sqlite3.Connection, path: str) -> StoredPolicy | Non
     return None
 
 
+def load_bucket_deletion(db: sqlite3.Connection, path: str) -> int:
+    """Return ``deleted_at`` for the bucket that contains ``path``, or 0 if it has no former bucket."""
+    if not supports_kept_versions(db):
+        return 0
+    row = db.execute("SELECT deleted_at FROM history_policy WHERE path = ?", (bucket_of(path),)).fetchone()
+    return 0 if row is None else int(row[0])
+
+
 class HistoryPolicies:
     """All policies, cached so that commands need no query."""
 
@@ -67,8 +79,15 @@ class HistoryPolicies:
 
     def store(self, stored: StoredPolicy) -> None:
         row = (stored.path, stored.policy.age_s, stored.policy.versions, stored.ended_ms)
-        self._db.execute("REPLACE INTO history_policy VALUES (?, ?, ?, ?)", row)
+        self._db.execute(
+            "INSERT INTO history_policy (path, age_s, versions, ended_ms) VALUES (?, ?, ?, ?) ON CONFLICT DO UPDATE"
+            " SET age_s = excluded.age_s, versions = excluded.versions, ended_ms = excluded.ended_ms",
+            row,
+        )
         self.by_path[stored.path] = stored
+
+    def set_bucket_deletion(self, bucket: str, revision: int) -> None:
+        self._db.execute("UPDATE history_policy SET deleted_at = ? WHERE path = ?", (revision, bucket))
 
     def delete(self, path: str) -> None:
         self._db.execute("DELETE FROM history_policy WHERE path = ?", (path,))

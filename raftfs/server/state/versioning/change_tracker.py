@@ -11,6 +11,7 @@ from raftfs import paths
 from raftfs.buckets import MalformedSetting, decode_setting, is_bucket_path
 from raftfs.compatibility.formats import Since
 from raftfs.server.state.commands import Code, HistoryPolicy, ImportHistoryPolicy, Result, SetHistoryPolicy
+from raftfs.server.state.files.standby import load_marker_for_path
 from raftfs.server.state.files.tree import FileTree, require_existing
 from raftfs.server.state.queries.events import Change
 from raftfs.server.state.queries.path_history import PathHistory
@@ -140,9 +141,14 @@ class ChangeTracker:
         if change.kind == "removed":
             if is_bucket_path(path) and not self._is_directory(path):
                 self._set_ended(path, self._meta.clock_ms)
+                # A policy of the root outlasts the bucket, and a standby keeps what its source keeps.
+                if self._policies.nearest(path) is None and load_marker_for_path(self._db, path) is None:
+                    self._policies.set_bucket_deletion(path, self._meta.revision)
             if has_files and self._is_under_policy(path):
                 jobs.setdefault(path, before + 1)
             return
+        if is_bucket_path(path):  # it may be the former bucket: a large one is restored elsewhere, and then renamed
+            self._policies.set_bucket_deletion(path, 0)
         if change.kind == "restored":
             self._set_ended(path, None)
         elif change.kind == "renamed":

@@ -53,7 +53,6 @@ from raftfs.server.state.storage.kept_versions import (
     find_kept_data,
     find_kept_id,
     find_kept_revision,
-    insert_kept_row,
     update_kept_row,
 )
 from raftfs.server.state.storage.locked_versions import (
@@ -282,7 +281,7 @@ class VersionImporter:
             read_at=revision,
             version=version,
         )
-        insert_kept_row(self._db, self._tree.contents, self._keeper.scheduled(row))
+        self._keeper.insert(self._keeper.scheduled(row))
         self._tree.contents.release(version.content)  # a new content has one reference, and the row has added its own
         if command.lock is not None:
             span = VersionSpan(version, row.since, until, row.ended_ms, False, revision)
@@ -299,7 +298,7 @@ class VersionImporter:
         marker = VersionRow(0, revision, 0, time_ms, time_ms, None, None, None)
         version_id = self._new_id(revision)
         row = KeptRow(None, path, command.position, revision, time_ms, True, revision, version_id, None, None, marker)
-        insert_kept_row(self._db, self._tree.contents, self._keeper.scheduled(row))
+        self._keeper.insert(self._keeper.scheduled(row))
         return Result(Code.CREATED, self._meta.revision, _stat_of(row))
 
     def _allocate_address(self) -> int:
@@ -319,10 +318,9 @@ class VersionImporter:
             raise Rejected(Code.IS_A_DIRECTORY, "/ is a directory")
         if version_id := self._tree.version_ids.supplied_id:
             self._check_id_is_not_locked(path)
-            kept = find_kept_id(self._db, path, version_id)
             current = namespace.find(self._db, path)
             is_current = current is not None and self._tree.version_ids.shown_id(path, current) == version_id
-            if is_current or (kept is not None and kept.version_id == version_id):
+            if is_current or self._tree.version_ids.is_kept(path, version_id):
                 raise Rejected(Code.ALREADY_EXISTS, f"{path} already has the version {version_id!r}")
         self._check_position(PathHistory(self._db, self._meta.revision), path, position)
 

@@ -19,6 +19,7 @@ from raftfs.server.state.queries.replaced_nulls import ReplacedNulls
 from raftfs.server.state.queries.version_lookup import HistoryTooLong, find_versions
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.forgotten import find_forgotten_entry
+from raftfs.server.state.storage.history_policies import load_bucket_deletion
 from raftfs.server.state.storage.kept_versions import (
     KeptRow,
     delete_kept_row,
@@ -150,16 +151,16 @@ class VersionKeeper:
                 row = _with_id(row, self._tree.version_ids.generate(row.origin))
             elif other is not None:
                 self._supersede_null(other, versioning)
-        insert_kept_row(self._db, self._tree.contents, row)
+        self.insert(row)
 
     def _supersede_null(self, row: KeptRow, versioning: Versioning) -> None:
         """Make way for a newer null version. As in S3, it replaces this one while versioning is suspended. Otherwise
         it is an old file that was moved here, which must not destroy a version."""
-        if row.is_marker or (versioning.status == "Suspended" and not self._is_needed_by_lock(row)):
+        is_replaceable = not self._is_needed_by_lock(row) and not self._tree.version_ids.is_of_former_bucket(row)
+        if row.is_marker or (versioning.status == "Suspended" and is_replaceable):
             self.delete(row)
-            return
-        renamed = _with_id(row, self._tree.version_ids.generate(row.origin))
-        update_kept_row(self._db, row, version_id=renamed.version_id, metadata=renamed.version.metadata)
+        else:
+            self._change_id(row)
 
     def add_row(self, path: str, entry: VersionSpan | Removal) -> None:
         """Keep an entry that has ended and has no row, whatever the policy, so that it can be changed."""
@@ -170,7 +171,19 @@ class VersionKeeper:
                 row = _with_id(row, str(row.origin))
             elif (older := find_kept_id(self._db, path, NULL_ID)) is not None:
                 self._supersede_null(older, versioning)
+        self.insert(row)
+
+    def insert(self, row: KeptRow) -> None:
+        """Add a row. If it is a restored copy of a former bucket's version, that version gives up its ID."""
+        if load_bucket_deletion(self._db, row.path):
+            other = find_kept_id(self._db, row.path, row.version_id)
+            if other is not None and self._tree.version_ids.is_of_former_bucket(other):
+                self._change_id(other)
         insert_kept_row(self._db, self._tree.contents, row)
+
+    def _change_id(self, row: KeptRow) -> None:
+        renamed = self.with_new_id(row)
+        update_kept_row(self._db, row, version_id=renamed.version_id, metadata=renamed.version.metadata)
 
     def _is_newest_null(self, row: KeptRow) -> bool:
         rows_max = self._meta.rules.undelete_rows_max
@@ -221,6 +234,9 @@ class VersionKeeper:
     def _due_ms(self, row: KeptRow) -> int | None:
         """Without a policy, a row lasts as long as the history would. That is also the limit on a standby that
         the source's permanent deletions do not reach."""
+        if self._tree.version_ids.is_of_former_bucket(row):  # it lasts while that bucket can be restored
+            history_ms = load_settings(self._db, self._meta.rules)["history_age_s"] * 1000
+            return self._meta.clock_ms + history_ms if row.due_ms is None else row.due_ms
         policy = self._policies.nearest(row.path, even_ended=True)
         age_s = None if policy is None else policy.age_s
         if policy is None or self._misses_deletions(row.path):

@@ -1,0 +1,53 @@
+"""A new bucket does not inherit the versions of a deleted one with the same name."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftfs.server.state import MakeDirectory, Remove, Rename, Undelete
+from raftfs.server.state.queries.version_export import VersionExportRequest
+from tests.server.state.versioning.support import DAY_MS, must, prune, read_version, versioned_bucket, versioning
+from tests.server.state.versioning.test_replaced_nulls import KEY, driver, shown_ids
+
+__all__ = ["driver"]  # a fixture
+
+
+def recreate(driver, status="Enabled"):
+    """Return the IDs of the first bucket's versions, newest first, and the last revision at which it existed."""
+    versioned_bucket(driver)
+    ids = [driver.put(KEY, data).stat.version_id for data in (b"1", b"2", b"3")]
+    prune(driver)
+    revision = driver.reader.revision()
+    must(driver, Remove("/b", "directory", recursive=True))
+    must(driver, MakeDirectory("/b"))
+    must(driver, versioning(status))
+    return ids[::-1], revision
+
+
+@pytest.mark.parametrize("status", ["Enabled", "Suspended"])
+def test_old_versions_are_hidden_and_expire(driver, status):
+    old_ids, _ = recreate(driver, status)
+    assert shown_ids(driver) == []
+    assert [read_version(driver, KEY, one) for one in old_ids] == [None] * 3
+    must(driver, versioning("Enabled"))
+    new_ids = [driver.put(KEY, data).stat.version_id for data in (b"4", b"5")]
+    prune(driver)
+    assert shown_ids(driver) == new_ids[::-1]
+    assert driver.reader.kept_usage("/b") == (1, 1)
+
+
+@pytest.mark.parametrize("target", ["/b", "/elsewhere"])
+def test_old_bucket_can_be_restored_with_its_versions(driver, target):
+    old_ids, revision = recreate(driver)
+    prune(driver, DAY_MS // 2)
+    must(driver, Undelete("/b", target=target, revision=revision, replace=True))
+    if target != "/b":
+        must(driver, Rename(target, "/b", replace=True))
+    prune(driver, 40 * DAY_MS)
+    assert [read_version(driver, KEY, one) for one in old_ids] == [b"3", b"2", b"1"]
+
+
+def test_export_that_began_before_the_deletion_has_all_versions(driver):
+    old_ids, revision = recreate(driver)
+    exported = driver.reader.export_versions(VersionExportRequest("/b"), revision=revision).versions
+    assert [one.file.stat.version_id for one in exported] == old_ids
