@@ -97,9 +97,8 @@ class CommandAuthorizer:
                 case commands.ConfigureBucket() if created and created.path == operation.path and not created.exist_ok:
                     yield required_actions.to_configure(operation.names, is_new_bucket=True), operation.path
                 case commands.SetMetadata() if created and created.path == operation.path:
-                    yield from self._permissions_for_directory(
-                        required_actions.to_set_metadata(operation), operation.path
-                    )
+                    needed = required_actions.to_set_metadata(operation)
+                    yield from self._permissions_for_directory(needed, operation.path)
                 case _:
                     yield from self._required_permissions(operation)
             created = operation if isinstance(operation, commands.MakeDirectory) else None
@@ -162,9 +161,8 @@ class CommandAuthorizer:
                 yield "admin", command.path
             case commands.SetLifecycle():
                 yield "set-lifecycle", command.path
-                if not self._caller.has_role(
-                    "admin", paths.ROOT
-                ):  # as for ``Forget``: rules also delete a standby's history
+                # As for ``Forget``: rules also delete a standby's history.
+                if not self._caller.has_role("admin", paths.ROOT):
                     self._reject_if_standby(command.path)
             case commands.SetQuota():
                 yield "admin", paths.split(command.path)[0]

@@ -3,7 +3,8 @@
 import {make} from "./dom.js";
 
 const ROLES = ["reader", "writer", "admin"];
-const COMMON_ACTIONS = ["get,list,put,delete", "put", "reader,put,delete"];  // an application, uploads only, backups
+// An application, uploads only, and backups. None starts like a role, so that typing a role's name selects that role.
+const COMMON_ACTIONS = ["get,list,put,delete", "put", "put,delete,reader"];
 
 export const formatGrants = grants => grants.map(grant => `${grant.role}:${grant.prefix}`).join(" ") || "cluster status only";
 
