@@ -22,6 +22,7 @@ from raftfs.lifecycle_rules import TAGS_KEY
 from raftfs.revisions import StoreRevision
 from raftfs.server.state import Reader
 from raftfs.server.state import commands as c
+from raftfs.server.state.access.tokens import load_token
 from raftfs.server.state.lock_records import DefaultRetention, ObjectLock, Retention
 from raftfs.server.state.queries.path_history import PastVersion
 from raftfs.server.state.storage.patches import apply_patches
@@ -115,9 +116,7 @@ class RetentionChecker:
                 self.tokens[token.id] = command.grants
             case c.ImportToken() if token := self.reader.token(name=command.token.name):
                 self.tokens[token.id] = token.grants
-            case c.SignIn() | c.CreatePersonalKey() | c.CreateDependentKey() if token := self.reader.token(
-                digest=command.digest
-            ):
+            case c.SignIn() | c.CreatePersonalKey() if token := self.reader.token(digest=command.digest):
                 self.tokens[token.id] = token.grants
             case c.SetClock(time_ms=now_ms) if now_ms < self._clock_ms:
                 self._clock_ms = now_ms
@@ -200,9 +199,11 @@ class RetentionChecker:
             promise.end_ms = 0
 
     def _is_administrator(self, token: int, path: str) -> bool:
+        stored = self.reader.run_query(load_token, token)
+        grants = stored.grants if stored is not None and stored.has_changing_grants else self.tokens[token]
         return any(
             grant.role == "admin" and paths.is_inside(top, grant.prefix) and paths.is_inside(path, top)
-            for grant in self.tokens[token] for top in self._defaults
+            for grant in grants for top in self._defaults
         )  # fmt: skip
 
     def _promise_for(self, stat: c.Stat) -> Promise:

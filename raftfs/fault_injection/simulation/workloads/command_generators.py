@@ -560,7 +560,9 @@ def _chosen_secret(s: CommandSource) -> c.ChosenSecret | None:
 def _set_user(s: CommandSource) -> c.SetUser:
     policy = _access_policy(s)
     name = f"user-{s.name()}"
-    return c.SetUser(name, _chosen_secret(s), s.often(), s.pick(None, []), [policy.name], [s.name()], [policy])
+    return c.SetUser(
+        name, _chosen_secret(s), s.often(), s.pick(None, [policy.name]), [policy.name], [s.name()], [policy]
+    )
 
 
 def _delete_access_policy(s: CommandSource) -> Script:
@@ -574,9 +576,10 @@ def _update_service_account(s: CommandSource) -> Script:
     digest = s.rng.randbytes(32)
     name = f"account-{s.name()}"
     yield c.SetUser(parent, _chosen_secret(s))
-    yield c.CreateDependentKey(name, digest, "s" * 8, parent)
+    yield c.CreateDependentKey(name, digest, "s" * 8, parent, details=c.AccountDetails())
     restriction = s.pick(None, [c.Grant(*s.pick(*_GRANTS))])
-    yield c.UpdateServiceAccount(name, _chosen_secret(s), s.often(), s.pick(None, "", "{}"), restriction, s.name())
+    policy = "" if restriction is None else "{}"
+    yield c.UpdateServiceAccount(name, _chosen_secret(s), s.often(), policy, restriction, s.name(), s.name())
 
 
 def _revoke_person(s: CommandSource) -> Script:
@@ -611,7 +614,12 @@ def _import_token(s: CommandSource) -> Script:
     yield command
     if bindings is None:
         dependent = c.TokenCreate(s.name() + "-key", [], s.rng.randbytes(32), s3_secret="s" * 40)
-        yield replace(command, token=dependent, parent=token.name, restriction=s.pick(None, token.grants))
+        account = replace(command, token=dependent, parent=token.name, parent_grants=token.grants)
+        yield replace(account, restriction=s.pick(None, token.grants), details=c.AccountDetails())
+    policy = _access_policy(s)
+    yield c.SetAccessPolicy(policy)
+    user = c.TokenCreate(f"user-{s.name()}", policy.grants, s.rng.randbytes(32), s3_secret="s" * 40)
+    yield c.ImportToken(user, 1, None, 0, None, None, None, None, policies=[policy.name], is_disabled=not s.often())
 
 
 def _lineage(s: CommandSource) -> list[c.Ancestor]:
