@@ -183,9 +183,10 @@ class S3Gateway:
                 "InvalidRequest", "Request specific response headers cannot be used for anonymous GET requests."
             )
         call = self._build_request_context(request, ANONYMOUS_SIGNER, request.header(PAYLOAD_HASH) or UNSIGNED_PAYLOAD)
+        call.reject_unsupported_headers()
         if not is_read:
             call.store = self._keys.anonymous_writer(request.bucket)
-        call.reject_unsupported_headers()
+            await authorization.authorize(call, operation.name, "policy")
         if operation.name == "GetBucketLocation" and await policies.reveals_location(self._keys.gateway_store, call):
             return buckets.location_response(self._settings.region)
         try:

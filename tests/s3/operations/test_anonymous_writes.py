@@ -79,6 +79,7 @@ def test_an_uploader_writes_and_deletes_but_cannot_read(endpoint: Endpoint, s3: 
         outcome(anyone.list_objects_v2, Bucket=bucket),
         outcome(anyone.copy_object, **target, CopySource=f"{bucket}/parts"),
         outcome(anyone.put_object, **target, Body=b"x", ACL="public-read"),
+        outcome(anyone.create_multipart_upload, **target, ACL="public-read"),
         outcome(anyone.put_object_acl, **target, ACL="public-read"),
         outcome(anyone.put_object_tagging, **target, Tagging={"TagSet": []}),
         outcome(anyone.delete_object, **target, VersionId="null"),
@@ -87,9 +88,11 @@ def test_an_uploader_writes_and_deletes_but_cannot_read(endpoint: Endpoint, s3: 
         outcome(anyone.delete_bucket, Bucket=bucket),
     ]
     assert denied == ["AccessDenied"] * len(denied)
+    assert outcome(anyone.put_object, **target, Body=b"x", IfNoneMatch="*") == "PreconditionFailed"
+    assert outcome(anyone.put_object, **target, Body=b"x", ACL="private") == "ok"
     anyone.delete_object(Bucket=bucket, Key="deep/er/b")
     anyone.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": "a"}, {"Key": "folder/"}]})
-    assert [entry.name for entry in endpoint.fs.list(f"/{bucket}", recursive=True) if entry.type == "file"] == ["parts"]
+    assert [entry.name for entry in endpoint.fs.list(f"/{bucket}")] == ["parts"]
 
 
 def test_only_the_named_actions_and_prefixes_are_allowed(s3: Any, anyone: Any, bucket: str) -> None:
@@ -99,7 +102,7 @@ def test_only_the_named_actions_and_prefixes_are_allowed(s3: Any, anyone: Any, b
     keys = ["inbox.txt", "in/a", "all/a", "all", "allowed", "i", "trash/a"]
     written = [key for key in keys if outcome(anyone.put_object, Bucket=bucket, Key=key, Body=b"x") == "ok"]
     assert written == ["inbox.txt", "in/a", "all/a"]
-    assert outcome(anyone.copy_object, Bucket=bucket, Key="all/c", CopySource=f"{bucket}/all/a") == "ok"
+    assert outcome(anyone.copy_object, Bucket=bucket, Key="in/b", CopySource=f"{bucket}/all/a") == "ok"
     assert outcome(anyone.copy_object, Bucket=bucket, Key="all/b", CopySource=f"{bucket}/in/a") == "AccessDenied"
 
     version = s3.head_object(Bucket=bucket, Key="all/a")["VersionId"]

@@ -22,7 +22,7 @@ def test_mc_anonymous_sets_reads_back_and_removes_policies(run: Shell, fs: Clien
     assert len(run("mc anonymous links --recursive r/$BUCKET/dir").split()) == 2
     run("mc anonymous set none r/$BUCKET/dir && mc anonymous set download r/$BUCKET")
     assert statuses() == ["200"] * 6
-    assert "s3:" in run("mc anonymous set public r/$BUCKET 2>&1 || true")
+    assert "allow_anonymous_writes" in run("mc anonymous set public r/$BUCKET 2>&1 || true")
     run("mc anonymous set none r/$BUCKET")
     assert statuses() == ["403"] * 6
     assert "`private`" in run("mc anonymous get r/$BUCKET")
