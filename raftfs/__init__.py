@@ -81,6 +81,7 @@ if TYPE_CHECKING:
     from raftfs.models import WatchEvent as WatchEvent
     from raftfs.models import Whoami as Whoami
     from raftfs.models import WitnessReport as WitnessReport
+    from raftfs.models.binding_conditions import BindingCondition as BindingCondition
     from raftfs.models.buckets import Bucket as Bucket
     from raftfs.models.buckets import CorsRule as CorsRule
     from raftfs.models.buckets import HistoryPolicy as HistoryPolicy
@@ -99,6 +100,8 @@ if TYPE_CHECKING:
     from raftfs.models.sign_in import DeviceAuthorization as DeviceAuthorization
     from raftfs.models.sign_in import Provider as Provider
     from raftfs.models.sign_in import ProviderDetails as ProviderDetails
+    from raftfs.models.sign_in import RejectedSignIn as RejectedSignIn
+    from raftfs.models.sign_in import RejectedSignInList as RejectedSignInList
     from raftfs.models.temporary_keys import TemporaryKey as TemporaryKey
     from raftfs.models.transactions import OperationResult as OperationResult
     from raftfs.models.transactions import TransactionResult as TransactionResult
@@ -132,10 +135,12 @@ _PUBLIC_NAMES_BY_MODULE = {
     "raftfs.paths": "StorePath",
     "raftfs.server.node": "Node",
     "raftfs.testing": "LocalCluster",
+    "raftfs.models.binding_conditions": "BindingCondition",
     "raftfs.models.buckets": "Bucket CorsRule HistoryPolicy HistoryPolicyStatus NotificationRule PublicAccessBlock",
     "raftfs.models.lifecycle": "Lifecycle LifecyclePass LifecyclePreview LifecycleRule",
     "raftfs.models.object_lock": "LockedVersion LockedVersionList ObjectLockConfig",
-    "raftfs.models.sign_in": "Binding Credential DeviceAuthorization Provider ProviderDetails",
+    "raftfs.models.sign_in": "Binding Credential DeviceAuthorization Provider ProviderDetails RejectedSignIn "
+    "RejectedSignInList",
     "raftfs.models.temporary_keys": "TemporaryKey",
     "raftfs.models.transactions": "OperationResult TransactionResult",
     "raftfs.models.undo": "ChangeList UndoneChange UndoResult",

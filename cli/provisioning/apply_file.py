@@ -21,7 +21,7 @@ from raftfs.config import ConfigModel
 from raftfs.disk import text_files
 from raftfs.errors import ConfigError, InvalidRequest
 from raftfs.models import CorsRequest, SettingsPatch
-from raftfs.models.binding_conditions import Condition, all_conditions, reject_display_claims
+from raftfs.models.binding_conditions import BindingCondition, all_conditions, reject_display_claims
 from raftfs.models.buckets import BucketSettings, CorsRule, PublicAccessBlock, is_bucket_name
 from raftfs.models.iam_policy import policy_grants
 from raftfs.models.lifecycle import LifecycleRule
@@ -320,7 +320,7 @@ class BindingSpec(ConfigModel):
     provider: str = Field(min_length=1)
     claim: str | None = Field(default=None, min_length=1)
     value: str | None = Field(default=None, min_length=1)
-    conditions: list[Condition] = Field(default_factory=list)
+    conditions: list[BindingCondition] = Field(default_factory=list)
     trust_claims: bool = False
     grants: list[_Grant] = Field(min_length=1, max_length=limits.TOKEN_GRANTS_MAX)
 
@@ -341,7 +341,7 @@ class BindingSpec(ConfigModel):
                 raise ValueError(f"a claim, value or prefix can have at most {limits.CLAIM_BYTES_MAX} bytes")
 
     @property
-    def all_conditions(self) -> list[Condition]:
+    def all_conditions(self) -> list[BindingCondition]:
         return all_conditions(self.claim, self.value, self.conditions)
 
 

@@ -32,7 +32,7 @@ _OWNER_CLAIMS: Final = _PATH_CLAIMS | _ID_CLAIMS | {"groups", "groups_direct"}
 """What a stranger cannot choose at GitHub or GitLab. Anybody can call a reusable workflow (``job_workflow_ref``)."""
 
 
-class Condition(_Request):
+class BindingCondition(_Request):
     """A condition of a binding. It holds if the ``claim``, or an element of it if it is a list, equals ``value`` or
     starts with ``prefix``. Dots in ``claim`` select a nested claim, as in ``realm_access.roles``."""
 
@@ -58,7 +58,7 @@ class Condition(_Request):
         return f"{self.claim}{operator}{self.text}"
 
 
-def parse_condition(text: str) -> Condition:
+def parse_condition(text: str) -> BindingCondition:
     """Parse ``CLAIM=VALUE`` or ``CLAIM^=PREFIX``. Raises InvalidRequest."""
     left, _, right = text.partition("=")
     claim = left.removesuffix("^")
@@ -67,22 +67,24 @@ def parse_condition(text: str) -> Condition:
     if claim.endswith(("!", "~", "$", "*")):
         raise InvalidRequest(f"{text!r} has an unknown operator: use = for a value, or ^= for a prefix")
     if left.endswith("^"):
-        return Condition(claim=claim, prefix=right)
-    return Condition(claim=claim, value=right)
+        return BindingCondition(claim=claim, prefix=right)
+    return BindingCondition(claim=claim, value=right)
 
 
-def all_conditions(claim: str | None, value: str | None, others: Iterable[Condition] | None) -> list[Condition]:
+def all_conditions(
+    claim: str | None, value: str | None, others: Iterable[BindingCondition] | None
+) -> list[BindingCondition]:
     """Combine the short form ``claim`` and ``value`` with the other conditions. The result is sorted, because a new
     order must not count as a change, which would revoke sessions. Raises InvalidRequest."""
     conditions = set(others or ())
     if claim and value:
-        conditions.add(Condition(claim=claim, value=value))
+        conditions.add(BindingCondition(claim=claim, value=value))
     elif claim or value or not conditions:
         raise InvalidRequest("a binding needs a claim and a value, or conditions")
     return sorted(conditions, key=str)
 
 
-def as_fields(conditions: Sequence[Condition]) -> tuple[str, str, list[Condition]]:
+def as_fields(conditions: Sequence[BindingCondition]) -> tuple[str, str, list[BindingCondition]]:
     """Return the fields ``claim``, ``value`` and ``conditions``. One exact condition takes the short form, which
     earlier releases understand. Otherwise they see an empty claim, which they reject."""
     if len(conditions) == 1 and conditions[0].value is not None:
@@ -94,7 +96,7 @@ def is_editable(claim: str) -> bool:
     return _EDITABLE_CLAIM.fullmatch(claim) is not None
 
 
-def reject_display_claims(conditions: Iterable[Condition]) -> None:
+def reject_display_claims(conditions: Iterable[BindingCondition]) -> None:
     for condition in conditions:
         if condition.claim in DISPLAY_CLAIMS:
             raise InvalidRequest(
@@ -103,7 +105,7 @@ def reject_display_claims(conditions: Iterable[Condition]) -> None:
             )
 
 
-def reject_editable_claims(conditions: Iterable[Condition], claims_in_use: Collection[str]) -> None:
+def reject_editable_claims(conditions: Iterable[BindingCondition], claims_in_use: Collection[str]) -> None:
     """Reject other names and addresses, except those that the provider's bindings already rely on."""
     for condition in conditions:
         if is_editable(condition.claim) and condition.claim not in claims_in_use:
@@ -113,7 +115,7 @@ def reject_editable_claims(conditions: Iterable[Condition], claims_in_use: Colle
             )
 
 
-def binding_warnings(conditions: Sequence[Condition], issuer: str | None = None) -> list[str]:
+def binding_warnings(conditions: Sequence[BindingCondition], issuer: str | None = None) -> list[str]:
     """Return the reasons why a binding probably matches nobody, or more than was intended."""
     warnings = [warning for condition in conditions for warning in _condition_warnings(condition, issuer)]
     for claim in sorted(_SINGLE_VALUED_CLAIMS):
@@ -128,7 +130,7 @@ def binding_warnings(conditions: Sequence[Condition], issuer: str | None = None)
     return warnings
 
 
-def _condition_warnings(condition: Condition, issuer: str | None) -> Iterator[str]:
+def _condition_warnings(condition: BindingCondition, issuer: str | None) -> Iterator[str]:
     claim = condition.claim
     text = condition.text
     if is_editable(claim):
@@ -152,11 +154,11 @@ def _ends_inside_name(claim: str, prefix: str) -> bool:
     return claim in _PATH_CLAIMS and not re.search(r"[/:@|]$|:ref:|@refs/", prefix)
 
 
-def _names_owner(condition: Condition) -> bool:
+def _names_owner(condition: BindingCondition) -> bool:
     return condition.claim in _OWNER_CLAIMS and (condition.prefix is None or "/" in condition.prefix)
 
 
-def _contradict(conditions: Sequence[Condition]) -> bool:
+def _contradict(conditions: Sequence[BindingCondition]) -> bool:
     """Return True if no single text meets all conditions. If any does, the longest of their own texts does."""
     longest = max((one.text for one in conditions), key=len, default="")
     return not all(longest == one.value or (one.prefix and longest.startswith(one.prefix)) for one in conditions)

@@ -13,7 +13,7 @@ from pydantic import ConfigDict, Field, model_validator
 from raftfs import limits
 from raftfs.buckets import ObjectOwnership, VersioningStatus
 from raftfs.models import Grant, RetentionMode, _Request, _Response
-from raftfs.models.binding_conditions import Condition
+from raftfs.models.binding_conditions import BindingCondition
 from raftfs.models.buckets import CorsRule, NotificationRule, PublicAccessBlock
 from raftfs.models.lifecycle import LifecycleRule
 from raftfs.net.tokens import public_share_name, share_name
@@ -154,7 +154,7 @@ class BindingRecord(NamedRecord):
     provider: str
     claim: str
     value: str
-    conditions: list[Condition] = Field(default_factory=list, max_length=limits.BINDING_CONDITIONS_MAX)
+    conditions: list[BindingCondition] = Field(default_factory=list, max_length=limits.BINDING_CONDITIONS_MAX)
     grants: list[Grant]
     created_ms: _TimeMs | None = None
     ancestors: list[AncestorRecord] = Field(default_factory=list)

@@ -8,7 +8,7 @@ from pydantic import Field, model_validator
 
 from raftfs import limits
 from raftfs.models import Grant, TokenEntry, _Request, _Response, _Seconds
-from raftfs.models.binding_conditions import Condition, all_conditions
+from raftfs.models.binding_conditions import BindingCondition, all_conditions
 
 _Text = Annotated[str, Field(min_length=1, max_length=limits.JWT_BYTES_MAX)]
 _Sha256 = Annotated[str, Field(pattern="^[0-9a-f]{64}$")]
@@ -166,7 +166,7 @@ class BindingRequest(_Request):
     provider: str
     claim: str | None = None
     value: str | None = None
-    conditions: list[Condition] | None = Field(default=None, max_length=limits.BINDING_CONDITIONS_MAX)
+    conditions: list[BindingCondition] | None = Field(default=None, max_length=limits.BINDING_CONDITIONS_MAX)
     grants: list[Grant] = Field(min_length=1, max_length=limits.TOKEN_GRANTS_MAX)
     trust_claims: bool | None = None
 
@@ -184,7 +184,7 @@ class Binding(_Response):
     provider: str
     claim: str
     value: str
-    conditions: list[Condition] = Field(default_factory=list)
+    conditions: list[BindingCondition] = Field(default_factory=list)
     grants: list[Grant]
     warnings: list[str] = Field(default_factory=list)
     creator: str | None = None

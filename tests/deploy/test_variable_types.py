@@ -229,7 +229,8 @@ PROVIDER_SECRET = "client-secret-from-the-vault"
 def test_identity_providers_reach_the_node_and_their_secrets_no_output(tmp_path: Path) -> None:
     (ca := tmp_path / "ca.pem").write_text("first")
     (other_ca := tmp_path / "other.pem").write_text("second")
-    company = {"name": "company", "issuer": "https://login.example.org", "client_id": "raftfs", "ca": str(ca)}
+    company: dict[str, object] = {"name": "company", "issuer": "https://login.example.org", "client_id": "raftfs"}
+    company |= {"ca": str(ca), "client_auth": "client_secret_post", "device_flow": False}
     pods = {"name": "pods", "issuer": "kubernetes", "audiences": ["raftfs"], "keys_file": str(ca)}
     given = {"raftfs_providers": [company, pods], "raftfs_provider_secrets": {"company": PROVIDER_SECRET}}
     hosts = {
@@ -250,6 +251,7 @@ def test_identity_providers_reach_the_node_and_their_secrets_no_output(tmp_path:
     (tmp_path / "node.toml").write_text(config)
     assert run(["node", "check", "--config", str(tmp_path / "node.toml")]) == 0
     first, second = tomllib.loads(config)["auth"]["providers"]
+    assert (first["client_auth"], first["device_flow"]) == ("client_secret_post", False)
     loaded = re.findall(r"^LoadCredential=(provider-.+):/etc/raftfs/\1$", unit, re.MULTILINE)
     assert [first["client_secret_file"], first["ca"], second["keys_file"]] == [
         f"/run/credentials/raftfs-node.service/{name}" for name in loaded

@@ -5,15 +5,15 @@ from __future__ import annotations
 import pytest
 
 from raftfs.errors import InvalidRequest
-from raftfs.models.binding_conditions import Condition, binding_warnings, parse_condition, reject_editable_claims
+from raftfs.models.binding_conditions import BindingCondition, binding_warnings, parse_condition, reject_editable_claims
 
 GITHUB = "https://token.actions.githubusercontent.com"
 GITLAB = "https://gitlab.com"
 
 
 def test_first_equals_sign_ends_the_claim() -> None:
-    assert parse_condition("groups=cn=a^=b") == Condition(claim="groups", value="cn=a^=b")
-    assert parse_condition("ref^=refs/tags/") == Condition(claim="ref", prefix="refs/tags/")
+    assert parse_condition("groups=cn=a^=b") == BindingCondition(claim="groups", value="cn=a^=b")
+    assert parse_condition("ref^=refs/tags/") == BindingCondition(claim="ref", prefix="refs/tags/")
     for text in ("groups", "groups=", "ref^=", "^=a", "ref!=main", "ref~=v.*"):
         with pytest.raises(InvalidRequest):
             parse_condition(text)
@@ -55,5 +55,5 @@ def test_names_and_addresses_are_recognized_in_any_spelling() -> None:
     )
     for claim in claims.split():
         with pytest.raises(InvalidRequest, match="can often change"):
-            reject_editable_claims([Condition(claim=claim, value="ada")], ())
-    reject_editable_claims([Condition(claim="email_verified", value="true")], ())
+            reject_editable_claims([BindingCondition(claim=claim, value="ada")], ())
+    reject_editable_claims([BindingCondition(claim="email_verified", value="true")], ())

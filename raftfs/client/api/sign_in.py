@@ -28,7 +28,7 @@ from raftfs.errors import (
     UpgradeUnfinished,
 )
 from raftfs.models import TokenEntry, TokenList
-from raftfs.models.binding_conditions import Condition, all_conditions, as_fields, parse_condition
+from raftfs.models.binding_conditions import BindingCondition, all_conditions, as_fields, parse_condition
 from raftfs.models.sign_in import (
     AuthorizationCode,
     Binding,
@@ -161,7 +161,7 @@ class SignInMixin(BaseClientMixin):
         value: str | None = None,
         grants: Iterable[str] = (),
         *,
-        conditions: Iterable[str | Condition] = (),
+        conditions: Iterable[str | BindingCondition] = (),
         trust_claims: bool = False,
         timeout: float | None = None,
     ) -> Binding:

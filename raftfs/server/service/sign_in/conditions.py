@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from raftfs.models.binding_conditions import Condition, as_fields
+from raftfs.models.binding_conditions import BindingCondition, as_fields
 from raftfs.server.state import Grant, commands
 
 
 def binding_command(
-    name: str, provider: str, conditions: Sequence[Condition], grants: list[Grant]
+    name: str, provider: str, conditions: Sequence[BindingCondition], grants: list[Grant]
 ) -> commands.SetBinding:
     claim, value, others = as_fields(conditions)
     stored = [commands.ClaimCondition(one.claim, one.text, is_prefix=one.prefix is not None) for one in others]
     return commands.SetBinding(name, provider, claim, value, grants, replace=True, conditions=stored)
 
 
-def condition_model(stored: commands.ClaimCondition) -> Condition:
+def condition_model(stored: commands.ClaimCondition) -> BindingCondition:
     if stored.is_prefix:
-        return Condition(claim=stored.claim, prefix=stored.text)
-    return Condition(claim=stored.claim, value=stored.text)
+        return BindingCondition(claim=stored.claim, prefix=stored.text)
+    return BindingCondition(claim=stored.claim, value=stored.text)
