@@ -108,7 +108,8 @@ NEXT_EDITS: Sequence[SourceEdit] = (
         "        command = MakeDirectory(normalize(request.path), "
         'request.query.get("parents"), exist_ok=not if_absent)\n'
         "        try:\n"
-        "            return entry_response(await self.service.proposer.write(command, write))\n",
+        "            return entry_response("
+        "_without_unreadable_metadata(await self.service.proposer.write(command, write)))\n",
         "        label = 'new' if request.path.endswith('-labelled') else ''\n"
         "        parents = request.query.get('parents')\n"
         "        command = MakeDirectory(normalize(request.path), parents, exist_ok=not if_absent, label=label)\n"
