@@ -7,6 +7,7 @@ as by a PutObject of its own, with the client's key. A failure at that stage lea
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import AsyncIterator, Iterator
 from contextlib import closing
 from copy import copy
@@ -36,6 +37,8 @@ _PAX_HEADERS: Final = (
     "expires",
 )  # fmt: skip
 """The prefixes of the headers that a member can set for itself. None of them needs a further permission."""
+_HEADER_PATTERN: Final = re.compile(r"[A-Za-z0-9!#$&'*+.^_`|~-]+\n[^\x00-\x08\x0a-\x1f\x7f]*")
+"""A name and a value that HTTP could have carried, separated by a line break."""
 _CONCURRENCY: Final = 16
 
 
@@ -107,6 +110,8 @@ def _member_request(call: S3Call, key: str, member: ArchiveMember) -> S3Request:
     for keyword, value in member.pax.items():
         name = keyword.removeprefix(_PAX_HEADER_PREFIX)
         if name != keyword and name.lower().startswith(_PAX_HEADERS):
+            if _HEADER_PATTERN.fullmatch(f"{name}\n{value}") is None:
+                raise S3Error("InvalidArgument", f"The member {member.name} has an invalid header {name!r}")
             headers[name] = value
         elif keyword.startswith("minio."):
             raise not_implemented_error(f"the keyword {keyword} in the header of the member {member.name}")

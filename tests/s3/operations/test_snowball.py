@@ -79,6 +79,7 @@ def test_invalid_archive_stores_nothing(s3: Any, bucket: str) -> None:
         (good + archive(member("link", type=tarfile.SYMTYPE, linkname="/etc")), "extracting link"),
         (good + archive(member("k", pax_headers={"minio.versionId": "1"})), "minio.versionId"),
         (good + archive(member("k", pax_headers={"minio.metadata.x-amz-acl": "public-read"})), "x-amz-acl"),
+        (good + archive(member("k", pax_headers={"minio.metadata.Content-Type": "a/b\r\nc: d"})), "invalid header"),
         (good + archive(member("k", pax_headers={"comment": "x" * 20_000})), "too long"),
         (good + good[:1000], "truncated"),
         (good + b"?" + good[1:], "bad checksum"),
