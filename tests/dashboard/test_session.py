@@ -301,6 +301,7 @@ def test_administrator_creates_and_deletes_a_binding_and_revokes_a_person(
     browser.find(".table tr", "groups = guests")
     browser.find(".table tr", "ref_type = tag and sub starts with repo:a/b")
     browser.find(".table tr .warn", "also matches")
+    client.binding_delete("release")
     wait_for_dialog_to_close(browser)
 
     forget_user(browser)
