@@ -30,6 +30,7 @@ TREES: Final = 10
 
 _DIRECTORY_FILES: Final = 1000
 _ENTRY_COMMANDS: Final = 20_000  # large entries rewrite the pages of the chunk table less often
+_READ_BYTES: Final = 1024 * 1024
 _CHUNK_BYTES: Final = 64  # a chunk needs the same bookkeeping at any size
 
 
@@ -66,6 +67,12 @@ def drop_from_page_cache(data_dir: Path, numbers: Iterable[int]) -> None:
     for number in numbers:
         with chunk_path(data_dir / "chunks", digest(number)).open("rb", buffering=0) as file:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+def load_database_into_page_cache(data_dir: Path) -> None:
+    with (data_dir / "state.db").open("rb", buffering=0) as file:
+        while file.read(_READ_BYTES):
+            pass
 
 
 def _apply_puts(data_dir: Path, files: int, members: list[str]) -> tuple[int, int]:

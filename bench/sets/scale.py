@@ -171,11 +171,12 @@ class _Store:
         self.record("Writing, syncing and renaming a file without raftfs, CPU time", "ms", 1000 * cpu_s / _PLAIN_FILES)
 
     def measure_gets(self) -> None:
-        """The page cache would hold a larger part of the smaller store, so both get the same state of the cache."""
+        """At both sizes, the page cache holds the state database, and at first none of the chunks that are read."""
         numbers = random.sample(range(self.files), min(self.files, _READ_FILES))
         numbers = [number for number in numbers if number not in self._changed]
         for node in self._cluster.nodes:
             large_state.drop_from_page_cache(self._cluster.data_dir(node), numbers)
+            large_state.load_database_into_page_cache(self._cluster.data_dir(node))
         read: list[int] = []
 
         async def get(client: AsyncClient, number: int) -> None:
