@@ -11,7 +11,7 @@ from raftfs.net.key_listing import MEDIA_TYPE, decode_page
 
 
 def test_fields_that_a_newer_node_appends_are_ignored() -> None:
-    known = ("/b/k", "file", 3, 7, 1000, {"a": "b"}, 5)
+    known = ("/b/k", "file", 3, 7, 1000, {"a": "b"}, 5, "text/plain")
     body = msgspec.msgpack.encode({"entries": [(*known, "new")], "next": "k", "revision": 9, "new": 1})
     page = decode_page(body, MEDIA_TYPE)
     assert (list(map(astuple, page.entries)), page.next, page.revision) == ([known], "k", 9)

@@ -19,7 +19,7 @@ async def test_rate_limit_allows_a_one_second_burst_then_a_steady_rate(tmp_path:
             taken = 0
             for _ in range(attempts):
                 try:
-                    with access.acting_as(Caller("x", [], token, requests_per_s=10)):
+                    with access.acting_as(Caller(f"token{token}", [], token, requests_per_s=10)):
                         taken += 1
                 except TooManyRequests as error:
                     waits_s.append(error.retry_after_s)
