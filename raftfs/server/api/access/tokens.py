@@ -161,7 +161,7 @@ class TokenRoutes(RouteGroup):
     @operation(
         "GET /v1/tokens/{name}/s3",
         "Get the secret of an S3 key, which S3 gateways use to verify signatures.",
-        headers=(Parameter(CHECKS_ACTIONS, "Must be sent if the key is restricted to actions."),),
+        headers=(Parameter(CHECKS_ACTIONS, "Must be sent if the key is restricted to actions or by a policy."),),
         responses={200: ResponseSpec("The secret of the S3 key.", S3Secret)},
         raises=(NotFound,),
         query=(_DISABLED,),
@@ -176,12 +176,12 @@ class TokenRoutes(RouteGroup):
             raise NotFound(f"there is no S3 key {request.path!r}")
         checks_keys = current_caller() is None and self.service.reader.applied_position().format >= Since.S3_KEY_CHECK
         token = self.service.reader.token(name=request.path)
-        is_restricted = token is not None and any(map(permissions.is_restricted, token.grants))
-        if is_restricted and CHECKS_ACTIONS not in request.headers:
+        restriction = None if token is None else _restriction_of(token)
+        if restriction is not None and CHECKS_ACTIONS not in request.headers:
             # An older gateway would not check the actions that only S3 tells apart.
-            raise NotFound(f"the S3 key {request.path!r} is restricted to actions: upgrade the gateway to use it")
+            raise NotFound(f"the S3 key {request.path!r} has actions or a policy: upgrade the gateway to use it")
         is_chosen = token is not None and token.digest == _chosen_key_digest(token.name, secret)
-        found = {"secret": secret, "chosen": is_chosen, "restriction": token and _restriction_of(token)}
+        found = {"secret": secret, "chosen": is_chosen, "restriction": restriction}
         return json_response(found, headers={header_names.CHECKS_S3_KEYS: "true"} if checks_keys else None)
 
     @json_write_endpoint(
