@@ -25,7 +25,9 @@ from tests.s3.operations.test_anonymous_writes import policy
 from tests.s3.test_fast_path import CountingServer, GatewayPair, exchange, signed
 from tests.s3.test_notifications import wait_for
 from tests.server.api.test_fast_path import requires_fast_path
+from tests.support import iam_policies
 from tests.support.clusters import SMALL_RESERVE_BYTES
+from tests.support.s3_requests import DENIED, Key, Request
 
 without_access_control = pytest.mark.parametrize("ways", ["no access control"], indirect=True)
 
@@ -141,3 +143,22 @@ def test_anonymous_writes_end_with_the_setting(ways: GatewayPair) -> None:
     assert fs.read("/bucket/in/anonymous") == b"first"
     fs.set_bucket_policy("bucket", None)
     fs.remove("/bucket/in", recursive=True)
+
+
+@without_access_control
+def test_actions_and_policies_apply_without_access_control(ways: GatewayPair) -> None:
+    url, fs = ways.endpoint.url, ways.endpoint.fs
+    reading = iam_policies.policy(iam_policies.allow("GetObject", "bucket/*"))
+    fs.user_set("user", secret="user-secret", policies=["readonly"])
+    with_role = Key(url, "role", fs.token_create("role", ["reader:/"], s3=True))
+    restricted = [
+        Key(url, "actions", fs.token_create("actions", ["get:/bucket"], s3=True)),
+        Key(url, "user", "user-secret"),
+        Key(url, "parent", fs.token_create("parent", ["admin:/"], s3=True)).assume_role(reading),
+    ]
+    for key in restricted * 2:  # the second time, the gateway has cached the key
+        key.must("GET", "/bucket/k")
+        for request in (Request("PUT", "/bucket/k", "lost"), Request("DELETE", "/bucket/k"), Request("GET", "/bucket")):
+            assert key.outcome(request) == DENIED
+    assert fs.read("/bucket/k") == b"kept"
+    with_role.must("PUT", "/bucket/role", "as in earlier releases")

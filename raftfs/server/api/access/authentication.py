@@ -52,28 +52,7 @@ class Authenticator:
         caller = await self._authenticate(request)
         _record_for_audit(request, caller)
         request.claim_connection_share(caller.name)
-        # Forwarders often poll the progress of an upload; polls do not count toward the client's rate limit.
-        with self._access.acting_as(caller, counted=not request.has_parameter("peek")):
-            try:
-                await self._require_route_access(request, caller)
-                response = await handler(request)
-            except Forbidden:
-                if caller.record is not None and caller.record.has_changing_grants:
-                    await self._access.require_valid_caller(request.remaining_s())  # this node may lack a new grant
-                raise
-        if need is RequiredAccess.PATHS and not caller.touched and not request.relayed and response.status < 400:
-            raise RaftfsError(f"internal server error: {request.method} {request.route} did not check permissions")
-        return response
-
-    async def _require_route_access(self, request: Request, caller: Caller) -> None:
-        if request.required_access is RequiredAccess.ADMIN:
-            caller.require_role("admin", ROOT)
-            await self._access.require_valid_caller(request.remaining_s())
-        if request.required_access is RequiredAccess.RIGHTS and not caller.grants:
-            raise Forbidden(
-                f"permission denied: this request requires a permission on at least one path, and {caller.name} "
-                "has none (its token or certificate grants no role, such as reader, on any path)"
-            )
+        return await run_as_caller(self._access, caller, request, handler)
 
     def authorize_from_local_state(self, request: Request) -> Caller | None:
         """Return the caller if its token is already in this node's state and permits this file request. Otherwise
@@ -182,6 +161,36 @@ class Authenticator:
         if digest is None or digest in self._root_digests:
             return None if digest is None else Caller("root token", ALL_PERMISSIONS, author=_ROOT_AUTHOR)
         return self._access.find_caller(digest)
+
+
+async def run_as_caller(
+    access: AccessControl, caller: Caller, request: Request, handler: Callable[[Request], Awaitable[Response]]
+) -> Response:
+    """Run a handler with the caller's permissions and rate limit."""
+    # Forwarders often poll the progress of an upload; polls do not count toward the client's rate limit.
+    with access.acting_as(caller, counted=not request.has_parameter("peek")):
+        try:
+            await _require_route_access(access, caller, request)
+            response = await handler(request)
+        except Forbidden:
+            if caller.record is not None and caller.record.has_changing_grants:
+                await access.require_valid_caller(request.remaining_s())  # this node may lack a new grant
+            raise
+    needs_paths = request.required_access is RequiredAccess.PATHS
+    if needs_paths and not caller.touched and not request.relayed and response.status < 400:
+        raise RaftfsError(f"internal server error: {request.method} {request.route} did not check permissions")
+    return response
+
+
+async def _require_route_access(access: AccessControl, caller: Caller, request: Request) -> None:
+    if request.required_access is RequiredAccess.ADMIN:
+        caller.require_role("admin", ROOT)
+        await access.require_valid_caller(request.remaining_s())
+    if request.required_access is RequiredAccess.RIGHTS and not caller.grants:
+        raise Forbidden(
+            f"permission denied: this request requires a permission on at least one path, and {caller.name} "
+            "has none (its token or certificate grants no role, such as reader, on any path)"
+        )
 
 
 def _record_for_audit(request: Request, caller: Caller) -> None:

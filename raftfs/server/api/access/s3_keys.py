@@ -1,8 +1,8 @@
-"""Revocation of S3 keys on a node without access control.
+"""S3 keys on a node without access control.
 
-An S3 gateway names the key of each request in the Authorization header. The node rejects a revoked key exactly as it
-would a revoked token, but applies neither the key's permissions nor its rate limit. This authenticates nobody: it only
-saves the gateway a separate read of the key for each request.
+An S3 gateway names the key of each request in the Authorization header, which authenticates nobody. The node rejects a
+revoked key exactly as it would a revoked token, and so saves the gateway a separate read of the key for each request.
+A key with roles has full access and no rate limit, as in earlier releases. Actions and policies are enforced.
 """
 
 from __future__ import annotations
@@ -12,10 +12,14 @@ from collections.abc import Awaitable, Callable
 from functools import lru_cache
 from typing import Final
 
+from raftfs import permissions
 from raftfs.errors import Unauthorized
 from raftfs.http import Request, Response, header_names
+from raftfs.models import KeyRestriction
 from raftfs.server.api.access.anonymous_writers import identify_anonymous_writer, parse_anonymous_write
+from raftfs.server.api.access.authentication import run_as_caller
 from raftfs.server.service.authorization import ALL_PERMISSIONS, AccessControl, Caller
+from raftfs.server.state import Token
 
 _KEY_HEADER: Final = re.compile(rf"{header_names.S3_KEY_SCHEME} ([0-9a-f]{{64}})")
 _SHARE_ROUTES: Final = ("shares", "share", "policy")
@@ -23,13 +27,15 @@ _SHARE_ROUTES: Final = ("shares", "share", "policy")
 
 def find_key_caller(access: AccessControl, request: Request) -> Caller | None:
     """Return the caller for the request's S3 key, or None if it names none. Raises Unauthorized if the key is not in
-    this node's state, which may be outdated."""
+    this node's state, which may be outdated, or if the request needs ``run_with_key`` for another reason."""
     if parse_anonymous_write(request) is not None:
         raise Unauthorized("an anonymous write needs the bucket's current policy")
     if (digest := _key_digest(request.headers.get("Authorization"))) is None:
         return None
     if (found := access.find_caller(digest)) is None:
         raise Unauthorized("the S3 key is unknown to this node")
+    if _is_restricted(found):
+        raise Unauthorized("the permissions of the S3 key must be checked")
     return _unrestricted(found)
 
 
@@ -43,12 +49,27 @@ async def run_with_key(
             return await handler(request)
     if (digest := _key_digest(request.headers.get("Authorization"))) is None:
         return await handler(request)
-    caller = _unrestricted(await access.authenticate(digest=digest, timeout_s=request.remaining_s()))
-    with access.acting_as(caller, counted=False):
+    caller = await access.authenticate(digest=digest, timeout_s=request.remaining_s())
+    if _is_restricted(caller):
+        return await run_as_caller(access, caller, request, handler)
+    with access.acting_as(_unrestricted(caller), counted=False):
         if request.route not in _SHARE_ROUTES:
             return await handler(request)
         await access.require_valid_caller(request.remaining_s())
     return await handler(request)  # a share that belonged to the key would expire with it
+
+
+def restriction_of(token: Token) -> KeyRestriction | None:
+    """Return None for a key that has only fixed roles."""
+    if token.has_changing_grants:
+        return "policy"
+    if any(map(permissions.is_restricted, token.grants)):
+        return "actions"
+    return None
+
+
+def _is_restricted(caller: Caller) -> bool:
+    return caller.record is not None and restriction_of(caller.record) is not None
 
 
 def _unrestricted(caller: Caller) -> Caller:

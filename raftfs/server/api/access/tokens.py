@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from raftfs import permissions
 from raftfs.compatibility.formats import Since
 from raftfs.errors import AlreadyExists, NotFound, UpgradeUnfinished
 from raftfs.http import Request, Response, header_names, json_response
-from raftfs.models import KeyRestriction, S3Secret, TokenEntry, TokenList, TokenRequest, Whoami
+from raftfs.models import S3Secret, TokenEntry, TokenList, TokenRequest, Whoami
 from raftfs.models.temporary_keys import TemporaryKeyRequest
 from raftfs.net.headers import CHECKS_ACTIONS
 from raftfs.net.tokens import digest_of, s3_token
 from raftfs.paths import ROOT, normalize
+from raftfs.server.api.access.s3_keys import restriction_of
 from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.parameters import FLAG_SCHEMA
@@ -176,7 +176,7 @@ class TokenRoutes(RouteGroup):
             raise NotFound(f"there is no S3 key {request.path!r}")
         checks_keys = current_caller() is None and self.service.reader.applied_position().format >= Since.S3_KEY_CHECK
         token = self.service.reader.token(name=request.path)
-        restriction = None if token is None else _restriction_of(token)
+        restriction = None if token is None else restriction_of(token)
         if restriction is not None and CHECKS_ACTIONS not in request.headers:
             # An older gateway would not check the actions that only S3 tells apart.
             raise NotFound(f"the S3 key {request.path!r} has actions or a policy: upgrade the gateway to use it")
@@ -244,14 +244,6 @@ def _person_json(token: Token) -> dict[str, Any]:
         return {}
     kind = "session" if token.is_session else "personal_key"
     return {"kind": kind, "person": person_id(token.person), "display_name": token.person.name or None}
-
-
-def _restriction_of(token: Token) -> KeyRestriction | None:
-    if token.has_changing_grants:
-        return "policy"
-    if any(map(permissions.is_restricted, token.grants)):
-        return "actions"
-    return None
 
 
 def _chosen_key_digest(name: str, secret: str) -> bytes | None:
