@@ -12,8 +12,14 @@ _TYPE_DESCRIPTIONS: Final = {
 
 
 def plural(count: int, noun: str, nouns: str | None = None) -> str:
-    """Return a count with its noun: "1 file", "2 files". ``nouns`` is the plural, if that is not ``noun`` + "s"."""
-    return f"{count} {noun if count == 1 else nouns or noun + 's'}"
+    """Return a count with its noun: "1 file", "2 files". ``nouns`` is the plural, if that is irregular."""
+    return f"{count} {noun if count == 1 else nouns or _regular_plural(noun)}"
+
+
+def _regular_plural(noun: str) -> str:
+    if noun.endswith("y") and not noun.endswith(("ay", "ey", "oy")):
+        return f"{noun[:-1]}ies"
+    return f"{noun}s"
 
 
 def human_bytes(count: int) -> str:

@@ -21,17 +21,11 @@ class Omission(msgspec.Struct, frozen=True):
 
     def __str__(self) -> str:
         """Return a text such as ``7 share links (/a, /b, ...): exporting them requires admin:/``."""
-        text = plural(self.count, self.what, _plural_form(self.what))
+        text = plural(self.count, self.what)
         if self.examples:
             more = ", ..." if self.count > len(self.examples) else ""
             text += f" ({', '.join(self.examples)}{more})"
         return f"{text}: {self.reason}"
-
-
-def _plural_form(noun: str) -> str:
-    if noun.endswith("y") and not noun.endswith("ey"):
-        return f"{noun[:-1]}ies"
-    return f"{noun}s"
 
 
 class Omissions:
