@@ -81,7 +81,9 @@ def to_remove(command: commands.Remove, reader: Reader) -> str:
     # Deleting a bucket ends its history policies, and thereby deletes the versions that they keep.
     if command.recursive or command.kind != "directory":
         return "delete-bucket,delete,delete-versions"
-    if reader.history_policy(command.path) or reader.history_policies(command.path):
+    # Those of a former bucket with this name have ended already, and keep their deadline.
+    has_own_policy = any(one.ended_ms is None for one in reader.history_policies(command.path))
+    if has_own_policy or reader.history_policy(command.path):
         return "delete-bucket,delete-versions"
     return "delete-bucket"
 

@@ -114,6 +114,7 @@ CASES = [
         "DELETE /v1/buckets/<n>",
         before=[*_BUCKET, ("POST", "/v1/shares", {"path": "/<n>", "public": True})],
     ),
+    Case("delete-bucket", "DELETE /v1/buckets/<n>", before=[*_VERSIONED, ("DELETE", "/v1/dirs/<n>", None), *_BUCKET]),
     Case("delete-bucket,delete-versions", "DELETE /v1/dirs/<n>", before=_VERSIONED),
     Case("delete-bucket,delete,delete-versions", "DELETE /v1/buckets/<n>?force", before=_BUCKET),
     Case("set-versioning", "PATCH /v1/buckets/<n>", {"versioning": "Suspended"}, _VERSIONED),

@@ -47,6 +47,24 @@ def test_old_bucket_can_be_restored_with_its_versions(driver, target):
     assert [read_version(driver, KEY, one) for one in old_ids] == [b"3", b"2", b"1"]
 
 
+def test_deleting_the_new_bucket_leaves_the_old_one_restorable(driver):
+    versioned_bucket(driver)
+    ids = [driver.put(KEY, data).stat.version_id for data in (b"1", b"2", b"3")]
+    prune(driver)
+    revision = driver.reader.revision()
+    must(driver, Remove("/b", "directory", recursive=True))
+    ended = driver.reader.history_policies("/b")
+    for _ in range(25):  # more than the history keeps of a file
+        must(driver, MakeDirectory("/b"))
+        must(driver, Remove("/b", "directory"))
+    prune(driver, DAY_MS // 2)
+    assert driver.reader.history_policies("/b") == ended
+    must(driver, Undelete("/b", revision=revision))
+    prune(driver, 40 * DAY_MS)
+    must(driver, versioning("Enabled"))  # a restore in place takes the settings of the last bucket
+    assert [read_version(driver, KEY, one) for one in ids] == [b"1", b"2", b"3"]
+
+
 def test_export_that_began_before_the_deletion_has_all_versions(driver):
     old_ids, revision = recreate(driver)
     exported = driver.reader.export_versions(VersionExportRequest("/b"), revision=revision).versions
