@@ -11,6 +11,7 @@ from raftfs import errors
 from raftfs.client import AsyncClient
 from raftfs.client.http.request import Request
 from raftfs.models import TokenEntry, TokenList
+from raftfs.net.headers import CHECKS_ACTIONS
 from raftfs.net.tokens import digest_of
 from raftfs_cli.provisioning.apply_file import ApplyFile, KeySpec, PolicySpec, ServiceAccountSpec, TokenSpec, UserSpec
 
@@ -67,7 +68,7 @@ class CredentialReconciler:
             return
         if found.s3 or found.type != "token":
             raise errors.Conflict("an S3 key or a certificate has this name: revoke it, or choose another name")
-        request = Request("GET", "/v1/tokens", query={"hashes": "true"})
+        request = Request("GET", "/v1/tokens", query={"hashes": "true"}, headers={CHECKS_ACTIONS: "true"})
         hashes = {one.name: one.sha256 for one in (await self._client._fetch_json(request, TokenList)).tokens}
         has_other_secret = bytes.fromhex(hashes.get(spec.name) or "") != digest_of(spec.secret)
         await self._change_if_different({"secret": has_other_secret, **_compare_limits(found, spec)}, write)

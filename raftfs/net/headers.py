@@ -37,4 +37,4 @@ STORE_REVISIONS: Final = "Raftfs-Store-Revisions"
 
 TRANSFERRING: Final = "Raftfs-Transferring"  # set by /readyz while requests wait for chunk transfers
 CHECKS_ACTIONS: Final = "Raftfs-Checks-Actions"
-"""Sent with a request for the secret of an S3 key by clients that know grants with actions."""
+"""Sent with a request for an S3 secret or for token hashes by clients that know grants with actions."""

@@ -24,6 +24,7 @@ from raftfs.models import Grant, ShareEntry, TokenEntry, TokenList
 from raftfs.models import configuration as models
 from raftfs.models.buckets import HistoryPolicy
 from raftfs.models.configuration import Configuration, Section
+from raftfs.net.headers import CHECKS_ACTIONS
 from raftfs.net.tokens import HOLD_PREFIX
 from raftfs.portable.configuration import ACCESS_SECTIONS, NOUNS, Change, without_pause
 from raftfs.portable.omissions import Omissions
@@ -134,7 +135,7 @@ class LegacyReader:
         """They matter only to users, which ``_read_tokens`` reports."""
 
     async def _read_tokens(self) -> list[models.TokenRecord]:
-        request = Request("GET", "/v1/tokens", query={"hashes": "true"})
+        request = Request("GET", "/v1/tokens", query={"hashes": "true"}, headers={CHECKS_ACTIONS: "true"})
         records = []
         for token in (await self._client._fetch_json(request, TokenList)).tokens:
             if token.expires_ms is None or token.expires_ms > time.time() * 1000:

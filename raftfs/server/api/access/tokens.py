@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
+from raftfs import permissions
 from raftfs.compatibility.formats import Since
 from raftfs.errors import AlreadyExists, NotFound, UpgradeUnfinished
 from raftfs.http import Request, Response, header_names, json_response
@@ -61,6 +62,7 @@ class TokenRoutes(RouteGroup):
                 FLAG_SCHEMA,
             ),
         ),
+        headers=(Parameter(CHECKS_ACTIONS, "With `hashes`, also list the tokens that are restricted to actions."),),
     )
     async def list(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
@@ -68,6 +70,7 @@ class TokenRoutes(RouteGroup):
         if with_hashes:
             require_role("admin", ROOT)
         uses = {} if with_hashes else await self.service.token_use.unrecorded_uses()
+        is_older_replicator = with_hashes and CHECKS_ACTIONS not in request.headers
 
         def respond(reader: Reader) -> Response:
             entries = []
@@ -75,6 +78,8 @@ class TokenRoutes(RouteGroup):
                 for token in revocable_tokens(reader):
                     if with_hashes and token.has_changing_grants:
                         continue  # an older replicator would copy it as a token with fixed grants
+                    if is_older_replicator and any(map(permissions.is_restricted, token.grants)):
+                        continue  # it would reject the whole list, and stop replicating
                     entry = token_json(reader, token, uses)
                     if with_hashes:
                         entry["sha256"] = token.digest and token.digest.hex()
