@@ -50,7 +50,7 @@ async def test_writer_can_create_list_and_revoke_shares_in_its_scope(cluster: In
     assert entry.pop("expires_ms") - entry.pop("created_ms") == 7 * 24 * 3600 * 1000
     assert entry == {
         "name": body["sha256"][:12], "path": "/site/a", "type": "link", "maker": "w", "password": False,
-        "listing": True, "policy": False,
+        "listing": True, "policy": False, "ancestors": ["root:root", "w"],
     }  # fmt: skip
     assert (await send(url, "POST", "/v1/shares", writer, body)).status == 200
     _, other = new_link("/theirs/f", password="open")
