@@ -320,5 +320,4 @@ def test_administrator_creates_and_deletes_a_binding_and_revokes_a_person(
     browser.click('[aria-label="Delete guests"]')
     browser.click("dialog button", "Delete")
     browser.wait_gone(".table tr", "guests")
-    assert [each.name for each in client.binding_list()] == ["release", "staff-lemon", "staff-npm"]
-    client.binding_delete("release")
+    assert [each.name for each in client.binding_list()] == ["staff-lemon", "staff-npm"]

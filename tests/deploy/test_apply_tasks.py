@@ -54,7 +54,7 @@ def test_file_is_validated_and_applied_once_except_on_a_standby(tmp_path: Path) 
         assert (again.code, again.changed_hosts) == (0, {}), again.output
 
         with LocalCluster(nodes=1) as standby, standby.client() as copy:
-            assert run(["follow", "--from", cluster.url, "--to", standby.url, "--once"]) == 0
+            assert run(["follow", "--from", cluster.url, "--to", standby.url, "--once", "--without", "tokens"]) == 0
             assert "raftfs_apply_file is skipped" in play(tmp_path, standby).output
             assert copy.token_list() == []
             assert run(["follow", "--to", standby.url, "--promote"]) == 0

@@ -9,6 +9,7 @@ from typing import get_args
 
 import pytest
 
+from raftfs.errors import Pruned
 from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.simulation.checks.retention import never_accepted
 from raftfs.fault_injection.simulation.planted.retention_faults import RETENTION_BUGS
@@ -61,5 +62,6 @@ def test_cluster_retains_what_is_locked_with_more_seeds(seed: int) -> None:
 @pytest.mark.parametrize("name", quick_first(1, RETENTION_BUGS))
 def test_planted_bug_is_found(tmp_path: Path, name: str) -> None:
     runs = (StateSearch(seed, tmp_path / f"{seed}.db", RETENTION_BUGS[name]).run(SCRIPTS) for seed in range(SEEDS_MAX))
-    with pytest.raises((Violation, sqlite3.IntegrityError)):  # the latter if a content is freed twice
+    # A checker's own read can meet the missing version first, and a content that is freed twice violates a constraint.
+    with pytest.raises((Violation, Pruned, sqlite3.IntegrityError)):
         list(runs)
