@@ -144,6 +144,7 @@ class ClusterAdminMixin(BaseClientMixin):
         time_s = asyncio.get_running_loop().time
         end_s = time_s() + (self._transport.options.deadline_s if timeout is None else timeout)
         target_index, reasons = None, ["no node responds"]
+        backoff_s = limits.SETTLED_FIRST_POLL_S
         while (left_s := end_s - time_s()) > 0:
             try:
                 status = await self.cluster_status(timeout=left_s)
@@ -160,7 +161,8 @@ class ClusterAdminMixin(BaseClientMixin):
                     return status
             if on_wait is not None:
                 on_wait("; ".join(reasons))
-            await asyncio.sleep(limits.SETTLED_POLL_S)
+            await asyncio.sleep(backoff_s)
+            backoff_s = min(2 * backoff_s, limits.SETTLED_POLL_S)
         raise DeadlineExceeded(f"timed out waiting for the cluster: {'; '.join(reasons)}")
 
     async def cluster_wait_erased(self, *, timeout: float = 3600.0) -> ClusterStatus:
