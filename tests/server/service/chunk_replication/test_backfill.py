@@ -192,6 +192,15 @@ def quarantine_file(cluster: FakeCluster, digest: bytes) -> None:
         cluster.stores["n3"].get(digest)
 
 
+def wait_for_later_timestamps(path: Path) -> None:
+    """File times advance in ticks of milliseconds. A change in the cursor's own tick counts as one by the node."""
+    probe = path.with_name("clock")
+    probe.touch()
+    while probe.stat().st_mtime_ns <= path.stat().st_mtime_ns:
+        probe.touch()
+    probe.unlink()
+
+
 def corrupt_cursor(cluster: FakeCluster, digest: bytes) -> None:
     delete_file(cluster, digest)
     path = cluster.folder / "n3" / CURSOR_FILE
@@ -208,6 +217,7 @@ async def test_cursor_does_not_outlive_the_files(
     shutil.copytree(cluster.folder / "n3" / "chunks", cluster.folder / "copy")
     digests = await add_chunks(cluster, "n1 n3", 3)
     await cluster.backfill("n3")
+    wait_for_later_timestamps(cluster.folder / "n3" / CURSOR_FILE)
     damage(cluster, digests[0])
     await restart(cluster, "n3")
     await cluster.backfill("n3")
