@@ -15,6 +15,7 @@ from raftfs import paths
 from raftfs.server.state.access.lineage import Bounds, LineageGuard, store_lineage
 from raftfs.server.state.access.tokens import (
     check_grants,
+    check_token_capacity,
     delete_obsolete_tokens,
     delete_tokens_by_id,
     find_token,
@@ -84,7 +85,8 @@ class DependentKeyHandler:
         if command.is_temporary:
             self._free_temporary_capacity_or_reject(parent)
         else:
-            self._check_permanent_capacity(command, parent)
+            check_dependents_limit(self._db, self._meta, parent, command.name)
+            check_token_capacity(self._db, self._meta)
         delete_obsolete_tokens(self._db, self._meta, command.name, command.digest)
         now_ms = self._meta.clock_ms
         self._db.execute(
@@ -159,13 +161,6 @@ class DependentKeyHandler:
             return lifetime_ms, parent.requests_per_s
         bounds = self._lineage.caller_bounds()
         return bounds.cap_lifetime_ms(lifetime_ms, now_ms), bounds.cap_rate(parent.requests_per_s)
-
-    def _check_permanent_capacity(self, command: CreateDependentKey, parent: Token) -> None:
-        check_dependents_limit(self._db, self._meta, parent, command.name)
-        query = "SELECT count(*) FROM token WHERE kind IS NULL AND coalesce(expires_at_ms > ?, 1)"
-        limit = self._meta.rules.tokens_max
-        if self._db.execute(query, (self._meta.clock_ms,)).fetchone()[0] >= limit:
-            raise Rejected(Code.INVALID, f"the limit of {limit} tokens has been reached: revoke some")
 
     def _free_temporary_capacity_or_reject(self, parent: Token) -> None:
         """A parent gets another key only while it has fewer than remain free. No valid key is ever evicted."""

@@ -121,6 +121,14 @@ def delete_obsolete_tokens(db: sqlite3.Connection, meta: StateMeta, name: str, d
     delete_tokens_by_id(db, [token for (token,) in rows])
 
 
+def check_token_capacity(db: sqlite3.Connection, meta: StateMeta) -> None:
+    """Reject the command unless the cluster can have another ordinary token. Requires format 6."""
+    query = "SELECT count(*) FROM token WHERE kind IS NULL AND coalesce(expires_at_ms > ?, 1)"
+    limit = meta.rules.tokens_max
+    if db.execute(query, (meta.clock_ms,)).fetchone()[0] >= limit:
+        raise Rejected(Code.INVALID, f"the limit of {limit} tokens has been reached: revoke some")
+
+
 def _has_dependent_keys(db: sqlite3.Connection) -> bool:
     return int(db.execute("PRAGMA user_version").fetchone()[0]) >= Since.LINEAGE
 

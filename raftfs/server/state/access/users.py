@@ -21,6 +21,7 @@ from raftfs.server.state.access.policies import find_access_policy, store_access
 from raftfs.server.state.access.tokens import (
     check_grants,
     check_name,
+    check_token_capacity,
     delete_obsolete_tokens,
     find_token,
     token_has_role,
@@ -182,10 +183,7 @@ class UserCommandHandler:
 
     def _insert_user(self, name: str, secret: ChosenSecret) -> int:
         now_ms = self._meta.clock_ms
-        limit = self._meta.rules.tokens_max
-        query = "SELECT count(*) FROM token WHERE kind IS NULL AND coalesce(expires_at_ms > ?, 1)"
-        if self._db.execute(query, (now_ms,)).fetchone()[0] >= limit:
-            raise Rejected(Code.INVALID, f"the limit of {limit} tokens has been reached: revoke some")
+        check_token_capacity(self._db, self._meta)
         delete_obsolete_tokens(self._db, self._meta, name, secret.digest)
         token = self._db.execute(
             "INSERT INTO token (name, grants, created_ms, requests_per_s) VALUES (?, ?, ?, 0)",
