@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import sys
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
@@ -98,7 +97,11 @@ def create(
     if secret_env is not None and (not s3 or file is not None):
         raise typer.BadParameter("requires --s3, and cannot be combined with --file", param_hint="--secret-env")
     expires_s = parse_expiry(expires)
-    given = read_s3_secret(file, secret_env) if s3 else None if file is None else _load_or_create_token(file)[0]
+    given = None
+    if s3:
+        given = read_s3_secret(file, secret_env)
+    elif file is not None:
+        given, _ = _load_or_create_token(file)
 
     wanted = _NewCredential(name, grants or [], given, expires_s, rate, certificate, s3, replace, issuer)
     token, has_auth = connection.run_with_client(partial(_register, wanted))
@@ -158,9 +161,11 @@ def _print_created(wanted: _NewCredential, secret: str | None, file: Path | None
 
 
 async def _report_inherited_limits(client: AsyncClient, name: str, expires_s: float | None, rate: int) -> None:
-    found = []
-    with suppress(RaftfsError):  # the new secret must be printed in any case
+    try:
         found = [one for one in await client.token_list() if one.name == name]
+    except RaftfsError as error:  # the new secret must be printed in any case
+        output.say(f"raftfs: cannot check whether {name} inherits an expiry or a rate limit: {error.detail}")
+        return
     for token in found:
         if token.expires_ms is not None and _is_shorter(token.expires_ms - token.created_ms, expires_s):
             output.say(
