@@ -12,7 +12,7 @@ from raftfs.errors import InvalidRequest
 from raftfs.models import _Request
 
 DISPLAY_CLAIMS: Final = ("preferred_username", "email", "name")
-"""What a person is shown as, in order of preference. No binding can use these claims."""
+"""The claims for a person's display name, in order of preference. No binding can use these claims."""
 
 _EDITABLE_CLAIM: Final = re.compile(
     r"(.*[./:])?(nickname|(given|family|middle|display|unique|user|preferred_user|full|first|last|sur)_?name|upn"
@@ -29,7 +29,7 @@ _PATH_CLAIMS: Final = frozenset(
 _ID_CLAIMS: Final = frozenset({"repository_id", "repository_owner_id", "project_id", "namespace_id", "enterprise_id"})
 _SINGLE_VALUED_CLAIMS: Final = _PATH_CLAIMS | _ID_CLAIMS | {"ref", "ref_path", "ref_type", "event_name", "environment"}
 _OWNER_CLAIMS: Final = _PATH_CLAIMS | _ID_CLAIMS | {"groups", "groups_direct"}
-"""What a stranger cannot choose at GitHub or GitLab. Anybody can call a reusable workflow (``job_workflow_ref``)."""
+"""Claims that other GitHub or GitLab accounts cannot set. Any account can call a reusable ``job_workflow_ref``."""
 
 
 class BindingCondition(_Request):

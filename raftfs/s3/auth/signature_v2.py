@@ -1,6 +1,6 @@
 """Verification of AWS Signature Version 2 in the Authorization header, a presigned URL or a POST form.
 
-The string to sign joins names and values without escaping them. Whoever holds a URL could therefore regroup its parts
+The string to sign joins names and values without escaping them. A URL's holder could therefore regroup its parts
 into another request with the same signature, so requests whose string can be read in two ways are rejected.
 """
 
