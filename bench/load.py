@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 import time
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Final, TypeVar
 
 from bench.machine import cpu_time_s
@@ -17,11 +17,17 @@ _STALL_TIMEOUT_S: Final = 120.0  # for 100 requests
 
 
 async def measure(
-    request: Callable[[T], Awaitable[object]], items: Iterable[T], pids: list[int], clients: int, seconds: float
+    request: Callable[[T], Awaitable[object]],
+    items: Iterable[T],
+    pids: list[int],
+    clients: int,
+    seconds: float,
+    node_pids: Sequence[int] = (),
 ) -> Sample:
     """Call ``request`` for each item, until the items or the time run out. The sample's value is requests per second.
 
-    Requests that are in flight at the end are completed and counted, as is the time that they take.
+    Requests that are in flight at the end are completed and counted, as is the time that they take. With
+    ``node_pids``, the sample also has the CPU time of the busiest process and of the busiest node.
     """
     remaining, latencies_s = iter(items), list[float]()
     loop = asyncio.get_running_loop()
@@ -37,10 +43,16 @@ async def measure(
             if now - started >= seconds:
                 return
 
-    cpu_before_s, started = cpu_time_s(pids), time.perf_counter()
+    cpu_before_s = {pid: cpu_time_s([pid]) for pid in pids}
+    started = time.perf_counter()
     async with asyncio.timeout(_STALL_TIMEOUT_S) as stall, asyncio.TaskGroup() as group:
         for _ in range(clients):
             group.create_task(client())
-    elapsed_s, cpu_s, count = time.perf_counter() - started, cpu_time_s(pids) - cpu_before_s, len(latencies_s)
+    elapsed_s, count = time.perf_counter() - started, len(latencies_s)
+    cpu_ms = {pid: (cpu_time_s([pid]) - before_s) * 1000 / count for pid, before_s in cpu_before_s.items()}
     p99_s = sorted(latencies_s)[math.ceil(0.99 * count) - 1]
-    return Sample(count / elapsed_s, p99_ms=p99_s * 1000, cpu_ms=cpu_s * 1000 / count)
+    sample = Sample(count / elapsed_s, p99_ms=p99_s * 1000, cpu_ms=sum(cpu_ms.values()))
+    if node_pids:
+        sample.busiest_process_ms = max(cpu_ms.values())
+        sample.busiest_node_ms = max(cpu_ms[pid] for pid in node_pids)
+    return sample

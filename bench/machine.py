@@ -49,6 +49,13 @@ def cpu_time_s(pids: Iterable[int]) -> float:
     return ticks / os.sysconf("SC_CLK_TCK")
 
 
-def peak_rss_bytes(pid: int | None) -> int:
+def with_children(pid: int) -> list[int]:
+    """Return a process and its descendants, such as a gateway's workers."""
+    lists = Path(f"/proc/{pid}/task").glob("*/children")
+    children = [int(child) for path in lists for child in path.read_text().split()]
+    return [pid, *(descendant for child in children for descendant in with_children(child))]
+
+
+def peak_rss_bytes(pid: int) -> int:
     """Return the most resident memory that a process has had."""
     return int(Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()[0]) * 1024

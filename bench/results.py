@@ -23,11 +23,14 @@ class Machine(msgspec.Struct):
 
 
 class Sample(msgspec.Struct, omit_defaults=True):
-    """One measurement. ``cpu_ms`` is the CPU time of all servers for one request, or for one run of a program."""
+    """One measurement. ``cpu_ms`` is the CPU time of all servers for one request, or for one run of a program.
+    The ``busiest`` fields are the shares of single processes in it."""
 
     value: float
     p99_ms: float | None = None
     cpu_ms: float | None = None
+    busiest_process_ms: float | None = None
+    busiest_node_ms: float | None = None
 
 
 class Row(msgspec.Struct, omit_defaults=True):

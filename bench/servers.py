@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import json
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from bench import namespace, processes
+from bench import machine, namespace, processes
 from bench.results import RAFTFS
 from bench.run import Run
 from bench.signing import BUCKET, Signer
@@ -33,19 +33,23 @@ _OPENER: Final = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 @dataclass(frozen=True)
 class Endpoint:
-    """The URL of a system, and the processes whose CPU time counts as its cost."""
+    """The URL of a system, and the processes whose CPU time counts as its cost. ``node_pids`` are the raftfs nodes
+    among them."""
 
     url: str
     pids: list[int]
     access_key: str = _ACCESS_KEY
     secret_key: str = _SECRET_KEY
+    node_pids: list[int] = field(default_factory=list)
 
     def signer(self) -> Signer:
         return Signer(self.url.removeprefix("http://"), self.access_key, self.secret_key)
 
 
-def pids_of(cluster: LocalCluster) -> list[int]:
-    return [pid for name in cluster.servers if (pid := cluster.pid(name))]
+def pids_of(cluster: LocalCluster, names: Iterable[str] | None = None) -> list[int]:
+    """Return the processes of the named servers, or of all, including their workers."""
+    parents = filter(None, map(cluster.pid, names or cluster.servers))
+    return [pid for parent in parents for pid in machine.with_children(parent)]
 
 
 @contextmanager
@@ -70,7 +74,8 @@ def raftfs_s3(directory: Path) -> Iterator[Endpoint]:
 def raftfs_endpoint(cluster: LocalCluster) -> Endpoint:
     variables = cluster.s3_environment
     keys = variables["AWS_ACCESS_KEY_ID"], variables["AWS_SECRET_ACCESS_KEY"]
-    return _with_bucket(Endpoint(variables["AWS_ENDPOINT_URL"], pids_of(cluster), *keys))
+    node_pids = pids_of(cluster, cluster.nodes)
+    return _with_bucket(Endpoint(variables["AWS_ENDPOINT_URL"], pids_of(cluster), *keys, node_pids))
 
 
 @contextmanager

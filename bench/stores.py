@@ -26,6 +26,7 @@ class Store:
 
     def __init__(self, pids: list[int]) -> None:
         self.pids = pids
+        self.node_pids: list[int] = []
         self.retries = 0
 
     async def create_directory(self, name: str) -> None:
@@ -55,6 +56,7 @@ class Store:
 class _HttpStore(Store):
     def __init__(self, endpoint: Endpoint) -> None:
         super().__init__(endpoint.pids)
+        self.node_pids = endpoint.node_pids
         self._url, self._http = endpoint.url, HttpClient(endpoint.url)
 
     def disconnect(self) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import statistics
 from collections.abc import Sequence
 
-from bench.results import Result, Row
+from bench.results import RAFTFS, Result, Row
 
 
 def render(result: Result) -> str:
@@ -18,6 +18,23 @@ def render(result: Result) -> str:
         parts.append(f"Retries after a server error: {counts}.")
     rounds = "1 round" if result.rounds == 1 else f"{result.rounds} rounds"
     return "\n\n".join([*parts, f"Measured in {rounds} with `{result.command}`."])
+
+
+def render_busiest(result: Result) -> str:
+    """Return a table of the CPU time per request of single raftfs processes, and the request rate that it allows."""
+    rows = []
+    for name, row in result.rows.items():
+        process_ms = row.median(RAFTFS, "busiest_process_ms")
+        node_ms = row.median(RAFTFS, "busiest_node_ms")
+        if process_ms is not None and node_ms is not None:
+            rows.append([name, *_cost_and_bound(process_ms), *_cost_and_bound(node_ms)])
+    header = ["workload", "busiest process", "estimated bound", "busiest node", "estimated bound with workers"]
+    return table(header, rows)
+
+
+def _cost_and_bound(cpu_ms: float) -> tuple[str, str]:
+    bound = quantity(float(f"{1000 / cpu_ms:.2g}"), "/s") if cpu_ms else ""
+    return quantity(cpu_ms, "ms"), bound
 
 
 def render_machine(results: Sequence[Result]) -> str:
@@ -41,10 +58,10 @@ def _values_table(result: Result) -> str:
         [name, *(quantity(row.median(column), row.unit) for column in result.columns)]
         for name, row in result.rows.items()
     ]
-    if result.peers:
-        header.append(f"speedup over {'the best peer' if len(result.peers) > 1 else result.peers[0]}")
+    for name, peers in _comparisons(result.peers).items():
+        header.append(f"speedup over {name}")
         for cells, row in zip(rows, result.rows.values(), strict=True):
-            cells.append(_speedup(row, result))
+            cells.append(_speedup(row, peers, result.rounds))
     if any(row.ratio is not None for row in result.rows.values()):
         header.append("ratio")
         for cells, row in zip(rows, result.rows.values(), strict=True):
@@ -52,11 +69,17 @@ def _values_table(result: Result) -> str:
     return table(header, rows)
 
 
-def _speedup(row: Row, result: Result) -> str:
-    if (speedups := row.speedups(result.peers)) is None:
+def _comparisons(peers: list[str]) -> dict[str, list[str]]:
+    """Return the peers of each speedup column. The first peer's guarantees are closest to those of raftfs."""
+    best = {"the best peer": peers} if len(peers) > 1 else {}
+    return best | {peer: [peer] for peer in peers[:1]}
+
+
+def _speedup(row: Row, peers: list[str], rounds: int) -> str:
+    if (speedups := row.speedups(peers)) is None:
         return ""
     median, worst, best = speedups
-    return f"**{median:.2f}**" + (f" ({worst:.2f}–{best:.2f})" if result.rounds > 1 else "")
+    return f"**{median:.2f}**" + (f" ({worst:.2f}–{best:.2f})" if rounds > 1 else "")
 
 
 def _costs_table(result: Result) -> list[str]:

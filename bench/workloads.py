@@ -10,6 +10,8 @@ import random
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple, TypeVar
 
+import msgspec
+
 from bench import load
 from bench.objects import ObjectFactory, Payload, StoredObject
 from bench.results import Sample
@@ -143,10 +145,10 @@ class Session:
         """``clients`` and ``seconds`` default to the command-line options."""
         clients, seconds = clients or self._options.clients, seconds or self._options.seconds
         self._store.disconnect()
-        return await load.measure(request, items, self._store.pids, clients, seconds)
+        return await load.measure(request, items, self._store.pids, clients, seconds, self._store.node_pids)
 
     def _in_mb_per_s(self, sample: Sample) -> Sample:
-        return Sample(sample.value * self._options.large_mib * MIB / 1e6, sample.p99_ms, sample.cpu_ms)
+        return msgspec.structs.replace(sample, value=sample.value * self._options.large_mib * MIB / 1e6)
 
 
 def _shuffled_cycle(objects: list[StoredObject]) -> Iterator[StoredObject]:

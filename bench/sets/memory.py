@@ -25,8 +25,13 @@ def measure(run: Run) -> None:
                 if store.retries:
                     run.result.retries[column] = store.retries
                 for row, names in (("Largest node", cluster.nodes), ("S3 gateway", ["s3"]), ("Frontend", ["frontend"])):
-                    peak_bytes = max(machine.peak_rss_bytes(cluster.pid(name)) for name in names)
+                    peak_bytes = max(_peak_bytes(cluster, name) for name in names)
                     run.record(row, "MiB", column, Sample(peak_bytes / MIB))
+
+
+def _peak_bytes(cluster: LocalCluster, server: str) -> int:
+    """Return the sum of the peaks of a server and its workers."""
+    return sum(map(machine.peak_rss_bytes, servers.pids_of(cluster, [server])))
 
 
 async def _load(session: Session, store: S3Store) -> None:

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import importlib.metadata
 import os
 import random
+import shutil
+import statistics
 import subprocess
 import sys
 import time
@@ -22,6 +25,8 @@ from raftfs.testing import LocalCluster
 _BLOCK_BYTES: Final = 4096
 _GLUSTERFS: Final = "GlusterFS"
 _LARGE_OBJECTS: Final = 5  # the large file's size in large objects; by default it exceeds the mount's read cache
+_PACKAGES: Final = ("sympy", "mpmath")  # a large package, and its dependency
+_REPETITIONS: Final = 5
 
 
 def measure(run: Run) -> None:
@@ -34,9 +39,13 @@ def measure(run: Run) -> None:
             stack.enter_context(gluster.running_volume(run.subdirectory("gluster")))
             mounts[_GLUSTERFS] = gluster.mounted
         mount_point = run.subdirectory("mount")
+        run.result.versions["SymPy"] = importlib.metadata.version("sympy")
+        for mounted in mounts.values():
+            with mounted(mount_point):
+                _install_packages(mount_point / "packages")
         for number in run.rounds():
             programs = _Programs(run, f"round{number}")
-            for step in (programs.write, programs.warm_servers, programs.read_sequentially, programs.access_randomly):
+            for step in programs.steps():
                 for system, mounted in mounts.items():
                     os.sync()  # otherwise one system would wait for the disk writes of the other
                     with mounted(mount_point):  # a new mount has nothing cached
@@ -58,6 +67,21 @@ def _mounted(cluster: LocalCluster, mount_point: Path, *options: str) -> Iterato
             process.terminate()
 
 
+def _install_packages(directory: Path) -> None:
+    """Copy the packages without their tests, and import them once, which writes their bytecode."""
+    for name in _PACKAGES:
+        source = Path(str(importlib.metadata.distribution(name).locate_file(name)))
+        ignored = shutil.ignore_patterns("tests", "benchmarks", "__pycache__")
+        shutil.copytree(source, directory / name, ignore=ignored)
+    _time_import(directory)
+
+
+def _time_import(directory: Path) -> float:
+    # -S hides the installed packages, so that the import can only use the mount.
+    program = f"import sys; sys.path.insert(0, {str(directory)!r}); import sympy"
+    return _time_command(sys.executable, "-S", "-c", program)
+
+
 class _Programs:
     """The workloads of one round, which use the directory ``name`` on each mount."""
 
@@ -66,6 +90,11 @@ class _Programs:
         self._tree = trees.create(self._local / "tree", trees.small_sizes(run.options.tree_files))
         processes.output(["tar", "--create", "--file", self._local / "tree.tar", "--directory", self._tree, "."])
         self._large = os.urandom(_LARGE_OBJECTS * run.options.large_mib * MIB)
+
+    def steps(self) -> list[Callable[[str, Path], None]]:
+        """Return the steps in order. Each takes a system's name and its mount point."""
+        reads = [self.find, self.import_package, self.warm_servers, self.read_sequentially]
+        return [self.write, *reads, self.access_randomly]
 
     def extract(self, system: str, target: Path) -> None:
         target.mkdir(parents=True)
@@ -90,6 +119,18 @@ class _Programs:
                 file.write(self._large[start : start + MIB])
             os.fsync(file.fileno())
         self._record_transfer("Sequential write", system, time.perf_counter() - started)
+
+    def find(self, system: str, mount_point: Path) -> None:
+        """Search by size, which needs the attributes of each file."""
+        command = ["find", mount_point / self._name / "tree", "-type", "f", "-size", "+0"]
+        found = processes.output(command).splitlines()
+        verify(len(found) == self._run.options.tree_files, "find missed files")
+        seconds = statistics.median(_time_command(*command) for _ in range(_REPETITIONS))
+        self._run.record("Repeated `find` of them", "s", system, Sample(seconds))
+
+    def import_package(self, system: str, mount_point: Path) -> None:
+        for workload in ("`import sympy`", "Repeated `import sympy`"):
+            self._run.record(workload, "s", system, Sample(_time_import(mount_point / "packages")))
 
     def warm_servers(self, system: str, mount_point: Path) -> None:
         """Read the large file once, so that the servers of both systems have it in their page cache."""

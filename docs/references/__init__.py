@@ -41,10 +41,11 @@ PARTS: dict[str, Callable[[], str]] = {
     "servers": partial(python.render_names, "Node", "NodeConfig", "LocalCluster"),
     "errors of the library": python.render_errors,
     **{f"{name} results": partial(performance.render_set, name) for name in sets.TIME_SHARES},
+    "busiest processes": performance.render_busiest,
     "headline results": performance.render_headline,
     "benchmark machine": performance.render_machine,
 }  # fmt: skip
-_PART = re.compile(r"(<!-- made by [^:]+: (?P<name>[a-z0-9 ]+) -->\n).*?(<!-- end of (?P=name) -->)", re.DOTALL)
+_PART = re.compile(r"(<!-- made by [^:]+: (?P<name>[a-z0-9_ ]+) -->\n).*?(<!-- end of (?P=name) -->)", re.DOTALL)
 
 
 def generated_pages() -> Iterator[tuple[Path, str, str]]:

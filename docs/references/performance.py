@@ -18,6 +18,11 @@ def render_set(name: str) -> str:
     return image + tables.render(result)
 
 
+def render_busiest() -> str:
+    s3 = results.load(RESULTS, "s3")
+    return tables.render_busiest(s3) if s3 else "No results are published."
+
+
 def render_headline() -> str:
     """Return the README's summary: small and large puts and gets, the worst workload, and failover."""
     s3, failover = results.load(RESULTS, "s3"), results.load(RESULTS, "failover")

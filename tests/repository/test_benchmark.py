@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import argparse
 import math
+import subprocess
 from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
 
-from bench import chart, results, tables, workloads
+from bench import chart, machine, results, tables, workloads
 from bench.objects import ObjectFactory, Payload
 from bench.results import Machine, Result, Row, Sample
 from bench.run import Run, VerificationError
@@ -85,6 +86,26 @@ def test_speedup_is_relative_to_the_best_peer_for_rates_and_durations() -> None:
     assert row("/s", **values).speedups(["low", "high"]) == (0.5, 0.25, 1.0)
     assert row("s", **values).speedups(["low", "high"]) == (0.25, 0.125, 0.5)
     assert row("s", raftfs=[1.0]).speedups(["low"]) is None
+
+
+def test_speedup_over_the_first_peer_has_its_own_column() -> None:
+    rows = {"Put": row("/s", raftfs=[4.0], first=[2.0], second=[8.0])}
+    header, _, values = tables.render(Result("s3", "", MACHINE, 1, ["first", "second"], rows=rows)).splitlines()[:3]
+    assert header.endswith("| speedup over the best peer | speedup over first |")
+    assert values.endswith("| **0.50** | **2.00** |")
+
+
+def test_busiest_processes_bound_the_request_rate() -> None:
+    rows = {"Get": Row("/s", {"raftfs": [Sample(1.0, busiest_process_ms=0.3, busiest_node_ms=0.05)]})}
+    lines = tables.render_busiest(Result("s3", "", MACHINE, rows=rows)).splitlines()
+    assert lines[2] == "| Get | 0.30 ms | 3,300/s | 0.050 ms | 20,000/s |"
+
+
+def test_workers_count_as_processes_of_their_server() -> None:
+    command = ["bash", "-c", "cat <&0 & echo $!; wait"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as parent:
+        child = int(parent.stdout.readline())
+        assert machine.with_children(parent.pid) == [parent.pid, child]
 
 
 def test_saved_results_render_as_tables_and_a_chart(tmp_path: Path) -> None:
