@@ -97,7 +97,7 @@ package:  ## build dist/raftfs_VERSION_ARCHITECTURE.deb, for the release of Debi
 
 # The benchmark has its own environment, so that `make bench PYTHON=...` leaves .venv alone.
 bench: export RAFTFS_VENV := .venv-bench
-bench:  ## compare raftfs with MinIO, SeaweedFS and etcd: about 15 minutes (bench/README.md)
+bench:  ## compare raftfs with MinIO, SeaweedFS, GlusterFS and etcd: about 20 minutes (bench/README.md)
 	@$(ENVIRONMENT) bench
 	@scripts/clients.sh --bench
 	@$(RAFTFS_VENV)/bin/python -m bench $(BENCH)

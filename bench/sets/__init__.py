@@ -8,4 +8,5 @@ TIME_SHARES: Final = {
 }  # fmt: skip
 """All sets, each with its relative share of ``--time-limit``."""
 
-DEFAULT: Final = ("s3", "library", "programs", "etcd", "failover")
+DEFAULT: Final = ("s3", "library", "programs", "etcd", "failover", "mount", "memory")
+"""The sets of ``docs/performance.md``, which are published from one run."""

@@ -86,7 +86,7 @@ def _minio(directory: Path) -> Iterator[_System]:
 
 def _processes_of(cluster: LocalCluster, entry: str) -> dict[str, list[int]]:
     groups = {"largest storage server": cluster.nodes, "frontend or gateway": [entry]}
-    return {kind: [pid for name in names if (pid := cluster.pid(name))] for kind, names in groups.items()}
+    return {kind: servers.pids_of(cluster, names) for kind, names in groups.items()}
 
 
 def _measure_system(run: Run, column: str, system: _System) -> None:

@@ -44,6 +44,7 @@ PARTS: dict[str, Callable[[], str]] = {
     "busiest processes": performance.render_busiest,
     "headline results": performance.render_headline,
     "benchmark machine": performance.render_machine,
+    "machines at scale": performance.render_machines_at_scale,
 }  # fmt: skip
 _PART = re.compile(r"(<!-- made by [^:]+: (?P<name>[a-z0-9_ ]+) -->\n).*?(<!-- end of (?P=name) -->)", re.DOTALL)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from bench import chart, results, sets, tables
@@ -42,8 +42,23 @@ def render_headline() -> str:
 
 
 def render_machine() -> str:
-    saved = [result for name in sets.TIME_SHARES if (result := results.load(RESULTS, name))]
+    saved = _load(sets.DEFAULT)
     return tables.render_machine(saved) if saved else "No results are published."
+
+
+def render_machines_at_scale() -> str:
+    """Return the date, machine and other programs of each set that is measured separately."""
+    rows = []
+    for result in _load(name for name in sets.TIME_SHARES if name not in sets.DEFAULT):
+        machine = result.machine
+        programs = "; ".join(f"{name} {version}" for name, version in result.versions.items())
+        hardware = f"{machine.cores} cores, {machine.cpu}, {machine.memory_gib} GiB"
+        rows.append([f"`{result.name}`", machine.date, hardware, programs])
+    return tables.table(["set", "date", "machine", "other programs"], rows)
+
+
+def _load(names: Iterable[str]) -> list[results.Result]:
+    return [result for name in names if (result := results.load(RESULTS, name))]
 
 
 def charts() -> Iterator[tuple[Path, str]]:
