@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import math
-import time
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
@@ -12,12 +10,12 @@ from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http import bucket_stamps
 from raftfs.compatibility.formats import Since
 from raftfs.errors import Forbidden, NoSuchRoute, NotADirectory, NotFound, RaftfsError, Unauthorized
+from raftfs.net.bucket_stamp import confirms_origins, data_format_of
 from raftfs.s3.protocol.attributes import StoredObject
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.s3.protocol.expiration import NO_LIFECYCLE, BucketLifecycle
 
 VERSION_ID_HEADER: Final = "x-amz-version-id"
-_DEFAULT_ORIGINS_TTL_S: Final = 2.0
 _CACHED_BUCKETS_MAX: Final = 10_000
 
 
@@ -37,8 +35,7 @@ class BucketSettings(NamedTuple):
     @property
     def stores_version_ids(self) -> bool:
         """Whether the nodes find and delete versions by their IDs."""
-        data_format = self.stamp.partition("-")[0]
-        return data_format.isdecimal() and int(data_format) >= Since.VERSION_IDS
+        return data_format_of(self.stamp) >= Since.VERSION_IDS
 
     def version_id_of(self, entry: StoredObject) -> str:
         """Return the object's version ID, even if an older node has not sent it; "" without versioning."""
@@ -78,7 +75,7 @@ class BucketSettingsCache:
     def __init__(self, store: GatewayClient, lifecycle_day_s: int) -> None:
         self._store, self._lifecycle_day_s = store, lifecycle_day_s
         self._cache: dict[str, BucketSettings] = {}  # by path
-        self._default_origins: tuple[float, list[str]] = (-math.inf, [])  # time of the read, origins
+        self._default_origins: list[str] = []
 
     def get_if_current(self, path: str, stamp: str) -> BucketSettings | None:
         """Return the settings of the bucket at ``path``, if the cached ones have the stamp that a node has sent."""
@@ -125,15 +122,14 @@ class BucketSettingsCache:
         found = await self._store.lifecycle(path)
         return BucketLifecycle(found.version, found.rules, self._lifecycle_day_s)
 
-    async def default_cors_origins(self) -> list[str]:
-        """Return the cluster's origins for buckets without CORS rules, which may be a few seconds old."""
-        (read_s, origins), now_s = self._default_origins, time.monotonic()
-        if now_s - read_s >= _DEFAULT_ORIGINS_TTL_S:
+    async def default_cors_origins(self, stamp: str) -> list[str]:
+        """Return the cluster's origins for buckets without CORS rules. ``stamp`` is that of the settings that were read
+        for the current request, or ""."""
+        if not confirms_origins(stamp, self._default_origins):
             try:
-                origins = await self._store.cluster_cors()
+                self._default_origins = await self._store.cluster_cors()
             except (Forbidden, NoSuchRoute):  # NoSuchRoute: from a node of an older release
-                origins = []
+                return []
             except RaftfsError as error:
                 raise to_s3_error(error) from None
-            self._default_origins = now_s, origins
-        return origins
+        return self._default_origins

@@ -23,7 +23,7 @@ from raftfs.s3.admin.routes import AdminApi
 from raftfs.s3.auth import signature_v2, signature_v4
 from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.auth.signature_v4 import ANONYMOUS_SIGNER, UNSIGNED_PAYLOAD, SecretLookup, Signer
-from raftfs.s3.bucket_settings import BucketSettingsCache, read_setting
+from raftfs.s3.bucket_settings import BucketSettings, BucketSettingsCache, read_setting
 from raftfs.s3.call import S3Call, S3GatewaySettings, bucket_path
 from raftfs.s3.fast_path import S3FastPath
 from raftfs.s3.fast_writes import S3FastWrites
@@ -234,14 +234,14 @@ class S3Gateway:
     async def _cors_headers(self, request: S3Request) -> dict[str, str]:
         """Return the CORS response headers, or no headers if no rule allows the request. The cluster's default applies
         only if the bucket has no rules. Raise S3Error if the rules cannot be read."""
-        rules = None
+        settings = BucketSettings()
         if request.bucket:
             if not is_bucket_name(request.bucket):
                 return {}
             settings = await self._bucket_cache.read(bucket_path(request.bucket))
-            rules = read_setting(settings.metadata, "cors")
+        rules = read_setting(settings.metadata, "cors")
         if rules is None:
-            rules = [cors.default_rule(await self._bucket_cache.default_cors_origins())]
+            rules = [cors.default_rule(await self._bucket_cache.default_cors_origins(settings.stamp))]
         return dict(cors.response_headers(rules, request))
 
     def _run_cleanup_in_background(self, work: Coroutine[None, None, None]) -> None:

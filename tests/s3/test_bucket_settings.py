@@ -114,6 +114,26 @@ def test_the_next_request_to_another_gateway_reflects_a_change(s3: Any, bucket: 
             assert headers["access-control-expose-headers"] == exposed
 
 
+def test_confirmed_default_origins_need_no_further_request(s3: Any, bucket: str, endpoint: Endpoint) -> None:
+    s3.put_object(Bucket=bucket, Key="k")
+    endpoint.fs.set_cluster_cors(["https://a"])
+    try:
+        with second_gateway(endpoint, bucket) as other:
+
+            def allowed_origin() -> str | None:
+                headers: dict[str, str] = other.head_object(Bucket=bucket, Key="k")["ResponseMetadata"]["HTTPHeaders"]
+                return headers.get("access-control-allow-origin")
+
+            other.meta.events.register(
+                "before-send.s3", lambda request, **_: request.headers.update(Origin="https://a")
+            )
+            assert allowed_origin() == "https://a"
+            endpoint.fs.token_revoke(bucket)  # from now on, reading the origins fails
+            assert allowed_origin() == "https://a"
+    finally:
+        endpoint.fs.set_cluster_cors([])
+
+
 def test_confirmed_settings_need_no_further_request(s3: Any, bucket: str, endpoint: Endpoint) -> None:
     set_versioning(s3, bucket, "Enabled")
     with second_gateway(endpoint, bucket) as other:

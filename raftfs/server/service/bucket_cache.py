@@ -8,7 +8,8 @@ from typing import Final, NamedTuple
 import msgspec
 from blake3 import blake3
 
-from raftfs.buckets import NULL_ID, MalformedSetting, Versioning, bucket_of, decode_versioning
+from raftfs.buckets import NULL_ID, MalformedSetting, Versioning, bucket_of, decode_versioning, is_bucket_path
+from raftfs.net.bucket_stamp import make_stamp
 from raftfs.server.state import Reader, Result, Stat
 from raftfs.server.state.lifecycle.table import load_lifecycle
 
@@ -46,7 +47,8 @@ def describe_directory(reader: Reader, directory: Stat) -> BucketState:
     parts = directory.path, directory.inode, directory.revision, directory.modified_ms
     rules = None if lifecycle is None else (lifecycle.version, lifecycle.set_ms)
     digest = blake3(msgspec.msgpack.encode((parts, rules))).hexdigest(_STAMP_BYTES)
-    stamp = f"{reader.applied_position().format}-{digest}"
+    default_origins = reader.cors_origins() if is_bucket_path(directory.path) else []
+    stamp = make_stamp(reader.applied_position().format, digest, default_origins)
     return BucketState(versioning, stamp, 0 if lifecycle is None else lifecycle.version)
 
 

@@ -17,7 +17,6 @@ from raftfs.s3.bucket_settings import BucketSettingsCache
 from raftfs.s3.protocol.errors import S3Error
 from tests.s3.conftest import Endpoint
 from tests.s3.operations.test_objects import error_code
-from tests.support.clusters import wait_until
 
 KEYS = ("dir/a", "dir/sub/b", "dirx/c", "dir.txt", "top")
 
@@ -248,9 +247,14 @@ def test_default_cors_origins_apply_to_buckets_without_rules(endpoint: Endpoint,
         pytest.raises(errors.Forbidden),
     ):
         writer.set_cluster_cors(["*"])
+    assert not allowed(origin)
     fs.set_cluster_cors(["https://*.example.org"])
     try:
-        wait_until("the gateway to read the default", lambda: allowed(origin))
+        assert allowed(origin)
+        fs.set_cluster_cors(["https://example.net"])
+        assert not allowed(origin)
+        fs.set_cluster_cors(["https://*.example.org"])
+        assert allowed(origin)
         assert (allowed(origin, ""), allowed("https://example.com")) == (True, False)
         response = urllib3.request("GET", f"{endpoint.url}/{bucket}/key", headers={"Origin": origin})
         assert (response.status, response.headers["Access-Control-Expose-Headers"][:4]) == (403, "ETag")
