@@ -41,7 +41,7 @@ from raftfs.outgoing.sessions import NodeResponse
 
 T = TypeVar("T")
 _INNER_RANGE: Final = re.compile(r"bytes=([1-9][0-9]*)-([0-9]+)")
-_MULTIPLEXED_ROUTES: Final = ("/v1/files/", "/v1/dirs/")
+_MULTIPLEXED_ROUTES: Final = ("/v1/files/", "/v1/dirs/", "/v1/compose")
 
 
 class MultiplexedTransport(Transport):
