@@ -45,18 +45,22 @@ def measure(run: Run) -> None:
                 _install_packages(mount_point / "packages")
         for number in run.rounds():
             programs = _Programs(run, f"round{number}")
+            cache = run.subdirectory(f"cache{number}")
+            with_disk_cache = mounts | {RAFTFS: partial(_mounted, cluster, options=f"cache_dir={cache}")}
             for step in programs.steps():
-                for system, mounted in mounts.items():
+                uses_disk_cache = step in (programs.warm_disk_cache, programs.repeat_random_reads)
+                for system, mounted in (with_disk_cache if uses_disk_cache else mounts).items():
                     os.sync()  # otherwise one system would wait for the disk writes of the other
-                    with mounted(mount_point):  # a new mount has nothing cached
+                    with mounted(mount_point):  # a new mount has nothing cached in memory
                         step(system, mount_point)
-            with _mounted(cluster, mount_point, "-o", "writeback"):
+            with _mounted(cluster, mount_point, options="writeback"):
                 programs.extract("raftfs, `-o writeback`", mount_point / f"writeback{number}")
 
 
 @contextmanager
-def _mounted(cluster: LocalCluster, mount_point: Path, *options: str) -> Iterator[None]:
-    command = [sys.executable, "-m", "raftfs_cli", "mount", "--foreground", cluster.url, str(mount_point), *options]
+def _mounted(cluster: LocalCluster, mount_point: Path, options: str = "defaults") -> Iterator[None]:
+    arguments = ["mount", "--foreground", "-o", options, cluster.url, str(mount_point)]
+    command = [sys.executable, "-m", "raftfs_cli", *arguments]
     with subprocess.Popen(command) as process:
         try:
             processes.wait_for(lambda: process.poll() is not None or os.path.ismount(mount_point), "the mount")
@@ -94,7 +98,7 @@ class _Programs:
     def steps(self) -> list[Callable[[str, Path], None]]:
         """Return the steps in order. Each takes a system's name and its mount point."""
         reads = [self.find, self.import_package, self.warm_servers, self.read_sequentially]
-        return [self.write, *reads, self.access_randomly]
+        return [self.write, *reads, self.warm_disk_cache, self.repeat_random_reads, self.access_randomly]
 
     def extract(self, system: str, target: Path) -> None:
         target.mkdir(parents=True)
@@ -143,15 +147,25 @@ class _Programs:
         self._record_transfer("Sequential read", system, time.perf_counter() - started)
         verify(path.read_bytes() == self._large, "the large file has different content")
 
-    def access_randomly(self, system: str, mount_point: Path) -> None:
-        path = mount_point / self._name / "large"
-        with path.open("rb", buffering=0) as file:
+    def warm_disk_cache(self, system: str, mount_point: Path) -> None:
+        self._read_randomly("First random 4 KiB reads, raftfs with `-o cache_dir`", system, mount_point)
+        self.warm_servers(system, mount_point)  # a short run has not read every chunk
+
+    def repeat_random_reads(self, system: str, mount_point: Path) -> None:
+        self._read_randomly("Repeated random 4 KiB reads, raftfs with `-o cache_dir`", system, mount_point)
+
+    def _read_randomly(self, workload: str, system: str, mount_point: Path) -> None:
+        with (mount_point / self._name / "large").open("rb", buffering=0) as file:
 
             def read(offset: int) -> None:
                 data = os.pread(file.fileno(), _BLOCK_BYTES, offset)
                 verify(data == self._large[offset : offset + _BLOCK_BYTES], "a block has different content")
 
-            self._record_blocks("Random 4 KiB reads", system, read)
+            self._record_blocks(workload, system, read)
+
+    def access_randomly(self, system: str, mount_point: Path) -> None:
+        self._read_randomly("Random 4 KiB reads", system, mount_point)
+        path = mount_point / self._name / "large"
         written: dict[int, bytes] = {}
         with path.open("r+b", buffering=0) as file:
 

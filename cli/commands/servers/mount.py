@@ -13,7 +13,8 @@ from typing import Annotated, Any, Final, NamedTuple
 
 import typer
 
-from raftfs.errors import ConfigError
+from raftfs import amounts
+from raftfs.errors import ConfigError, InvalidRequest
 from raftfs_cli.arguments import connection, revisions
 from raftfs_cli.commands.servers.node_and_frontend import LogFormat
 from raftfs_cli.process.startup import speed_up_server_imports
@@ -27,6 +28,7 @@ _KERNEL_OPTIONS: Final = frozenset({
     "allow_other", "allow_root",
 })  # fmt: skip
 _FLAG_OPTIONS: Final = frozenset({"soft", "soft_stat", "writeback", "exit_on_rollback"})
+_CACHE_OPTIONS: Final = frozenset({"cache_dir", "cache_size"})
 _IGNORED_OPTIONS: Final = frozenset({
     "defaults", "auto", "noauto", "user", "nouser", "users", "owner", "group", "_netdev", "nofail", "relatime", "hard",
 })  # fmt: skip
@@ -70,7 +72,7 @@ def mount(
         typer.Option(
             "-o", metavar="OPTIONS",
             help="Mount options, as in /etc/fstab: ro, uid=, gid=, umask=, soft, timeo=, writeback, link=copy, "
-            "allow_other, ca=, token=, ...",
+            "cache_dir=, cache_size=, allow_other, ca=, token=, ...",
         ),
     ] = "",
     revision: _Revision = None,
@@ -107,7 +109,7 @@ def mount(
     mounted = Mount(
         Path(words[-1]).absolute(), path, owner=owner, soft_s=tenths / 10 if parsed.soft else None,
         writeback=parsed.writeback, copy_links=parsed.copy_links, exit_on_rollback=parsed.exit_on_rollback,
-        soft_stat=parsed.soft_stat, options=parsed.kernel,
+        soft_stat=parsed.soft_stat, options=parsed.kernel, **_parse_cache_options(options),
         **_resolve_mount_revision_kwargs(revision, at, arguments), **arguments,
     )  # fmt: skip
     background = None if foreground else _Daemonizer()
@@ -186,10 +188,25 @@ def _parse_options(options: str) -> _MountOptions:
             if name in ("uid", "gid") and int(value) > _ID_MAX:
                 raise ConfigError(f"-o {name}={value}: the value must be at most {_ID_MAX}")
             found.numbers[name] = int(value, 8 if name == "umask" else 10)
-        elif name not in _IGNORED_OPTIONS | _FLAG_OPTIONS and not name.startswith(("x-", "comment")):
+        elif name not in _IGNORED_OPTIONS | _FLAG_OPTIONS | _CACHE_OPTIONS and not name.startswith(("x-", "comment")):
             raise ConfigError(f"-o {name}: unknown mount option")
     if os.getuid() == 0 and not {"allow_other", "allow_root"} & set(found.kernel):
         found.kernel.append("allow_other")  # mounts made by root are accessible to all users, subject to file modes
+    return found
+
+
+def _parse_cache_options(options: str) -> dict[str, Any]:
+    """Return the ``Mount`` arguments for the disk cache."""
+    found: dict[str, Any] = {name: value for name, value in _split_options(options) if name in _CACHE_OPTIONS}
+    if found and not found.get("cache_dir"):
+        raise ConfigError("-o cache_dir=DIR: the disk cache needs a directory")
+    if found.get("cache_dir", "").startswith("~"):  # a shell does not expand it there
+        found["cache_dir"] = os.path.expanduser(found["cache_dir"])
+    if "cache_size" in found:
+        try:
+            found["cache_size"] = amounts.parse_size(found["cache_size"])
+        except InvalidRequest as error:
+            raise ConfigError(f"-o cache_size: {error.detail}") from None
     return found
 
 

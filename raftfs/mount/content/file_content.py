@@ -53,6 +53,7 @@ from raftfs.mount.content.dirty_extents import (
 from raftfs.mount.content.readahead import FileVersionReader
 from raftfs.mount.content.unlinked_data import SPILL_THRESHOLD_BYTES, SpillFile, spill_directory
 from raftfs.mount.content.unsaved_files import LocalCopy
+from raftfs.mount.disk_cache.cache import DiskCache
 from raftfs.mount.kernel.channel import FuseError
 from raftfs.mount.locking.file_locks import LockManager
 from raftfs.mount.store_client import (
@@ -98,9 +99,16 @@ class FileContent:
     """
 
     def __init__(
-        self, store: MountClient, tree: InodeTable, validator: CacheValidator, locks: LockManager, node: Inode
+        self,
+        store: MountClient,
+        tree: InodeTable,
+        validator: CacheValidator,
+        locks: LockManager,
+        node: Inode,
+        disk_cache: DiskCache | None,
     ) -> None:
         self._store, self._tree, self._validator, self._locks, self._node = store, tree, validator, locks, node
+        self._disk_cache = disk_cache
         # Held by every change and every save, so that a save sends a consistent state of the file.
         self._lock = asyncio.Lock()
         self._is_saving = False
@@ -123,7 +131,7 @@ class FileContent:
         # The version below the dirty extents. Saves are conditional on it.
         self._version = node.observed
         # Always has the same ``contents_revision`` as ``_version``.
-        self._reader = FileVersionReader(store, node.observed)
+        self._reader = FileVersionReader(store, node.observed, disk_cache)
         self._spill_file: SpillFile | None = None
 
     def __repr__(self) -> str:
@@ -160,7 +168,10 @@ class FileContent:
     def _rebase_onto_inode_version(self) -> None:
         if self._version.entry.contents_revision != self._node.entry.contents_revision:
             self._reader.close()
-            self._reader = FileVersionReader(self._store, self._node.observed)
+            # The disk cache needs each version's chunk list, which would slow down a file that changes often.
+            self._reader = FileVersionReader(
+                self._store, self._node.observed, self._disk_cache, limits.MOUNT_CACHE_UNCHANGED_S
+            )
         self._version = self._node.observed
 
     def cache_version_data(self, contents_revision: FileRevision, data: bytes) -> None:
@@ -224,7 +235,7 @@ class FileContent:
         if observed.entry.contents_revision != reader.observed.entry.contents_revision:
             return False
         self._reader.close()
-        self._reader = FileVersionReader(self._store, observed)
+        self._reader = FileVersionReader(self._store, observed, self._disk_cache)
         return True
 
     async def write(self, start: int, data: bytes | memoryview, *, append: bool, thread: int = 0) -> None:

@@ -9,6 +9,8 @@ from typing import Final
 
 from raftfs.mount.content.block_cache import BLOCK_BYTES, CACHED_BLOCKS_MAX, BlockCache, CachedBlock, has_fetch_failed
 from raftfs.mount.content.block_span import BlockSpan, fetch_single_block
+from raftfs.mount.disk_cache.cache import DiskCache
+from raftfs.mount.disk_cache.cached_version import CachedVersion
 from raftfs.mount.store_client import EntryAtRevision, MountClient
 
 _READAHEAD_BLOCKS: Final = 3
@@ -20,10 +22,23 @@ _RANDOM_FETCHES_PER_BLOCK: Final = 8  # these cost about as much as the block; a
 
 
 class FileVersionReader:
-    """Fetches the data of one file version. Each new version gets a new reader."""
+    """Fetches the data of one file version. Each new version gets a new reader.
 
-    def __init__(self, store: MountClient, observed: EntryAtRevision) -> None:
+    ``cache_delay_s``: how long the version must stay open before the disk cache is used.
+    """
+
+    def __init__(
+        self,
+        store: MountClient,
+        observed: EntryAtRevision,
+        disk_cache: DiskCache | None = None,
+        cache_delay_s: float = 0.0,
+    ) -> None:
         self._store, self.observed = store, observed
+        self._on_disk: CachedVersion | None = None
+        # A smaller file takes one request, as its chunk list would.
+        if disk_cache is not None and observed.entry.size > _SHORT_RUN_BYTES:
+            self._on_disk = CachedVersion(disk_cache, store, observed, cache_delay_s)
         self._blocks = BlockCache()
         # The range that the latest consecutive reads have covered.
         self._run_start = self._run_stop = 0
@@ -49,12 +64,21 @@ class FileVersionReader:
         return b"".join([await self._read_within_one_block(*part, run_bytes) for part in pairwise(edges)])
 
     def read_cached(self, start: int, stop: int) -> memoryview | None:
-        """Like ``read``, without a copy, if the range starts in a cached block and does not continue in the next."""
+        """Like ``read``, but return None instead of waiting. Data from a single cached block is not copied."""
         number, offset = divmod(start, BLOCK_BYTES)
         if offset + stop - start > BLOCK_BYTES or (data := self._blocks.data(number)) is None:
-            return None
+            return self._read_from_disk_now(start, stop)
         self._get_block(number, self._record_read(start, stop))
         return data[offset : offset + stop - start]
+
+    def _read_from_disk_now(self, start: int, stop: int) -> memoryview | None:
+        needs_readahead = start == self._run_stop and start - self._run_start >= _SHORT_RUN_BYTES
+        if self._on_disk is None or needs_readahead:
+            return None
+        if (data := self._on_disk.read_now(start, min(stop, self.observed.entry.size))) is None:
+            return None
+        self._record_read(start, stop)
+        return memoryview(data)
 
     def _record_read(self, start: int, stop: int) -> int:
         """Return the number of bytes that were read consecutively up to ``start``."""
@@ -115,6 +139,8 @@ class FileVersionReader:
             self._last_fetch = 0, await asyncio.shield(task)
         begin, data = self._last_fetch
         if not begin <= start <= stop <= begin + len(data):
+            if self._on_disk is not None and (cached := await self._on_disk.read_cached(start, stop)):
+                return cached
             self._random_fetches += not is_sequential
             bytes_min = _SHORT_RUN_BYTES if is_sequential or start == 0 else _RANDOM_FETCH_BYTES
             begin, data = start, await self._fetch_range(start, max(stop, start + bytes_min))
@@ -127,15 +153,22 @@ class FileVersionReader:
 
     def _read_blocks(self, first: int, count: int) -> AsyncGenerator[memoryview, None]:
         stop = min((first + count) * BLOCK_BYTES, self.observed.entry.size)
+        if self._on_disk is not None:
+            return self._on_disk.read_blocks(first * BLOCK_BYTES, stop, BLOCK_BYTES)
         return self._store.read_blocks(self.observed, first * BLOCK_BYTES, stop, BLOCK_BYTES)
 
     async def _fetch_range(self, start: int, stop: int) -> bytes:
-        return await self._store.read_version(self.observed, start, min(stop, self.observed.entry.size))
+        stop = min(stop, self.observed.entry.size)
+        if self._on_disk is not None:
+            return await self._on_disk.fetch(start, stop)
+        return await self._store.read_version(self.observed, start, stop)
 
     def close(self) -> None:
         """Stop fetching and free the cached blocks. Reads in flight still complete."""
         self._is_closed = True
         self._blocks.clear()
+        if self._on_disk is not None:
+            self._on_disk.close()
         if self._prefetch_task is not None:
             self._prefetch_task.cancel()
             self._prefetch_task = None

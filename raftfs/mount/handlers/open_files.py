@@ -22,6 +22,7 @@ from raftfs.mount.cache.view import CachedView
 from raftfs.mount.content.file_content import FileContent
 from raftfs.mount.content.unsaved_files import UnsavedCopyStore
 from raftfs.mount.content.write_errors import WriteErrorTracker
+from raftfs.mount.disk_cache.cache import DiskCache
 from raftfs.mount.handlers.metadata import MetadataHandlers
 from raftfs.mount.kernel import abi, errnos
 from raftfs.mount.kernel.abi import FuseRequest, SetattrFlag
@@ -64,11 +65,13 @@ class OpenFiles:
         writeback: Writeback,
         unsaved: UnsavedCopyStore,
         mount_point: Path,
+        disk_cache: DiskCache | None,
     ) -> None:
         self._view, self._store, self._tree = view, view.store, view.tree
         self._locks, self._metadata, self._writeback = locks, metadata, writeback
         self._unsaved = unsaved
         self._mount_point = mount_point
+        self._disk_cache = disk_cache
         # The ``content`` of every inode that has one, which counts as one reference in ``Inode.ref_count``.
         self._contents: dict[Inode, FileContent] = {}
         # Handles that were opened with O_TRUNC, until the first of their descriptors is closed.
@@ -148,7 +151,7 @@ class OpenFiles:
     def _ensure_content(self, node: Inode) -> FileContent:
         content = self._contents.get(node)
         if content is None:
-            content = FileContent(self._store, self._tree, self._view.validator, self._locks, node)
+            content = FileContent(self._store, self._tree, self._view.validator, self._locks, node, self._disk_cache)
             node.content = self._contents[node] = content
             node.ref_count += 1
         return content
