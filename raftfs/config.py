@@ -509,6 +509,9 @@ class FrontendConfig(PublicConfig):
     """Timeout for requests that do not set their own deadline."""
     log_level: LogLevel = "INFO"
     """`DEBUG`, `INFO`, `WARNING` or `ERROR` (case-insensitive)."""
+    workers: Annotated[int, Field(ge=0, le=limits.WORKERS_MAX)] = 0
+    """Number of worker processes of `raftfs frontend run`, whose `--workers` overrides it. 0 means `RAFTFS_WORKERS`, or
+    else half of the available CPU cores, at most 8."""
 
     def _check(self) -> None:
         super()._check()

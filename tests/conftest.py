@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import itertools
+import os
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -43,6 +44,9 @@ settings.load_profile("fixed")
 signal.signal(signal.SIGHUP, signal.SIG_DFL)
 signal.signal(signal.SIGINT, signal.default_int_handler)
 signal.signal(signal.SIGQUIT, signal.SIG_DFL)
+
+# The default depends on the machine's cores. `RAFTFS_WORKERS=2 pytest` gives all frontends and gateways two workers.
+os.environ.setdefault("RAFTFS_WORKERS", "1")
 
 # With the default threshold, the garbage collector takes a quarter of the time that importing the tests needs.
 gc.set_threshold(20_000)

@@ -37,15 +37,18 @@ def run_node(
     serve(Node(values), Node.wait, exit_with_stdin)
 
 
-def run_frontend(config: Path | Mapping[str, Any], log_format: str = "plain", exit_with_stdin: bool = False) -> None:
-    """Run a frontend until a signal arrives. ``config`` is a file or the fields of a ``FrontendConfig``. Raises
-    ConfigError and InvalidRequest."""
+def run_frontend(
+    config: Path | Mapping[str, Any], log_format: str = "plain", exit_with_stdin: bool = False, workers: int = 0
+) -> None:
+    """Run a frontend until a signal arrives. ``config`` is a file or the fields of a ``FrontendConfig``. ``workers``
+    overrides its key, unless it is 0. Raises ConfigError and InvalidRequest."""
     with speed_up_server_imports():
         import asyncio
 
         from raftfs.config import FrontendConfig
         from raftfs.server.frontend import Frontend
-        from raftfs_cli.process.serving import serve, set_up_logging
+        from raftfs_cli.process.serving import set_up_logging
+        from raftfs_cli.process.workers import ProcessOptions, serve_in_workers
 
     if isinstance(config, Path):
         values = FrontendConfig.load(config)
@@ -60,7 +63,9 @@ def run_frontend(config: Path | Mapping[str, Any], log_format: str = "plain", ex
         )
         await asyncio.Event().wait()
 
-    serve(Frontend(values), wait_forever, exit_with_stdin)
+    workers = workers or values.workers
+    process = ProcessOptions("frontend", values.listen, workers, log_format, exit_with_stdin, values.log_level)
+    serve_in_workers(lambda: Frontend(values), wait_forever, process)
 
 
 def _log_config_warnings(found: list[str]) -> None:

@@ -21,6 +21,7 @@ from typing import Any, Final, Protocol, Self, TypeVar
 from raftfs import limits
 from raftfs.errors import RaftfsError
 from raftfs.net.buffers import free_idle_buffers
+from raftfs.workers import current_worker, worker_index
 from raftfs_cli.process.systemd import SystemdNotifier
 
 log = logging.getLogger("raftfs")
@@ -59,15 +60,21 @@ class ManagedServer(Protocol):
 Server = TypeVar("Server", bound=ManagedServer)
 
 
-def serve(server: Server, end: Callable[[Server], Awaitable[object]], exit_with_stdin: bool) -> None:
-    """Run ``server`` until the coroutine ``end(server)`` returns or a signal arrives."""
+def serve(
+    server: Server,
+    end: Callable[[Server], Awaitable[object]],
+    exit_with_stdin: bool,
+    supervisor: SystemdNotifier | None = None,
+) -> None:
+    """Run ``server`` until the coroutine ``end(server)`` returns or a signal arrives. A worker reports to its
+    ``supervisor`` instead of systemd."""
     import uvloop
 
     _raise_open_file_limit()
     _tune_malloc()
     try:
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-            runner.run(_run_until_signal(server, end, exit_with_stdin))
+            runner.run(_run_until_signal(server, end, exit_with_stdin, supervisor))
     except (RaftfsError, OSError):
         raise
     except Exception:
@@ -103,14 +110,21 @@ async def collect_garbage_periodically(period_s: float = _GC_PERIOD_S) -> None:
         free_idle_buffers()
 
 
-async def _run_until_signal(server: Server, end: Callable[[Server], Awaitable[object]], exit_with_stdin: bool) -> None:
+async def _run_until_signal(
+    server: Server,
+    end: Callable[[Server], Awaitable[object]],
+    exit_with_stdin: bool,
+    supervisor: SystemdNotifier | None,
+) -> None:
     """Run the server until it exits or a signal arrives, then stop it gracefully. A signal also aborts start-up."""
     task = asyncio.current_task()
     assert task is not None
     stopping = asyncio.Event()
-    with contextlib.closing(SystemdNotifier()) as manager:
+    with contextlib.closing(supervisor or SystemdNotifier()) as manager:
 
         def stop(number: signal.Signals) -> None:
+            if stopping.is_set() and supervisor is not None:
+                return  # Ctrl-C and systemd signal every process, and the supervisor forwards the signal too
             if stopping.is_set():  # skip the graceful shutdown
                 log.warning("%s received again: exiting immediately", number.name)
                 os._exit(128 + number)
@@ -184,6 +198,8 @@ class _JsonLogFormatter(logging.Formatter):
             "logger": record.name,
             "message": record.getMessage(),
         }
+        if current_worker() is not None:
+            fields["worker"] = worker_index()
         fields |= {key: value for key, value in vars(record).items() if key not in self._STANDARD_FIELDS}
         if record.exc_info:
             fields["traceback"] = self.formatException(record.exc_info)
@@ -195,6 +211,8 @@ def set_up_logging(level: str, log_format: str, server: str) -> None:
     if log_format == "json":
         handler.setFormatter(_JsonLogFormatter(server))
     else:
+        if current_worker() is not None:
+            server += f"/{worker_index()}"
         template = f"%(asctime)s.%(msecs)03d %(levelname)-7s {server} %(name)s: %(message)s"
         handler.setFormatter(logging.Formatter(template, "%Y-%m-%d %H:%M:%S"))
     logging.basicConfig(level=level, handlers=[handler], force=True)

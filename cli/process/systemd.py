@@ -13,7 +13,7 @@ import os
 import socket
 import time
 from collections.abc import Callable, Iterator, Mapping
-from typing import Final
+from typing import Final, Self
 
 from raftfs.errors import ConfigError
 
@@ -35,20 +35,32 @@ class SystemdNotifier:
         if name := environment.get("NOTIFY_SOCKET"):
             self._socket = _connect_notify_socket(name)
 
+    @classmethod
+    def for_worker(cls, supervisor: socket.socket, watchdog_s: float) -> Self:
+        """Return a notifier that reports to a supervisor instead, on a connected datagram socket."""
+        notifier = cls({})
+        notifier._socket = supervisor
+        notifier.watchdog_s = watchdog_s
+        return notifier
+
     def notify_ready(self) -> None:
         self._send("READY=1")
 
     def notify_stopping(self) -> None:
         self._send("STOPPING=1", "STATUS=stopping")
 
+    def notify_reloading(self) -> None:
+        """``systemctl reload`` waits for the next ``notify_ready``."""
+        self._send("RELOADING=1", f"MONOTONIC_USEC={time.monotonic_ns() // 1000}")
+
     @contextlib.contextmanager
     def reloading(self) -> Iterator[None]:
-        """Report a reload for the duration of the block. ``systemctl reload`` waits until the block exits."""
-        self._send("RELOADING=1", f"MONOTONIC_USEC={time.monotonic_ns() // 1000}")
+        """Report a reload for the duration of the block."""
+        self.notify_reloading()
         try:
             yield
         finally:
-            self._send("READY=1")
+            self.notify_ready()
 
     async def extend_timeout(self, is_loading: Callable[[], bool], describe: Callable[[], str]) -> None:
         """Keep extending systemd's start timeout while the server loads its data, which can take longer than that."""
@@ -63,13 +75,17 @@ class SystemdNotifier:
             return
         period_s = _POLL_S if self.watchdog_s is None else min(_POLL_S, self.watchdog_s / _PINGS_PER_TIMEOUT)
         while True:
-            lines = [] if self.watchdog_s is None else ["WATCHDOG=1"]
-            if (status := _describe_safely(describe)) != self._status:
-                self._status = status
-                lines.append(f"STATUS={status}")
-            if lines:
-                self._send(*lines)
+            self.send_status_and_ping(_describe_safely(describe))
             await asyncio.sleep(period_s)
+
+    def send_status_and_ping(self, status: str) -> None:
+        """Send ``status`` if it has changed, and a ping if there is a watchdog."""
+        lines = [] if self.watchdog_s is None else ["WATCHDOG=1"]
+        if status != self._status:
+            self._status = status
+            lines.append(f"STATUS={status}")
+        if lines:
+            self._send(*lines)
 
     def close(self) -> None:
         if self._socket is not None:

@@ -62,6 +62,17 @@ def ask_ps(pid: int, columns: str) -> str:
     return subprocess.run(command, env=environment, capture_output=True, text=True, check=False).stdout.strip()
 
 
+def child_pids(parent: int) -> list[int]:
+    """Return the PIDs of a process's children, in ascending order."""
+    if sys.platform == "darwin":
+        command = ["pgrep", "-P", str(parent)]
+        listed = subprocess.run(command, env={"PATH": os.defpath}, capture_output=True, text=True, check=False)
+        pids = [int(word) for word in listed.stdout.split()]
+    else:
+        pids = [pid for pid, stat in Stat.read_all().items() if stat.parent == parent]
+    return sorted(pids)
+
+
 def holder_of(port: int) -> int | None:
     """Return the PID of a process with a socket on this local port, or None if no visible process has one."""
     sockets = set()

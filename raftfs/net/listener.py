@@ -10,7 +10,7 @@ import logging
 import os
 import socket
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from raftfs.limits import TLS_HANDSHAKE_S_MAX, TLS_HANDSHAKES_MAX, TLS_REFUSALS_LOGGED_MAX
@@ -65,14 +65,7 @@ class TlsListener:
         """Start listening. Raises OSError if an address is in use or unavailable."""
         loop = asyncio.get_running_loop()
         addresses = await RESOLVER.resolve_listen_address(host)
-        found = [one for ip in addresses for one in await loop.getaddrinfo(ip, port, type=socket.SOCK_STREAM)]
-        try:
-            for family, _, _, _, address in dict.fromkeys(found):
-                self.sockets.append(socket.create_server(address, family=family, backlog=backlog))
-        except OSError as error:
-            self.close()
-            where, reason = ":".join(map(str, address[:2])), os.strerror(error.errno or 0)
-            raise OSError(error.errno, f"cannot listen on {where}: {reason}") from None
+        self.sockets = bind_sockets(addresses, port, backlog)
         for sock in self.sockets:
             sock.setblocking(False)
             loop.add_reader(sock.fileno(), self._accept_queued_connections, sock)
@@ -104,15 +97,18 @@ class TlsListener:
                 self._pause_accepting(sock)
                 return
             conn.setblocking(False)
-            if len(self._handshakes) >= self._handshakes_max:
-                oldest = next(iter(self._handshakes))
-                del self._handshakes[oldest]
-                oldest.cancel()
-            task = asyncio.get_running_loop().create_task(
-                self._handle_new_connection(conn, str(address[0])), name="tls-handshake"
-            )
-            self._handshakes[task] = None
-            task.add_done_callback(lambda done: self._handshakes.pop(done, None))
+            self.start_handshake(conn, str(address[0]))
+
+    def start_handshake(self, conn: socket.socket, address: str) -> asyncio.Task[None]:
+        """Take over an accepted, non-blocking socket from the client at ``address``."""
+        if len(self._handshakes) >= self._handshakes_max:
+            oldest = next(iter(self._handshakes))
+            del self._handshakes[oldest]
+            oldest.cancel()
+        task = asyncio.create_task(self._handle_new_connection(conn, address), name="tls-handshake")
+        self._handshakes[task] = None
+        task.add_done_callback(lambda done: self._handshakes.pop(done, None))
+        return task
 
     def _pause_accepting(self, sock: socket.socket) -> None:
         """Stop accepting briefly after running out of resources; retrying at once would be a busy loop."""
@@ -197,22 +193,39 @@ class BacklogDrainer:
         for sock in self._sockets:
             with contextlib.suppress(OSError):  # none is left, or the server will report the error
                 while len(self._starting) < _ACCEPT_BATCH_MAX:
-                    task = self._loop.create_task(self._start_connection(sock.accept()[0]))
+                    task = self._loop.create_task(start_plain_connection(self._factory, sock.accept()[0]))
                     self._starting.add(task)
                     task.add_done_callback(self._starting.discard)
-
-    async def _start_connection(self, conn: socket.socket) -> None:
-        try:
-            conn.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            await self._loop.connect_accepted_socket(self._factory, conn)
-        except OSError:
-            conn.close()
 
     async def close(self) -> None:
         while self._sockets:
             self._sockets.pop().close()
         if self._starting:
             await asyncio.wait(self._starting)
+
+
+def bind_sockets(ip_addresses: Sequence[str], port: int, backlog: int) -> list[socket.socket]:
+    """Return a listening socket for each IP address. Raises OSError if an address is in use or unavailable."""
+    found = [one for ip in ip_addresses for one in socket.getaddrinfo(ip, port, type=socket.SOCK_STREAM)]
+    sockets: list[socket.socket] = []
+    try:
+        for family, _, _, _, address in dict.fromkeys(found):
+            sockets.append(socket.create_server(address, family=family, backlog=backlog))
+    except OSError as error:
+        for sock in sockets:
+            sock.close()
+        where = ":".join(map(str, address[:2]))
+        raise OSError(error.errno, f"cannot listen on {where}: {os.strerror(error.errno or 0)}") from None
+    return sockets
+
+
+async def start_plain_connection(factory: Callable[[], asyncio.BaseProtocol], conn: socket.socket) -> None:
+    """Connect an accepted socket to a new protocol, without TLS."""
+    try:
+        conn.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        await asyncio.get_running_loop().connect_accepted_socket(factory, conn)
+    except OSError:
+        conn.close()
 
 
 async def stop_listening(listener: asyncio.Server | TlsListener) -> None:

@@ -139,10 +139,27 @@ class Resolver:
             try:
                 return await self.resolve(host)
             except socket.gaierror as error:
-                if error.errno != socket.EAI_AGAIN or time.monotonic() >= deadline_s:
-                    raise
-                log.warning("cannot resolve %s to listen on it, retrying: %s", host, error.strerror)
+                _raise_unless_temporary(error, host, deadline_s)
             await asyncio.sleep(_LISTEN_RETRY_S)
+
+
+def resolve_listen_address_blocking(host: str) -> list[str]:
+    """Like ``Resolver.resolve_listen_address``, for a process that is going to fork and must start no thread."""
+    deadline_s = time.monotonic() + _LISTEN_S_MAX
+    while True:
+        try:
+            return _system_lookup(host)
+        except socket.gaierror as error:
+            _raise_unless_temporary(error, host, deadline_s)
+        except ValueError as error:  # a name that IDNA cannot encode
+            raise socket.gaierror(socket.EAI_NONAME, str(error)) from None
+        time.sleep(_LISTEN_RETRY_S)
+
+
+def _raise_unless_temporary(error: socket.gaierror, host: str, deadline_s: float) -> None:
+    if error.errno != socket.EAI_AGAIN or time.monotonic() >= deadline_s:
+        raise error
+    log.warning("cannot resolve %s to listen on it, retrying: %s", host, error.strerror)
 
 
 RESOLVER: Final = Resolver()

@@ -65,6 +65,9 @@ class LocalCluster:
     ``node_options`` are NodeConfig settings for all nodes, such as ``chunk_grace_s=1`` or ``times={"heartbeat_ms": 20,
     ...}``. The option ``providers`` is a list of dicts for ``[[auth.providers]]``, and enables access control.
 
+    ``workers`` is the number of worker processes of the frontend, and of the gateway. It defaults to RAFTFS_WORKERS, or
+    else to 1. With 0, the servers choose it from the available CPU cores, as they do in production.
+
     Another process can control the same cluster with ``LocalCluster.open(dir)``. This class is not thread-safe.
     """
 
@@ -78,13 +81,14 @@ class LocalCluster:
         tls: bool | None = None,
         auth: bool | None = None,
         s3: bool | None = None,
+        workers: int | None = None,
         **node_options: Any,
     ) -> None:
         self._temporary = dir is None
         directory = Path(tempfile.mkdtemp(prefix="raftfs-") if dir is None else dir)
         # Only a new cluster can change its ports, because they are part of the members' addresses.
         self._may_change_ports = not port and not ClusterLayout.exists(directory)
-        self._layout = ClusterLayout.load_or_create(directory, nodes, port, node_options, tls, auth, s3)
+        self._layout = ClusterLayout.load_or_create(directory, nodes, port, node_options, tls, auth, s3, workers)
         self._exit_pipe: ParentExitPipe | None = None
         self._detach = detach
 
@@ -286,10 +290,11 @@ class LocalCluster:
         """
         with lock_cluster_directory(self.dir):
             process = self._require_running_process(name)
+            workers = self._workers(name)
             process.send(signal)
             if signal not in (SIGKILL, SIGTERM):
                 return
-            if not process.wait_gone(STOP_S_MAX):
+            if not all(each.wait_gone(STOP_S_MAX) for each in (process, *workers)):
                 raise ClusterError(
                     f"{name} (pid {process.pid}) did not exit within {STOP_S_MAX:g} s; kill it with SIGKILL"
                 )
@@ -297,8 +302,9 @@ class LocalCluster:
 
     def pause(self, name: str) -> None:
         """Freeze a server with SIGSTOP. It keeps its connections open but does not respond. Returns when all its
-        threads have stopped."""
-        if not self._require_running_process(name).freeze(_FREEZE_S_MAX):
+        threads and workers have stopped."""
+        is_frozen = self._require_running_process(name).freeze(_FREEZE_S_MAX)
+        if not is_frozen or not all(worker.freeze(_FREEZE_S_MAX) for worker in self._workers(name)):
             raise ClusterError(
                 f"{name} has not stopped {_FREEZE_S_MAX:g} s after SIGSTOP: it may be blocked on disk I/O"
             )
@@ -354,7 +360,9 @@ class LocalCluster:
         elif kind == "node" and self._layout.s3 and program is None:
             # Not in the configuration file, which an older release must still be able to read.
             arguments += ["--s3-url", self._layout.s3_url]
-        process = spawn(arguments, log=self._layout.log_file(name), exit_pipe=self._exit_pipe, program=program)
+        log = self._layout.log_file(name)
+        variables = self._layout.worker_environment()
+        process = spawn(arguments, log=log, exit_pipe=self._exit_pipe, program=program, variables=variables)
         process.save(self._layout.pid_file(name))
 
     # Status
@@ -380,9 +388,20 @@ class LocalCluster:
         process = self.process(name)
         return process.pid if process else None
 
+    def worker_pids(self, name: str) -> list[int]:
+        """Return the PIDs of a server's workers, or an empty list if it is a single process or not running."""
+        return [worker.pid for worker in self._workers(name)]
+
+    def _workers(self, name: str) -> list[Process]:
+        process = self.process(name)
+        if process is None or name in self.nodes:
+            return []
+        return process.children()
+
     def rss_bytes(self, name: str) -> int:
-        """Return the resident memory of a server in bytes. Raises ClusterError if it is not running."""
-        return self._require_running_process(name).rss_bytes()
+        """Return the resident memory of a server and its workers in bytes, counting shared pages once per process.
+        Raises ClusterError if it is not running."""
+        return sum(each.rss_bytes() for each in (self._require_running_process(name), *self._workers(name)))
 
     def log_tail(self, name: str, lines: int = _LOG_TAIL_LINES) -> str:
         """Return the last lines of a server's log (its standard output and error); empty if there is none yet."""

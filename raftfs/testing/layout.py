@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import fcntl
 import json
+import os
 import secrets
 import shlex
 import textwrap
@@ -25,9 +26,11 @@ import tomli_w
 
 from raftfs.client.procfs import command_of, directory_of, holder_of
 from raftfs.errors import ConfigError, NotFound
+from raftfs.limits import WORKERS_MAX
 from raftfs.net.tokens import digest_of, read_or_create_token
 from raftfs.testing.ports import HOST, PORTS_PER_BLOCK, free_block
 from raftfs.wording import plural
+from raftfs.workers import WORKERS_VARIABLE
 
 NODES_MAX = 9
 FRONTEND = "frontend"
@@ -48,6 +51,7 @@ class ClusterLayout:
 
     ``options`` are NodeConfig settings for all nodes. ``tls`` enables TLS on all ports, with the cluster's own CA.
     ``auth`` enables access control, with an administrator's token in the file ``token``. ``s3`` adds an S3 gateway.
+    ``workers`` is described in ``LocalCluster``.
     """
 
     dir: Path
@@ -58,10 +62,13 @@ class ClusterLayout:
     tls: bool = False
     auth: bool = False
     s3: bool = False
+    workers: int | None = None
 
     def __post_init__(self) -> None:
         if not 1 <= self.nodes <= NODES_MAX:
             raise ConfigError(f"a local cluster has 1 to {NODES_MAX} nodes, not {self.nodes}")
+        if not 0 <= (self.workers or 0) <= WORKERS_MAX:
+            raise ConfigError(f"a server has 1 to {WORKERS_MAX} workers, not {self.workers}")
         if not 0 < self.port < 65_536 - PORTS_PER_BLOCK:
             raise ConfigError(
                 f"port {self.port} is out of range: the cluster needs {PORTS_PER_BLOCK} consecutive ports below 65536"
@@ -165,6 +172,8 @@ class ClusterLayout:
         FrontendConfig.load(self.config_file(FRONTEND))
         values = asdict(self) | {"version": 1}
         del values["dir"]  # the directory may be moved
+        if self.workers is None:
+            del values["workers"]  # which older releases reject
         _manifest_path(self.dir).write_text(json.dumps(values, indent=2) + "\n", encoding="utf-8")
 
     def _write_certificates(self) -> None:
@@ -188,6 +197,11 @@ class ClusterLayout:
             own = self._cert_and_key_paths(S3)
             found += ["--tls-cert", own["cert"], "--tls-key", own["key"], "--ca", str(self.tls_dir / "ca.crt")]
         return [*found, "--token", f"@{self.token_file}"] if self.auth else found
+
+    def worker_environment(self) -> dict[str, str]:
+        """Return the variable that sets the number of workers. Unlike an option, older releases ignore it."""
+        default = 1 if self.workers is None else 0
+        return {WORKERS_VARIABLE: str(self.workers or os.environ.get(WORKERS_VARIABLE) or default)}
 
     def _node_tls_config(self, node: str) -> dict[str, Any]:
         if not self.tls:
@@ -237,7 +251,7 @@ class ClusterLayout:
     @classmethod
     def load_or_create(
         cls, directory: Path, nodes: int | None, port: int | None, options: dict[str, Any], tls: bool | None = None,
-        auth: bool | None = None, s3: bool | None = None,
+        auth: bool | None = None, s3: bool | None = None, workers: int | None = None,
     ) -> ClusterLayout:  # fmt: skip
         """Return the directory's layout with the given arguments applied, or a new layout if it has no cluster yet.
 
@@ -252,7 +266,7 @@ class ClusterLayout:
             nodes = 3 if nodes is None else nodes
             return cls(
                 directory.resolve(), nodes, port or free_block(), options=options, tls=bool(tls), auth=bool(auth),
-                s3=bool(s3),
+                s3=bool(s3), workers=workers,
             )  # fmt: skip
         old = cls.load(directory)
         if nodes not in (None, old.nodes):
@@ -272,7 +286,8 @@ class ClusterLayout:
             )
         auth = old.auth if auth is None else auth
         s3 = old.s3 if s3 is None else s3
-        return replace(old, port=port or old.port, options=old.options | options, auth=auth, s3=s3)
+        workers = old.workers if workers is None else workers
+        return replace(old, port=port or old.port, options=old.options | options, auth=auth, s3=s3, workers=workers)
 
     @classmethod
     def load(cls, directory: Path) -> ClusterLayout:

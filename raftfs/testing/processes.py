@@ -13,13 +13,13 @@ import subprocess
 import sys
 import sysconfig
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 import raftfs.errors
 from raftfs.client.environment import CA_VARIABLE, CERT_VARIABLE, JWT_VARIABLE, KEY_VARIABLE, TOKEN_VARIABLE
-from raftfs.client.procfs import Stat, ask_ps
+from raftfs.client.procfs import Stat, ask_ps, child_pids
 from raftfs.disk.private_files import open_private
 from raftfs.net.tokens import absolute_token_reference
 
@@ -78,6 +78,11 @@ class Process:
             os.kill(self.pid, number)
             return True
         return False
+
+    def children(self) -> list[Process]:
+        """Return the running child processes."""
+        found = (self.find(pid) for pid in child_pids(self.pid))
+        return [child for child in found if child is not None]
 
     def freeze(self, timeout_s: float) -> bool:
         """Send SIGSTOP and wait until all threads have stopped; return False on timeout. Only then does the kernel
@@ -158,10 +163,15 @@ class ParentExitPipe:
 
 
 def spawn(
-    arguments: Sequence[str], *, log: Path, exit_pipe: ParentExitPipe | None, program: Sequence[str] | None = None
+    arguments: Sequence[str],
+    *,
+    log: Path,
+    exit_pipe: ParentExitPipe | None,
+    program: Sequence[str] | None = None,
+    variables: Mapping[str, str] | None = None,
 ) -> Process:
     """Start ``raftfs ARGUMENTS``, and append its output to ``log``. ``program`` replaces the ``raftfs`` command; it
-    must ``exec`` the server, not start it as a child.
+    must ``exec`` the server, not start it as a child. ``variables`` are added to the environment.
 
     Without ``exit_pipe``, the child outlives this process. With it, the child exits with this process and gets its own
     process group in this session, so Ctrl-C does not reach it and this process can stop it cleanly. If this process
@@ -174,7 +184,7 @@ def spawn(
             stdin=exit_pipe.child_end if exit_pipe else subprocess.DEVNULL,
             stdout=output,
             stderr=output,
-            env=raftfs_environment(),
+            env={**raftfs_environment(), **(variables or {})},
             cwd=log.parent,
             start_new_session=exit_pipe is None,
             process_group=None if exit_pipe is None else 0,

@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from raftfs.limits import WORKERS_MAX
+from raftfs_cli.commands.servers.node_and_frontend import WORKERS_DEFAULT_HELP
 from raftfs_cli.terminal import exit_codes, output
 
 if TYPE_CHECKING:
@@ -41,13 +43,20 @@ def up(
         bool | None, typer.Option("--auth/--no-auth", help="Enable access control. The admin token is in DIR/token.")
     ] = None,
     s3: Annotated[bool | None, typer.Option("--s3/--no-s3", help="Also run an S3 gateway, on port P+10.")] = None,
+    workers: Annotated[
+        int | None,
+        typer.Option(
+            metavar="N", min=0, max=WORKERS_MAX,
+            help=f"Worker processes of the frontend, and of the gateway. {WORKERS_DEFAULT_HELP}",
+        ),
+    ] = None,
     detach: Annotated[bool, typer.Option("--detach", help="Run in the background.")] = False,
     settings: Annotated[
         list[str] | None,
         typer.Option("--set", metavar="KEY=VALUE", help="Set a node configuration key, such as chunk_grace_s=5."),
     ] = None,
     json: output.Json = False,
-) -> None:
+) -> None:  # fmt: skip
     """Start a local cluster with nodes, a frontend and an S3 gateway.
 
     Without --detach, the cluster runs until Ctrl-C. If the directory already holds a cluster, it is restarted with its
@@ -58,12 +67,15 @@ def up(
 
     if not ClusterLayout.exists(dir):
         port, s3 = _default_port() if port is None else port, s3 is None or s3
+        workers = workers or 0
     options = _parse_settings(settings or [])
     if (table := options.pop("auth", None)) is not None:
         if not isinstance(table, dict) or list(table) != ["providers"]:
             raise typer.BadParameter("of the table auth, only auth.providers can be set", param_hint="--set")
         options |= table
-    cluster = LocalCluster(nodes, dir, port, detach=detach, tls=tls, auth=auth, s3=s3, **options)
+    if "workers" in options:
+        raise typer.BadParameter("workers is not a key of nodes; use --workers", param_hint="--set")
+    cluster = LocalCluster(nodes, dir, port, detach=detach, tls=tls, auth=auth, s3=s3, workers=workers, **options)
     if detach:
         _start_detached(cluster)
         _show_next_steps(cluster, dir, foreground=False)

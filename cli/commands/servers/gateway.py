@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -15,6 +15,7 @@ from raftfs.errors import ConfigError
 if TYPE_CHECKING:
     from raftfs.http.gateway_server import GatewayServer
     from raftfs.net.tls import Credentials
+    from raftfs_cli.process.workers import ProcessOptions
 
 Listen = Annotated[str, typer.Option(metavar="HOST:PORT", help="Address to listen on.")]
 TlsCert = Annotated[Path | None, typer.Option(help="TLS certificate of the server (PEM).")]
@@ -43,9 +44,12 @@ def load_tls_credentials(listen: str, cert: Path | None, key: Path | None, *, in
     return None
 
 
-def serve_gateway(server: GatewayServer, endpoints: Iterable[str], exit_with_stdin: bool) -> None:
-    """Run a gateway until a signal arrives. ``endpoints`` are the cluster's URLs, used only in the log."""
-    from raftfs_cli.process.serving import serve
+def serve_gateway(
+    create_server: Callable[[], GatewayServer], endpoints: Iterable[str], process: ProcessOptions
+) -> None:
+    """Run a gateway until a signal arrives. Each worker calls ``create_server``. ``endpoints`` are the cluster's URLs,
+    used only in the log."""
+    from raftfs_cli.process.workers import serve_in_workers
 
     async def wait_forever(running: GatewayServer) -> None:
         logging.getLogger(f"raftfs.{running.route}").info(
@@ -53,4 +57,4 @@ def serve_gateway(server: GatewayServer, endpoints: Iterable[str], exit_with_std
         )
         await asyncio.Event().wait()
 
-    serve(server, wait_forever, exit_with_stdin)
+    serve_in_workers(create_server, wait_forever, process)

@@ -9,6 +9,7 @@ from typing import Annotated, Any, Literal
 import typer
 
 from raftfs.errors import ConfigError
+from raftfs.limits import WORKERS_MAX
 from raftfs.wording import plural
 from raftfs_cli.process import config_warnings, launch
 from raftfs_cli.terminal import output
@@ -26,6 +27,14 @@ ExitWithStdin = Annotated[
         help="Exit when standard input is closed, so that the server does not outlive its parent process.",
     ),
 ]
+WORKERS_DEFAULT_HELP = "Default: RAFTFS_WORKERS, or else half of the available CPU cores, at most 8."
+Workers = Annotated[
+    int,
+    typer.Option(
+        metavar="N", min=0, max=WORKERS_MAX, show_default=False,
+        help=f"Number of worker processes. {WORKERS_DEFAULT_HELP}",
+    ),
+]  # fmt: skip
 NodeId = Annotated[
     str | None,
     typer.Option("--id", metavar="ID", help="ID of this member, instead of the one in the configuration file."),
@@ -64,6 +73,7 @@ def run_frontend(
         typer.Option("--insecure", help="Allow connections from other hosts without TLS, and nodes without [auth]."),
     ] = False,
     host_name: HostName = None,
+    workers: Workers = 0,
     log_format: LogFormat = "plain",
     exit_with_stdin: ExitWithStdin = False,
 ) -> None:
@@ -71,10 +81,10 @@ def run_frontend(
     if config is not None:
         if listen or node or insecure or host_name:
             raise typer.BadParameter("--config cannot be combined with --listen, --node, --insecure or --host-name")
-        launch.run_frontend(config, log_format, exit_with_stdin)
+        launch.run_frontend(config, log_format, exit_with_stdin, workers)
     elif listen and node:
         given = {"listen": listen, "nodes": node, "insecure": insecure, "host_names": host_name or []}
-        launch.run_frontend(given, log_format, exit_with_stdin)
+        launch.run_frontend(given, log_format, exit_with_stdin, workers)
     else:
         raise typer.BadParameter("specify --config FILE, or --listen HOST:PORT and --node URL")
 

@@ -11,7 +11,7 @@ import typer
 
 from raftfs_cli.arguments import connection
 from raftfs_cli.commands.servers.gateway import Insecure, Listen, TlsCert, TlsKey, load_tls_credentials, serve_gateway
-from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, LogFormat
+from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, LogFormat, Workers
 from raftfs_cli.process.startup import speed_up_server_imports
 
 if TYPE_CHECKING:
@@ -62,6 +62,7 @@ def run(
     tls_cert: TlsCert = None,
     tls_key: TlsKey = None,
     insecure: Insecure = False,
+    workers: Workers = 0,
     log_format: LogFormat = "plain",
     exit_with_stdin: ExitWithStdin = False,
 ) -> None:
@@ -78,6 +79,7 @@ def run(
         from raftfs.s3.call import S3GatewaySettings
         from raftfs.s3.server import S3Config, S3Server
         from raftfs_cli.process.serving import set_up_logging
+        from raftfs_cli.process.workers import ProcessOptions
 
     tls = load_tls_credentials(listen, tls_cert, tls_key, insecure=insecure)
     receivers = _parse_webhooks(notify or [], notify_secret, notify_token or [])
@@ -85,10 +87,14 @@ def run(
     set_up_logging("INFO", log_format, "s3")
     if lifecycle_day != _DAY_S:
         logging.getLogger("raftfs.s3").warning("a day in lifecycle rules lasts only %d seconds", lifecycle_day)
-    keys = AccessKeyCache(GatewayClient(**connection.client_kwargs()).options)
+    cluster = GatewayClient(**connection.client_kwargs()).options
     settings = S3GatewaySettings(region, tuple(name.lower() for name in domain or ["localhost"]), lifecycle_day)
     config = S3Config(listen, settings, tls, receivers=receivers, record_formats=formats)
-    serve_gateway(S3Server(config, keys), keys.endpoints, exit_with_stdin)
+
+    def create_server() -> S3Server:
+        return S3Server(config, AccessKeyCache(cluster))
+
+    serve_gateway(create_server, cluster.endpoints, ProcessOptions("s3", listen, workers, log_format, exit_with_stdin))
 
 
 def _parse_webhooks(pairs: list[str], secret: Path | None, token_pairs: list[str]) -> dict[str, Webhook]:

@@ -9,7 +9,8 @@ from typing import Annotated
 import typer
 
 from raftfs.errors import ConfigError
-from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, LogFormat
+from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, LogFormat, Workers
+from raftfs_cli.process.resources import choose_worker_count
 from raftfs_cli.process.startup import block_cryptography_import, speed_up_server_imports
 
 
@@ -45,6 +46,7 @@ def serve(
     gateway_options: Annotated[
         list[str] | None, typer.Argument(metavar="[-- OPTION...]", help="Further options for `raftfs s3 run`.")
     ] = None,
+    workers: Workers = 0,
     log_format: LogFormat = "plain",
     exit_with_stdin: ExitWithStdin = False,
 ) -> None:  # fmt: skip
@@ -54,7 +56,7 @@ def serve(
     buckets to create, separated by commas. Append _FILE to a variable's name to read its value from a file.
 
     The S3 port opens when the key and the buckets exist. The command runs until SIGTERM or SIGINT, and fails if the
-    node or the gateway does.
+    node or the gateway does. --workers applies to the gateway.
     """
     with speed_up_server_imports():
         from raftfs_cli.process import serving
@@ -67,6 +69,7 @@ def serve(
     options = ["--listen", s3_listen, "--log-format", log_format, *["--insecure"] * insecure, *(gateway_options or [])]
     if day := os.environ.get("RAFTFS_S3_LIFECYCLE_DAY"):  # the gateway does not inherit raftfs's variables
         options.insert(0, f"--lifecycle-day={day}")
+    options.insert(0, f"--workers={choose_worker_count(workers)}")
     has_tls = any(word.startswith("--tls-cert") for word in options)
     _check_address("--s3-listen", s3_listen, insecure or has_tls)
     directory = StoreDirectory(dir.absolute())

@@ -6,7 +6,7 @@ import typer
 
 from raftfs_cli.arguments import connection
 from raftfs_cli.commands.servers.gateway import Insecure, Listen, TlsCert, TlsKey, load_tls_credentials, serve_gateway
-from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, HostName, LogFormat
+from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, HostName, LogFormat, Workers
 from raftfs_cli.process.startup import speed_up_server_imports
 
 LISTEN_DEFAULT = "127.0.0.1:7420"
@@ -22,6 +22,7 @@ def run(
     tls_key: TlsKey = None,
     insecure: Insecure = False,
     host_name: HostName = None,
+    workers: Workers = 0,
     log_format: LogFormat = "plain",
     exit_with_stdin: ExitWithStdin = False,
 ) -> None:
@@ -36,9 +37,15 @@ def run(
         from raftfs.webdav.callers import CallerAuthenticator
         from raftfs.webdav.server import WebdavConfig, WebdavServer
         from raftfs_cli.process.serving import set_up_logging
+        from raftfs_cli.process.workers import ProcessOptions
 
     tls = load_tls_credentials(listen, tls_cert, tls_key, insecure=insecure)
     set_up_logging("INFO", log_format, "webdav")
-    callers = CallerAuthenticator(GatewayClient(**connection.client_kwargs()).options)
+    cluster = GatewayClient(**connection.client_kwargs()).options
     config = WebdavConfig(listen, tls, host_names=tuple(host_name or ()))
-    serve_gateway(WebdavServer(config, callers), callers.endpoints, exit_with_stdin)
+
+    def create_server() -> WebdavServer:
+        return WebdavServer(config, CallerAuthenticator(cluster))
+
+    process = ProcessOptions("webdav", listen, workers, log_format, exit_with_stdin)
+    serve_gateway(create_server, cluster.endpoints, process)

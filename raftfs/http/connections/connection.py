@@ -50,10 +50,11 @@ _FIRST_WRITE_BYTES_MAX: Final = PLAIN_HEAD_BYTES_MAX + WRITE_SLICE_BYTES  # a he
 
 class ConnectionAcceptor(RequestServer, Protocol):
     aiohttp_server: AiohttpServer
-    connections: set[HttpConnection]
     is_closing: bool
 
     def admit(self, connection: HttpConnection) -> bytes | None: ...
+
+    def release(self, connection: HttpConnection) -> None: ...
 
 
 class HttpConnection(asyncio.Protocol):
@@ -161,7 +162,7 @@ class HttpConnection(asyncio.Protocol):
         if self._incoming is not None:
             self._incoming.cut_off()
         self.resume_writing()
-        self.server.connections.discard(self)
+        self.server.release(self)
         if self._is_cancellable and self._task is not None:
             self._task.get_loop().call_soon(self._task.cancel)  # after its first step, so that its cleanup runs
 

@@ -5,70 +5,81 @@ The labels are route, method and status. A path is never a label, because there 
 
 from __future__ import annotations
 
+import time
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from itertools import accumulate
 
-from prometheus_client import CollectorRegistry, Gauge, ProcessCollector, generate_latest
+from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from raftfs.http.monitoring.counter_table import CounterTable, Row
 from raftfs.http.monitoring.traffic import TrafficCounters
+from raftfs.http.monitoring.worker_metrics import collect_workers
 from raftfs.http.response import Response
 from raftfs.net.tls import Credentials
+from raftfs.workers import Gauge, current_worker
 
 _BUCKETS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 120.0)
 _BUCKET_LABELS = (*map(str, _BUCKETS_S), "+Inf")
+_LATENCY_SUM = len(_BUCKET_LABELS)  # its position in a row, after the buckets
 _TEXT_FORMAT_VERSIONS = ("0.0.4", "1.0.0")  # the first is the default
 _METHODS = frozenset({"GET", "HEAD", "PUT", "POST", "PATCH", "DELETE"})
 
 
-class _LatencyHistogram:
-    """The latencies of the requests with one combination of route, method and status."""
-
-    __slots__ = ("counts", "total_s")
-
-    def __init__(self) -> None:
-        self.counts = [0] * (len(_BUCKETS_S) + 1)  # per bucket; the last one is +Inf
-        self.total_s = 0.0
-
-
 class HttpMetrics(Collector):
-    """The request metrics of one HTTP server. Other collectors can be added to ``registry``. ``traffic`` also counts
-    the requests that a node serves itself; it is None on a frontend."""
+    """The request metrics of one HTTP server; in a worker, a scrape returns those of all workers. Other collectors can
+    be added to ``registry``. ``traffic`` also counts the requests that a node serves itself; it is None on a frontend.
+    """
 
     def __init__(self, traffic: TrafficCounters | None = None) -> None:
         self.traffic = traffic
         self.registry = CollectorRegistry()
         self.in_flight = 0
-        in_flight = Gauge(
-            "raftfs_http_requests_in_flight", "Number of HTTP requests in progress", registry=self.registry
-        )
-        in_flight.set_function(lambda: self.in_flight)
-        ProcessCollector(registry=self.registry)
         self.certificates: Sequence[Credentials] = ()
+        self._worker = current_worker()
+        self._counters = CounterTable(self._worker)
+        # The rows of ``_counters`` that requests update.
+        self._latencies: dict[tuple[str, str, int], Row] = {}  # route, method, status → count per bucket, then the sum
+        self._body_bytes: dict[str, Row] = {}  # route → bytes received, bytes sent
+        if self._worker is None:
+            ProcessCollector(registry=self.registry)
         self.registry.register(self)
-        # Use ordinary numbers, because prometheus_client's counters take a lock for each update.
-        self._latencies: dict[tuple[str, str, int], _LatencyHistogram] = {}  # by route, method and status
-        self._body_bytes: dict[str, list[int]] = {}  # route → [bytes received, bytes sent]
 
     def observe(self, route: str, method: str, status: int, seconds: float, bytes_in: int, bytes_out: int) -> None:
         """Record one request. Unknown methods are labelled OTHER, so that malformed requests create no new series."""
+        if method not in _METHODS:
+            method = "OTHER"
         histogram = self._latencies.get((route, method, status))
         if histogram is None:
-            histogram = self._latencies.setdefault(
-                (route, method if method in _METHODS else "OTHER", status), _LatencyHistogram()
-            )
-        histogram.counts[bisect_left(_BUCKETS_S, seconds)] += 1
-        histogram.total_s += seconds
+            histogram = self._counters.row("latency", route, method, str(status))
+            self._latencies[route, method, status] = histogram
+        histogram[bisect_left(_BUCKETS_S, seconds)] += 1
+        histogram[_LATENCY_SUM] += seconds
         sizes = self._body_bytes.get(route)
         if sizes is None:
-            sizes = self._body_bytes[route] = [0, 0]
+            sizes = self._body_bytes[route] = self._counters.row("bytes", route)
         sizes[0] += bytes_in
         sizes[1] += bytes_out
 
+    def publish(self) -> None:
+        """Record the values that are not updated by requests, where other workers can read them."""
+        for each in self.certificates:
+            self._counters.record_process_total(each.reload_failures, "reload_failures", each.name)
+        if self._worker is not None:
+            self._counters.record_process_total(time.process_time(), "cpu")
+            self._worker.publish(Gauge.REQUESTS_IN_FLIGHT, self.in_flight)
+
     def collect(self) -> Iterable[Metric]:
-        return [*self._collect_requests(), *self._collect_certificates()]
+        self.publish()
+        in_flight = self.in_flight
+        if self._worker is not None:
+            in_flight += sum(self._worker.peer_values(Gauge.REQUESTS_IN_FLIGHT))
+            yield from collect_workers(self._worker.group, cpu_s=self._counters.totals("cpu")[()][0])
+        yield GaugeMetricFamily("raftfs_http_requests_in_flight", "Number of HTTP requests in progress", in_flight)
+        yield from self._collect_requests()
+        yield from self._collect_certificates()
 
     def _collect_requests(self) -> Iterable[Metric]:
         seconds = HistogramMetricFamily(
@@ -77,17 +88,17 @@ class HttpMetrics(Collector):
             "requests",
             labels=["route", "method", "status"],
         )
-        for (route, method, status), histogram in list(self._latencies.items()):
-            buckets = zip(_BUCKET_LABELS, accumulate(histogram.counts), strict=True)
-            seconds.add_metric([route, method, str(status)], list(buckets), histogram.total_s)
+        for labels, histogram in self._counters.totals("latency").items():
+            buckets = zip(_BUCKET_LABELS, accumulate(histogram[:_LATENCY_SUM]), strict=True)
+            seconds.add_metric(labels, list(buckets), histogram[_LATENCY_SUM])
         received = CounterMetricFamily(
             "raftfs_http_request_bytes", "Bytes received in request bodies", labels=["route"]
         )
         text = "Bytes sent in responses (for short responses, only the body is counted)"
         sent = CounterMetricFamily("raftfs_http_response_bytes", text, labels=["route"])
-        for route, sizes in list(self._body_bytes.items()):
-            received.add_metric([route], sizes[0])
-            sent.add_metric([route], sizes[1])
+        for labels, sizes in self._counters.totals("bytes").items():
+            received.add_metric(labels, sizes[0])
+            sent.add_metric(labels, sizes[1])
         return [seconds, received, sent]
 
     def _collect_certificates(self) -> Iterable[Metric]:
@@ -98,7 +109,8 @@ class HttpMetrics(Collector):
         for each in self.certificates:
             if each.expires_ms is not None:
                 expiry.add_metric([each.name], each.expires_ms / 1000)
-            failures.add_metric([each.name], each.reload_failures)
+        for labels, row in self._counters.totals("reload_failures").items():
+            failures.add_metric(labels, row[0])
         return [expiry, failures]
 
     def scrape_response(self, accept: str = "") -> Response:
