@@ -23,7 +23,7 @@ from typing import Final, NoReturn
 from raftfs import limits
 from raftfs.errors import RaftfsError
 from raftfs.workers import Worker, WorkerGroup
-from raftfs.workers.group import become_worker
+from raftfs.workers.group import running_as
 from raftfs_cli.process.systemd import SystemdNotifier
 
 log = logging.getLogger("raftfs.workers")
@@ -229,8 +229,8 @@ class Supervisor:
             signal.pthread_sigmask(signal.SIG_UNBLOCK, _SIGNALS)
             self._close_supervisor_descriptors()
             _exit_with_supervisor(self._lifeline_reader)
-            become_worker(Worker(self._group, number))
-            code = self._work(SystemdNotifier.for_worker(channel, self._frozen_s))
+            with running_as(Worker(self._group, number)):
+                code = self._work(SystemdNotifier.for_worker(channel, self._frozen_s))
         except Exception:
             log.exception("worker %d failed", number)
         finally:
@@ -270,7 +270,7 @@ class Supervisor:
             self._fail(problem)
             return
         delay_s = self._backoff_s[number]
-        log.error("%s; restarting it in %g s", problem, delay_s)
+        log.error("%s; restarting it%s", problem, f" in {delay_s:g} s" if delay_s else "")
         self._start_at_s[number] = self._now_s + delay_s
         self._backoff_s[number] = min(max(2 * delay_s, limits.WORKER_BACKOFF_S_MIN), limits.WORKER_BACKOFF_S_MAX)
 

@@ -21,10 +21,12 @@ from queue import SimpleQueue
 from typing import Final
 
 from raftfs.limits import SLOW_CLIENT_BLOCK_BYTES, SPILL_FILE_BYTES_MAX, SPILL_FREE_BYTES_MIN, SPILL_THREADS
+from raftfs.workers import Budget, Gauge
 
 SPILL_POOL: Final = ThreadPoolExecutor(SPILL_THREADS, "raftfs-spill")
 """Runs the blocking functions of this module, so that a slow temporary directory delays no other work."""
 
+_SPACE: Final = Budget(Gauge.SPILL_FILE_BYTES, SPILL_FILE_BYTES_MAX)
 _lock: Final = threading.Lock()
 _open_files: Final = weakref.WeakValueDictionary[str, "_BlockFile"]()  # by directory
 
@@ -51,12 +53,13 @@ class _BlockFile:
         with _lock:
             if self._free_offsets:
                 return self._free_offsets.pop()
-            if self._size >= SPILL_FILE_BYTES_MAX:
+            if self._size >= _SPACE.limit:
                 raise OSError(errno.EFBIG, f"the file has reached its limit of {SPILL_FILE_BYTES_MAX >> 30} GiB")
             space = os.fstatvfs(self.fd)
             if space.f_bavail * space.f_frsize < SPILL_FREE_BYTES_MIN:
                 raise OSError(errno.ENOSPC, f"less than {SPILL_FREE_BYTES_MIN >> 30} GiB of space is free")
             self._size += SLOW_CLIENT_BLOCK_BYTES
+            _SPACE.report(self._size)
             return self._size - SLOW_CLIENT_BLOCK_BYTES
 
 
@@ -68,6 +71,7 @@ def _wipe_released_blocks(fd: int, released_offsets: SimpleQueue[int | None], fr
             os.pwrite(fd, zeros, offset)
         free_offsets.append(offset)
     os.close(fd)
+    _SPACE.report(0)  # a newer file reports its size again when it grows
 
 
 class SpilledBlock:

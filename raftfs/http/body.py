@@ -21,8 +21,10 @@ from raftfs.limits import (
     SLOW_CLIENT_S,
 )
 from raftfs.net.spool import Spool
+from raftfs.workers import Budget, Gauge
 
 _CANNOT_RESEND: Final = "cannot resend the request body: it was already forwarded once and was too large to buffer"
+_MEMORY: Final = Budget(Gauge.BUFFERED_BODY_BYTES, BUFFERED_BODIES_BYTES_MAX)
 _MEMORY_POLL_S: Final = 0.05
 
 
@@ -97,8 +99,8 @@ class RequestBody:
         self.read_error: IncompleteBody | None = None  # set if the client stalled or disconnected
         if data:
             self._buffered.append(data)
-            self.read_bytes = self._counted_bytes = len(data)
-            RequestBody.total_buffered.bytes += len(data)
+            self.read_bytes = len(data)
+            self._count(len(data))
             self._at_eof = True
 
     def __repr__(self) -> str:
@@ -173,14 +175,18 @@ class RequestBody:
     async def _wait_for_memory(self) -> None:
         """Let slow bodies that end at the same time take turns, and leave half of the memory to fast clients."""
         deadline_s = time.monotonic() + BODY_IDLE_S_MAX
-        while self.read_bytes > INLINE_BYTES_MAX and RequestBody.total_buffered.bytes > BUFFERED_BODIES_BYTES_MAX // 2:
+        while self.read_bytes > INLINE_BYTES_MAX and RequestBody.total_buffered.bytes > _MEMORY.limit // 2:
             if time.monotonic() > deadline_s:
                 return
             await asyncio.sleep(_MEMORY_POLL_S)
 
+    @classmethod
+    def is_memory_full(cls) -> bool:
+        return cls.total_buffered.bytes >= _MEMORY.limit
+
     def _may_use_memory(self) -> bool:
-        """Small bodies, the most worth retrying, skip the process-wide limit."""
-        return self._counted_bytes < INLINE_BYTES_MAX or RequestBody.total_buffered.bytes < BUFFERED_BODIES_BYTES_MAX
+        """Small bodies, the most worth retrying, skip the server-wide limit."""
+        return self._counted_bytes < INLINE_BYTES_MAX or not self.is_memory_full()
 
     def _may_retain_streamed_piece(self) -> bool:
         bytes_max = INLINE_BYTES_MAX if self._waited_s > SLOW_CLIENT_S else BUFFERED_BODY_BYTES_MAX
@@ -188,6 +194,7 @@ class RequestBody:
 
     def _count(self, size: int) -> None:
         RequestBody.total_buffered.bytes += size - self._counted_bytes
+        _MEMORY.report(RequestBody.total_buffered.bytes)
         self._counted_bytes = size
 
     def release(self) -> None:

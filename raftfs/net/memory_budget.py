@@ -8,19 +8,22 @@ from typing import Self
 from raftfs.limits import UPLOAD_QUEUE_STALL_S
 from raftfs.net.semaphore import WeightedSemaphore
 from raftfs.net.stall_timeout import stall_timeout
+from raftfs.workers import Gauge
 
 
 class MemoryBudget:
-    """A number of bytes for which requests wait in FIFO order, but only while the queue advances."""
+    """A number of bytes for which requests wait in FIFO order, but only while the queue advances. With ``gauge``,
+    all workers of the server share it."""
 
-    def __init__(self, bytes_max: int, stall_s: float = UPLOAD_QUEUE_STALL_S) -> None:
-        self._semaphore, self._bytes_max, self._stall_s = WeightedSemaphore(bytes_max), bytes_max, stall_s
+    def __init__(self, bytes_max: int, stall_s: float = UPLOAD_QUEUE_STALL_S, gauge: Gauge | None = None) -> None:
+        self._semaphore = WeightedSemaphore(bytes_max, gauge)
+        self._stall_s = stall_s
         self._granted_s = 0.0  # event loop time of the last reservation
         self._spilled_turn = WeightedSemaphore(1)
 
     @property
     def free_bytes(self) -> int:
-        return self._bytes_max - self._semaphore.used
+        return self._semaphore.free
 
     async def try_acquire(self, size: int) -> bool:
         """Take ``size`` bytes and return True, or return False if nobody got any for ``stall_s``."""

@@ -7,13 +7,20 @@ from collections import deque
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
+from raftfs.workers import Budget, Gauge
+
 
 class WeightedSemaphore:
     """A FIFO semaphore for bytes or any other countable resource: at most ``limit`` units are in use at once. A request
-    for more than the limit gets the whole limit, so that it does not wait forever."""
+    for more than the limit gets the whole limit, so that it does not wait forever.
 
-    def __init__(self, limit: int) -> None:
+    With ``gauge``, the limit is a ``Budget`` for all workers of the server. A worker that holds nothing always gets one
+    request, because only its own releases wake its waiters.
+    """
+
+    def __init__(self, limit: int, gauge: Gauge | None = None) -> None:
         self._limit = limit
+        self._budget = None if gauge is None else Budget(gauge, limit)
         self._waiting: deque[tuple[int, asyncio.Future[None]]] = deque()
         self.used = 0
         self.peak_used = 0
@@ -21,6 +28,11 @@ class WeightedSemaphore:
     @property
     def is_full(self) -> bool:
         return self.used == self._limit
+
+    @property
+    def free(self) -> int:
+        limit = self._limit if self._budget is None else self._budget.limit
+        return max(0, limit - self.used)
 
     @asynccontextmanager
     async def hold(self, amount: int) -> AsyncIterator[None]:
@@ -49,24 +61,32 @@ class WeightedSemaphore:
     def try_acquire(self, amount: int) -> bool:
         """Acquire the amount without waiting, if it is available and nobody is queued. Return True on success."""
         amount = min(amount, self._limit)
-        if self._waiting or self.used + amount > self._limit:
+        if self._waiting or not self._fits(amount):
             return False
         self._record_acquired(amount)
         return True
 
     def release(self, amount: int) -> None:
-        self.used -= min(amount, self._limit)
+        self._set_used(self.used - min(amount, self._limit))
         self._wake_waiters()
 
+    def _fits(self, amount: int) -> bool:
+        return not self.used or amount <= self.free
+
+    def _set_used(self, used: int) -> None:
+        self.used = used
+        if self._budget is not None:
+            self._budget.report(used)
+
     def _record_acquired(self, amount: int) -> None:
-        self.used += amount
+        self._set_used(self.used + amount)
         self.peak_used = max(self.peak_used, self.used)
 
     def _wake_waiters(self) -> None:
         while self._waiting:
             amount, waiter = self._waiting[0]
             amount = min(amount, self._limit)
-            if self.used + amount > self._limit:
+            if not self._fits(amount):
                 return
             self._waiting.popleft()
             if not waiter.done():

@@ -10,7 +10,7 @@ import asyncio
 import logging
 import socket
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from raftfs.workers import Gauge, Worker
@@ -22,7 +22,7 @@ _ACCEPT_BACKOFF_S: Final = 0.5
 _DEFER_S: Final = 0.001
 _TOLERANCE: Final = 1.125  # among many connections, exact balance is not worth a delay
 _PATIENCE_S: Final = 0.05  # a peer that has not reacted for this long is busy or frozen
-_RETRY_PEER_S: Final = 1.0  # it gets another chance after this time, because it may only have lost every race
+_IGNORE_PEER_S: Final = 1.0  # it gets another chance after this time, because it may only have lost every race
 
 
 class _Wait(NamedTuple):
@@ -39,14 +39,17 @@ class SharedListener:
     def __init__(
         self,
         worker: Worker,
+        sockets: Sequence[socket.socket],
         start_connection: Callable[[socket.socket, str], asyncio.Task[None]],
         count_established: Callable[[], int],
+        patience_s: float = _PATIENCE_S,
     ) -> None:
-        self.sockets = list(worker.group.sockets)
+        self.sockets = list(sockets)
         self._worker = worker
         self._gauges = worker.group.gauges
         self._start_connection = start_connection
         self._count_established = count_established
+        self._patience_s = patience_s
         self._loop = asyncio.get_running_loop()
         self._starting: set[asyncio.Task[None]] = set()
         self._waits: dict[int, _Wait] = {}  # by peer
@@ -120,6 +123,6 @@ class SharedListener:
         turns = self._gauges[Gauge.ACCEPT_TURNS][peer]
         now_s = time.monotonic()
         wait = self._waits.get(peer)
-        if wait is None or wait.turns != turns or now_s - wait.since_s > _RETRY_PEER_S:
+        if wait is None or wait.turns != turns or now_s - wait.since_s > self._patience_s + _IGNORE_PEER_S:
             wait = self._waits[peer] = _Wait(turns, now_s)
-        return now_s - wait.since_s < _PATIENCE_S
+        return now_s - wait.since_s < self._patience_s

@@ -22,12 +22,14 @@ from raftfs.limits import (
 )
 from raftfs.net.buffers import new_buffer
 from raftfs.net.client_pace import ClientPace
+from raftfs.workers import Budget, Gauge
 
 log = logging.getLogger(__name__)
 Piece = TypeVar("Piece", bytes, memoryview)
 
 _SHORT_PIECES_MAX: Final = 32  # more are joined, because each takes memory besides its bytes
 _WARNING_INTERVAL_S: Final = 600.0
+_MEMORY: Final = Budget(Gauge.SPOOL_BYTES, SPOOL_MEMORY_BYTES_MAX)
 
 
 class _AllSpools:
@@ -42,7 +44,7 @@ ALL_SPOOLS: Final = _AllSpools()
 class Spool:
     """Holds the bytes from offset ``start`` to ``end`` of a stream: first those on disk, then those in memory.
 
-    Spilling starts when ``pace`` finds the client slow, or when the spools of this process use too much memory.
+    Spilling starts when ``pace`` finds the client slow, or when the spools of this server use too much memory.
     ``on_spilled`` is called once, as soon as less than a block remains in memory. If the disk takes nothing, the spool
     ``is_stuck``: it keeps its bytes in memory, and its owner must stop it from growing. ``close`` it at the end.
 
@@ -83,6 +85,7 @@ class Spool:
     def _count(self, size: int) -> None:
         self._memory_bytes += size
         ALL_SPOOLS.memory_bytes += size
+        _MEMORY.report(ALL_SPOOLS.memory_bytes)
 
     # --- filling -------------------------------------------------------------------------------------------------
 
@@ -114,7 +117,7 @@ class Spool:
             self._copy_to_buffer(piece)
         else:
             self._pieces.append(piece)
-        if self.is_spilling or ALL_SPOOLS.memory_bytes > SPOOL_MEMORY_BYTES_MAX:
+        if self.is_spilling or ALL_SPOOLS.memory_bytes > _MEMORY.limit:
             self.spill()
 
     def move_to(self, buffer: memoryview) -> None:

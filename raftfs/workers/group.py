@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from enum import IntEnum, auto
 from typing import Final, NamedTuple
 
@@ -26,7 +27,8 @@ class Gauge(IntEnum):
     REQUESTS_IN_FLIGHT = auto()
     BUFFERED_BODY_BYTES = auto()
     S3_BODY_BYTES = auto()
-    UPLOAD_PART_BYTES = auto()
+    RELAYED_PART_BYTES = auto()
+    FORWARDED_PART_BYTES = auto()
     SPOOL_BYTES = auto()
     SPILL_FILE_BYTES = auto()
 
@@ -69,11 +71,16 @@ class Worker(NamedTuple):
 _current: Worker | None = None
 
 
-def become_worker(worker: Worker) -> None:
-    """Mark this newly forked process as a worker. Its HTTP server will accept from the group's sockets."""
+@contextmanager
+def running_as(worker: Worker) -> Iterator[None]:
+    """Make this process a worker. Its HTTP server will accept from the group's sockets."""
     global _current
     _current = worker
     worker.publish(Gauge.PID, os.getpid())
+    try:
+        yield
+    finally:
+        _current = None
 
 
 def current_worker() -> Worker | None:

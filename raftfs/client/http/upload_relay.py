@@ -29,8 +29,9 @@ from raftfs.limits import (
 )
 from raftfs.net.memory_budget import MemoryBudget, Reservation
 from raftfs.net.spool import Spool, next_piece
+from raftfs.workers import Gauge
 
-_part_memory: Final = MemoryBudget(RELAYED_PARTS_BYTES_MAX)
+_part_memory: Final = MemoryBudget(RELAYED_PARTS_BYTES_MAX, gauge=Gauge.RELAYED_PART_BYTES)
 
 
 class RelayedBody(SeekableBody):

@@ -24,7 +24,6 @@ from raftfs.http.interned_headers import InternedHeaders
 from raftfs.http.request import Request
 from raftfs.http.response import Response
 from raftfs.limits import (
-    BUFFERED_BODIES_BYTES_MAX,
     FRAMED_BODY_BYTES_MAX,
     FRAMED_BODY_BYTES_MIN,
     FRAMED_REQUEST_BYTES_MAX,
@@ -107,7 +106,7 @@ class MultiplexedHandler:
             self._cancel_read_request(framed.number)
             return
         self._owner.idle_since_s = time.monotonic()
-        if len(raw) > FRAMED_REQUEST_BYTES_MAX and RequestBody.total_buffered.bytes >= BUFFERED_BODIES_BYTES_MAX:
+        if len(raw) > FRAMED_REQUEST_BYTES_MAX and RequestBody.is_memory_full():
             self.connection.send(_encode(FramedResponse(framed.number, 0)))  # HTTP can apply backpressure
             return
         body = RequestBody(len(framed.body), data=framed.body)

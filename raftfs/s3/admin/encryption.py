@@ -17,6 +17,7 @@ from cryptography.hazmat.primitives.kdf.argon2 import Argon2id
 
 from raftfs import limits
 from raftfs.s3.protocol.errors import S3Error
+from raftfs.workers import per_worker
 
 SALT_BYTES: Final = 32
 _NONCE_BYTES: Final = 8
@@ -36,7 +37,7 @@ class KeyDeriver:
     """Derives one key at a time in a thread, because a derivation takes 64 MiB and over 100 ms of CPU time."""
 
     def __init__(self, pending_max: int = limits.S3_ADMIN_DERIVATIONS_MAX) -> None:
-        self._pending_max = pending_max
+        self._pending_max = per_worker(pending_max)
         self._pool = ThreadPoolExecutor(1, thread_name_prefix="raftfs-admin-keys")
         self._pending = 0
 

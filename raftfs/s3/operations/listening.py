@@ -27,6 +27,7 @@ from raftfs.s3.notify.changes import changed_paths, object_changes
 from raftfs.s3.notify.events import S3Event, describe_change, minio_record
 from raftfs.s3.protocol.errors import S3Error
 from raftfs.s3.protocol.request import is_bucket_name
+from raftfs.workers import per_worker
 
 _KEEP_ALIVE: Final = b'{"Records":null}\n'
 _HEADERS: Final = {"Content-Type": "text/event-stream", "Cache-Control": "no-store", "X-Accel-Buffering": "no"}
@@ -73,7 +74,7 @@ async def _stream(call: S3Call, subscription: rules.Subscription) -> AsyncGenera
     top = paths.ROOT
     if call.bucket:
         top = directory_for_key_prefix(call.bucket, subscription.prefix.partition("*")[0]) or call.bucket_path
-    with _counting_listener((await call.store.whoami()).name, call.settings.listeners_max):
+    with _counting_listener((await call.store.whoami()).name, per_worker(call.settings.listeners_max)):
         start = await call.store.bookmark()
         async with aclosing(call.store._watch_with_bookmarks(top, start)) as steps:
             position, changes = await anext(steps)

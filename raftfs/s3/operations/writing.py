@@ -38,10 +38,11 @@ from raftfs.s3.conditions import WriteCondition, write_condition, write_conditio
 from raftfs.s3.protocol import attributes
 from raftfs.s3.protocol.attributes import Checksums
 from raftfs.s3.protocol.errors import S3Error
+from raftfs.workers import Gauge
 
 NewVersion: TypeAlias = Entry | OperationResult
 
-_body_memory: Final = MemoryBudget(BUFFERED_BODIES_BYTES_MAX)
+_body_memory: Final = MemoryBudget(BUFFERED_BODIES_BYTES_MAX, gauge=Gauge.S3_BODY_BYTES)
 
 
 class BufferedObject(NamedTuple):

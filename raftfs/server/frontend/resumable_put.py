@@ -23,6 +23,9 @@ from raftfs.outgoing.sessions import ATTEMPT_ERRORS, ConnectFailed
 from raftfs.outgoing.uploads import NamedUpload, parse_upload_offset
 from raftfs.server.frontend.error_details import error_detail
 from raftfs.server.frontend.upstream import Upstream, forward_headers
+from raftfs.workers import Budget, Gauge
+
+_PARTS = Budget(Gauge.FORWARDED_PART_BYTES, limits.PARTS_BYTES_MAX)
 
 
 class ResumablePut(NamedUpload):
@@ -54,6 +57,7 @@ class ResumablePut(NamedUpload):
 
     def _count_part_bytes(self, size: int) -> None:
         ResumablePut.total_part_bytes += size - self._part_bytes
+        _PARTS.report(ResumablePut.total_part_bytes)
         self._part_bytes = size
 
     @staticmethod
@@ -117,7 +121,7 @@ class ResumablePut(NamedUpload):
         self._count_part_bytes(0)
         if self._spool.pace.is_slow:
             return limits.PART_BYTES_MIN
-        free = (limits.PARTS_BYTES_MAX - ResumablePut.total_part_bytes) // 2
+        free = (_PARTS.limit - ResumablePut.total_part_bytes) // 2
         self._count_part_bytes(max(limits.PART_BYTES_MIN, min(limits.PART_BYTES_MAX, free)))
         self._spool.stop_spilling()
         self._spool.on_spilled = lambda: self._count_part_bytes(0)

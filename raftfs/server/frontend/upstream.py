@@ -26,6 +26,7 @@ from raftfs.net.tls import Contexts, explain
 from raftfs.outgoing.liveness import PROBE_TARGET, LivenessProber
 from raftfs.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool, ResponseCallback
 from raftfs.outgoing.sessions import NodeConnector, NodeResponse, new_session, read_body
+from raftfs.workers import per_worker
 
 log = logging.getLogger(__name__)
 
@@ -39,7 +40,8 @@ class Upstream:
     trust store. At most ``in_flight_max`` requests await a response at once; each holds a permit."""
 
     def __init__(self, tls: Contexts | None = None, in_flight_max: int = limits.UPSTREAM_REQUESTS_MAX) -> None:
-        self._in_flight_max, self._permits = in_flight_max, WeightedSemaphore(in_flight_max)
+        self._in_flight_max = per_worker(in_flight_max)
+        self._permits = WeightedSemaphore(self._in_flight_max)
         self._load_shedder = LoadShedder()
         self._session: aiohttp.ClientSession | None = None
         self._pool, self.liveness = MultiplexedPool(), LivenessProber(self._send_liveness_probe)
