@@ -20,6 +20,7 @@ from typing import Any
 import pytest
 import yaml
 
+from raftfs import limits
 from raftfs_cli.main import run
 from tests.support.host_resources import skip_unsupported
 from tests.support.repository import ROOT
@@ -104,6 +105,19 @@ def play(folder: Path, hosts: dict[str, dict[str, Any]], tasks: list[dict[str, A
 
 
 @pytest.mark.cluster
+def test_invalid_number_of_workers_is_rejected_before_anything_is_changed(tmp_path: Path) -> None:
+    validate = {"ansible.builtin.import_role": {"name": "raftfs", "tasks_from": "inventory"}}
+    counts = {"n1": str(limits.WORKERS_MAX), "n2": limits.WORKERS_MAX + 1, "n3": "many"}
+    hosts = {
+        name: {"raftfs_webdav_workers": count, "raftfs_address": f"{name}.example.org"}
+        for name, count in counts.items()
+    }
+    output = play(tmp_path, hosts, [validate])
+    assert sorted(re.findall(r"^fatal: \[(\w+)", output, re.MULTILINE)) == ["n2", "n3"], output
+    assert "must be numbers from 0 to 64, but are 0, 0, many" in output
+
+
+@pytest.mark.cluster
 def test_misspelled_boolean_is_rejected_before_anything_is_changed(tmp_path: Path) -> None:
     validate = {"ansible.builtin.import_role": {"name": "raftfs", "tasks_from": "inventory"}}
     output = play(tmp_path, {"n1": {"raftfs_firewall": "off"}, "n2": {"raftfs_firewall": "ofn"}}, [validate])
@@ -140,6 +154,9 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> dict[str, dict[str, str]]:
             "raftfs_backup_recipients": [RECIPIENT],
             "raftfs_id": "n1",
             "raftfs_requests_per_s": "0",
+            "raftfs_frontend_workers": "2",
+            "raftfs_s3_workers": "3",
+            "raftfs_webdav_workers": "0",
         }
         for name, word in words.items()
     }
@@ -172,6 +189,19 @@ def test_gateway_has_both_tls_and_a_token_or_neither(made: dict[str, dict[str, s
         assert f"--listen 192.0.2.1:{port} " in words
         assert ("--tls-cert=" in words, "--insecure" in words) == (tls, not tls)
         assert ("RAFTFS_TOKEN=@/run/credentials/" in unit) == tls
+
+
+@pytest.mark.cluster
+def test_workers_and_local_reads_reach_their_own_service(made: dict[str, dict[str, str]]) -> None:
+    def variables(word: str, service: str) -> list[str]:
+        unit = made[word][f"raftfs-{service}.service.j2"]
+        assert "ReadWritePaths" not in unit
+        return re.findall(r"^Environment=RAFTFS_((?:WORKERS|NODE_DATA_DIR)=.*)$", unit, re.MULTILINE)
+
+    assert variables("off", "s3") == ["WORKERS=3"]
+    assert variables("on", "s3") == ["NODE_DATA_DIR=/var/lib/raftfs", "WORKERS=3"]
+    assert variables("on", "frontend") == ["WORKERS=2"]
+    assert variables("on", "webdav") == []
 
 
 @pytest.mark.cluster

@@ -24,10 +24,12 @@ all:
         f1:
           ansible_host: 192.0.2.21
 
-    # Any number of S3 gateways, on any of these hosts:
+    # Any number of S3 gateways, on any of these hosts. On a node's host, a gateway can read the node's data directly:
     # raftfs_s3:
     #   hosts:
     #     f1:
+    #     n1:
+    #       raftfs_s3_local_reads: true
 
     # WebDAV gateways, for network drives:
     # raftfs_webdav:

@@ -46,10 +46,13 @@ raftfs_apply_secrets: {}
 raftfs_s3_port: 7410
 raftfs_s3_listen: "{{ raftfs_address }}"
 raftfs_s3_options: []
+raftfs_s3_workers: 0
+raftfs_s3_local_reads: false
 
 raftfs_webdav_port: 7420
 raftfs_webdav_listen: "{{ raftfs_address }}"
 raftfs_webdav_options: []
+raftfs_webdav_workers: 0
 
 raftfs_mount_dir: /mnt/raftfs
 raftfs_mount_path: /

@@ -212,6 +212,16 @@ argument_specs:
         elements: str
         default: []
         description: Additional options for `raftfs s3 run`, such as --domain=s3.example.org (docs/how-to/s3.md).
+      raftfs_s3_workers:
+        type: int
+        default: 0
+        description: Number of worker processes of the S3 gateway, at most 64. With 0, it follows the host's cores and memory.
+      raftfs_s3_local_reads:
+        type: bool
+        default: false
+        description: >-
+          On a host that is also in raftfs_nodes, let the S3 gateway read objects directly from raftfs_data_dir, which
+          takes load off the node. The gateway gets no write access. This has no effect on other hosts.
   webdav:
     short_description: A WebDAV gateway, for network drives
     description:
@@ -231,6 +241,10 @@ argument_specs:
         elements: str
         default: []
         description: Additional options for `raftfs webdav run` (docs/how-to/webdav.md).
+      raftfs_webdav_workers:
+        type: int
+        default: 0
+        description: Number of worker processes of the WebDAV gateway, at most 64. With 0, it follows the host's cores and memory.
   remount:
     short_description: A FUSE mount of the cluster
     description:

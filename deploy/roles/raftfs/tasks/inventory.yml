@@ -31,6 +31,16 @@
   run_once: true
   no_log: true
 
+- name: Validate the numbers of workers
+  ansible.builtin.assert:
+    that: raftfs_worker_counts | difference(range(65) | map('string') | list) | length == 0
+    fail_msg: >-
+      raftfs_frontend_workers, raftfs_s3_workers and raftfs_webdav_workers must be numbers from 0 to 64, but are
+      {{ raftfs_worker_counts | join(', ') }}.
+    quiet: true
+  vars:
+    raftfs_worker_counts: "{{ [raftfs_frontend_workers | default(0), raftfs_s3_workers, raftfs_webdav_workers] | map('string') | list }}"
+
 - name: Validate the identity providers
   ansible.builtin.assert:
     that: raftfs_problems | length == 0

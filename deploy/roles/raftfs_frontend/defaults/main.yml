@@ -4,4 +4,5 @@ raftfs_frontend_port: 7400
 raftfs_frontend_listen: "{{ raftfs_address }}"
 raftfs_frontend_public_url: ""
 raftfs_frontend_trusted_proxies: []
+raftfs_frontend_workers: 0
 raftfs_frontend_settings: {}

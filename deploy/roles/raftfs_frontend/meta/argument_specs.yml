@@ -27,6 +27,10 @@ argument_specs:
         default: []
         description: >-
           IP addresses and networks of reverse proxies that the frontends trust to report the client's address.
+      raftfs_frontend_workers:
+        type: int
+        default: 0
+        description: Number of worker processes of the frontend, at most 64. With 0, it follows the host's cores and memory.
       raftfs_frontend_settings:
         type: dict
         default: {}
