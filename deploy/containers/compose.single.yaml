@@ -12,6 +12,7 @@ services:
       RAFTFS_S3_KEY: ${RAFTFS_S3_KEY:?choose an access key ID}
       RAFTFS_S3_SECRET: ${RAFTFS_S3_SECRET:?choose a secret of at least 8 characters}
       RAFTFS_BUCKETS: uploads,logs
+      RAFTFS_WORKERS: "0" # S3 worker processes; with 0, the number follows the container's CPU and memory limits
     ports:
       - "127.0.0.1:7400:7400" # HTTP API and dashboard
       - "127.0.0.1:7410:7410" # S3

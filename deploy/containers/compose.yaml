@@ -66,6 +66,7 @@ services:
     environment:
       <<: *health
       RAFTFS_HEALTH_URL: https://localhost:7400/livez
+      RAFTFS_WORKERS: "2" # by default, each server would size itself for the whole host
     ports:
       - "127.0.0.1:7400:7400"
     volumes:
@@ -109,6 +110,7 @@ services:
     environment:
       <<: *health
       RAFTFS_HEALTH_URL: https://localhost:7410/livez
+      RAFTFS_WORKERS: "2"
     ports:
       - "127.0.0.1:7410:7410"
     volumes:

@@ -212,6 +212,26 @@ def test_ingress_uses_the_protocol_of_its_back_end(rendered: dict[str, Objects])
         assert annotations["nginx.ingress.kubernetes.io/proxy-body-size"] == "0"
 
 
+def test_workers_follow_the_setting_or_the_limits_or_the_requests(rendered: dict[str, Objects]) -> None:
+    def variables(objects: Objects, kind: str) -> list[Any]:
+        found: list[Any] = dict(pods(objects))[f"files-raftfs-{kind}"]["containers"][0]["env"]
+        return found
+
+    name = {"name": "RAFTFS_WORKERS"}
+    per_core = {"resourceFieldRef": {"resource": "requests.cpu", "divisor": "1"}}
+    assert variables(rendered["default"], "s3") == [name | {"valueFrom": per_core}]
+    extra = {"name": "TZ", "value": "UTC"}
+    objects = render(
+        frontend={"workers": 3, "extraEnv": [extra]},
+        # After `helm upgrade --reuse-values` from an earlier release, there is no value `workers`.
+        s3={"workers": None, "resources": {"limits": {"memory": "2Gi"}}},
+        webdav={"enabled": True, "workers": None, "resources": None},
+    )
+    assert variables(objects, "frontend") == [name | {"value": "3"}, extra]
+    assert variables(objects, "s3") == [name | {"value": "0"}]
+    assert variables(objects, "webdav") == [name | {"value": "1"}]
+
+
 def test_alerts_are_those_of_the_repository(rendered: dict[str, Objects]) -> None:
     alerts = yaml.safe_load((ROOT / "deploy/prometheus/alerts.yml").read_text())
     assert rendered["everything"]["PrometheusRule", "files-raftfs"]["spec"] == alerts
@@ -224,6 +244,7 @@ def test_alerts_are_those_of_the_repository(rendered: dict[str, Objects]) -> Non
         ({"secretName": ""}, "secretName is required"),
         ({"replicaCount": 5}, "replicaCount"),
         ({"members": {"replicas": 2}}, "replicas"),
+        ({"s3": {"workers": 65}}, "workers"),
         ({"members": {"config": {"insecure": True}}}, "insecure"),
         ({"apply": {"directories": [{"path": "/a", "quota": 1}]}}, "quota"),
         ({"s3": {"ingress": {"enabled": True}}}, "s3.ingress.host is required"),
@@ -242,7 +263,17 @@ def test_schema_and_version_follow_the_program() -> None:
 
     schema = json.loads((CHART / "values.schema.json").read_text())
     fixed = {"id", "cluster_id", "data_dir", "members", "formed_marker", "insecure"}
-    fixed |= {"client_listen", "peer_listen", "client_tls", "peer_tls", "listen", "nodes", "tls", "nodes_tls"}
+    fixed |= {
+        "client_listen",
+        "peer_listen",
+        "client_tls",
+        "peer_tls",
+        "listen",
+        "nodes",
+        "tls",
+        "nodes_tls",
+        "workers",
+    }
     assert keys(schema, "members", "config") == NodeConfig.model_fields.keys() - fixed
     assert keys(schema, "members", "config", "auth") == AuthConfig.model_fields.keys() - {"frontends"}
     assert keys(schema, "members", "config", "times") == RaftTimes.model_fields.keys()
@@ -251,4 +282,6 @@ def test_schema_and_version_follow_the_program() -> None:
     assert keys(schema, "apply", "directories") == DirectorySpec.model_fields.keys()
     assert keys(schema, "apply", "keys") ^ KeySpec.model_fields.keys() == {"secretKeyRef", "secret_env", "secret_file"}
     assert max(schema["properties"]["members"]["properties"]["replicas"]["enum"]) == limits.CHART_MEMBERS_MAX
+    for component in (schema["properties"]["frontend"], schema["definitions"]["gateway"]):
+        assert component["properties"]["workers"]["maximum"] == limits.WORKERS_MAX
     assert yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"] == raftfs.__version__

@@ -52,6 +52,9 @@ members:
 frontend:
   enabled: true
   replicas: 2
+  # Worker processes in each pod. With 0, the number follows the CPU and memory limits in `resources`; without limits,
+  # there is one for each requested core. Each further worker needs about 128Mi.
+  workers: 0
   # With false, clients connect over plain HTTP. Connections to the members always use TLS.
   tls: true
   # Further keys of the frontend configuration, such as `trusted_proxies`.
@@ -73,6 +76,7 @@ frontend:
 s3:
   enabled: true
   replicas: 2
+  workers: 0
   tls: true
   # Further options of `raftfs s3 run`, such as --region=eu-central-1.
   extraArgs: []
@@ -92,6 +96,7 @@ s3:
 webdav:
   enabled: false
   replicas: 2
+  workers: 0
   tls: true
   # Further options of `raftfs webdav run`.
   extraArgs: []

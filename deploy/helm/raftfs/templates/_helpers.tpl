@@ -115,6 +115,22 @@ securityContext:
 resources: {{ toJson ((last .).resources | default dict) }}
 {{- end -}}
 
+{{/*
+Takes VALUES, and gives the value of RAFTFS_WORKERS. With 0, the server follows its limits. Without any, it would size
+itself for the whole machine, and far exceed its requests.
+*/}}
+{{- define "raftfs.workers" -}}
+{{- $limits := (.resources | default dict).limits | default dict -}}
+{{- $requests := (.resources | default dict).requests | default dict -}}
+{{- if or .workers $limits.cpu $limits.memory -}}
+value: {{ .workers | default 0 | quote }}
+{{- else if $requests.cpu -}}
+valueFrom: {resourceFieldRef: {resource: requests.cpu, divisor: "1"}}
+{{- else -}}
+value: "1"
+{{- end -}}
+{{- end -}}
+
 {{/* Takes (list $ COMPONENT), and gives the volumes "tls", for /etc/raftfs/tls, and "tmp". */}}
 {{- define "raftfs.volumes" -}}
 - name: tls

@@ -91,7 +91,12 @@ spec:
             - {{ quote . }}
             {{- end }}
             {{- end }}
-          env: {{ toJson $values.extraEnv }}
+          env:
+            - name: RAFTFS_WORKERS
+              {{- include "raftfs.workers" $values | nindent 14 }}
+            {{- range $values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
           ports:
             - {name: {{ $scheme }}, containerPort: {{ $port }}}
           # A pod gets traffic once it has reached the cluster. It keeps it without a quorum, to serve stale reads and
