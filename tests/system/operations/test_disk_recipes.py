@@ -101,7 +101,7 @@ def test_btrfs_compresses_chunks_and_grows_by_a_disk(tmp_path: Path) -> None:
         names = {**dict(zip(("/dev/sdb", "/dev/sdc", "/dev/sdd"), devices, strict=True)), "/var/lib/raftfs": data}
         run_recipe("mkfs.btrfs", names)
         with (data / "direct").open("wb") as file, mmap.mmap(-1, MIB) as aligned, memoryview(aligned) as view:
-            assert not try_write_direct(file.fileno(), view), "older kernels would not compress a follower's chunks"
+            assert not try_write_direct(file.fileno(), view), "older kernels would not compress the chunks"
         with (
             LocalCluster(nodes=1, dir=tmp_path / "cluster", reserve_bytes=SMALL_RESERVE_BYTES) as cluster,
             cluster.client() as fs,
