@@ -1,6 +1,7 @@
 """The fast path of a node (see ``raftfs.http.fast_path``), which serves small requests without one task each.
 
-The leader proposes a PUT or DELETE immediately. GET and HEAD are served by ``fast_path_reads``.
+The leader proposes a DELETE or a small PUT immediately. Only a PUT that needs a chunk gets a task, which calls the
+upload service. GET and HEAD are served by ``fast_path_reads``.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from msgspec.structs import replace
 
+from raftfs import limits
 from raftfs.errors import Overloaded, RaftfsError, TooManyRequests
 from raftfs.http.fast_path import Continuation, FastPathCall, return_or_raise
 from raftfs.http.http11 import encode_response
@@ -31,6 +33,7 @@ from raftfs.server.api.protocol.conditions import parse_write_if_match
 from raftfs.server.api.protocol.entry_fields import parse_idempotency_key
 from raftfs.server.api.write_response import encode_entry_response
 from raftfs.server.service.authorization import Caller
+from raftfs.server.service.files.body import UploadBody
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import raise_if_rejected
 from raftfs.server.state import Remove
@@ -53,6 +56,20 @@ def _parse_put_headers(headers: InternedHeaders, parents: bool) -> tuple[CommitF
 def _send_response(respond: Callable[[Result], Response], call: FastPathCall, result: Result) -> None:
     response = respond(result)
     call.respond(response, encode_response(response))
+
+
+def _write_options(request: Request, key: str | None) -> WriteOptions:
+    return WriteOptions(key or request.spare_key, request.timeout_s)
+
+
+def _finish_call(
+    call: FastPathCall, send: Callable[[FastPathCall, Result], None], proposal: asyncio.Future[Result]
+) -> None:
+    """Send the response to a write that has been applied."""
+    try:
+        send(call, raise_if_rejected(proposal.result()))
+    except (Exception, asyncio.CancelledError):  # the slow path sees the same error and handles it
+        call.fall_back_to_slow_path()
 
 
 async def _await_deletion(
@@ -82,6 +99,7 @@ class NodeFastPath:
         self._app, self._service = app, service
         self._allows_anonymous = lru_cache(256)(app.allows_anonymous)
         self._reads = FastPathReads(service)
+        self._uploads: set[asyncio.Task[Result]] = set()  # the event loop references tasks only weakly
 
     def __repr__(self) -> str:
         return f"<NodeFastPath, {self._reads!r}>"
@@ -125,33 +143,28 @@ class NodeFastPath:
             key = parse_idempotency_key(request.headers)
             must_exist, if_match = parse_write_if_match(request.headers)
             remove = Remove(request.path, "file", False, if_match)
-            proposal = self._propose(call, remove, key, partial(_send_response, respond))
+            proposal = self._service.proposer.propose_idempotent_nowait(remove, _write_options(request, key))
+            proposal.add_done_callback(partial(_finish_call, call, partial(_send_response, respond)))
             return partial(_await_deletion, respond, proposal, must_exist)
         data = request.body.bytes_or_stream()
         assert isinstance(data, bytes), "fast-path requests have complete bodies"
         command, key = _parse_put_headers(request.headers, request.query_contains("parents=true"))
-        command = replace(command, path=request.path, size=len(data), data=data)
+        command = replace(command, path=request.path)
         if "?acl=" in request.target:
             command = with_acl(command, request.text_parameter("acl"))
-        proposal = self._propose(call, command, key, self._send_entry)
+        proposal = self._start_put(command, data, _write_options(request, key))
+        proposal.add_done_callback(partial(_finish_call, call, self._send_entry))
         return partial(put_response, self._service.bucket_cache, command, proposal)
 
-    def _propose(
-        self, call: FastPathCall, command: CommitFile | Remove, key: str | None,
-        send: Callable[[FastPathCall, Result], None],
-    ) -> asyncio.Future[Result]:  # fmt: skip
-        """Propose a command, and ``send`` the response once it has been applied."""
-
-        def on_done(proposal: asyncio.Future[Result]) -> None:
-            try:
-                send(call, raise_if_rejected(proposal.result()))
-            except (Exception, asyncio.CancelledError):  # the slow path sees the same error and handles it
-                call.fall_back_to_slow_path()
-
-        write = WriteOptions(key or call.request.spare_key, call.request.timeout_s)
-        proposal = self._service.proposer.propose_idempotent_nowait(command, write)
-        proposal.add_done_callback(on_done)
-        return proposal
+    def _start_put(self, command: CommitFile, data: bytes, write: WriteOptions) -> asyncio.Future[Result]:
+        if len(data) <= limits.INLINE_BYTES_MAX:
+            command = replace(command, size=len(data), data=data)
+            return self._service.proposer.propose_idempotent_nowait(command, write)
+        put = self._service.uploads.put(command, UploadBody(data, len(data)), write)
+        upload = asyncio.create_task(put)  # inherits the current caller
+        self._uploads.add(upload)
+        upload.add_done_callback(self._uploads.discard)
+        return upload
 
     def _deletion_response(self, path: str, caller: Caller | None, result: Result) -> Response:
         return file_deleted_response(self._service, path, result, caller)

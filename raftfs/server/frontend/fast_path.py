@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from raftfs import limits
 from raftfs.errors import TooManyRequests
 from raftfs.http import header_names
 from raftfs.http.fast_path import Continuation, FastPathCall, return_or_raise
@@ -76,6 +77,8 @@ class FrontendFastPath:
         if request.client.certificate is not None or not self._is_eligible(request.headers):
             return None
         if request.query_contains("forward=never"):  # the slow path redirects it
+            return None
+        if request.body.read_bytes > limits.INLINE_BYTES_MAX:  # it may not fit into a frame
             return None
         directory = forwarder.directory
         node = directory.known_leader() if request.write else directory.pick_read_node(set(), prefer_leader=True)

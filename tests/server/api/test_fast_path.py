@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 
 from raftfs import AsyncClient
 from raftfs.client.gateway_client import GatewayClient
+from raftfs.errors import PreconditionFailed
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.http import HttpServer
 from raftfs.http.fast_path import FAST_PATH_VARIABLE, Continuation, FastPathCall, FastPathHandler
@@ -198,11 +199,14 @@ PUT_VARIANTS: list[tuple[str, dict[str, str], int]] = [
 """A sequence of PUTs that the fast path accepts: the target, the headers and the expected status."""
 
 
-async def test_puts_with_parameters_metadata_and_conditions_get_identical_responses(tmp_path: Path) -> None:
+@pytest.mark.parametrize("body", [b"x", b"x" * 33_000], ids=["inline", "chunk"])
+async def test_puts_with_parameters_metadata_and_conditions_get_identical_responses(
+    tmp_path: Path, body: bytes
+) -> None:
     puts = [*PUT_VARIANTS, ("h/i?forward=never", {}, 404), ("h/i?parents=true&forward=never", {}, 201)]
     async with server_pair(tmp_path / "1") as first, server_pair(tmp_path / "2") as second:
         for target, headers, status in puts:
-            sent = request("PUT", f"/v1/files/{target}", b"x", **headers)
+            sent = request("PUT", f"/v1/files/{target}", body, **headers)
             fast, slow = [await exchange(url, sent) for url in (first.fast_url, second.slow_url)]
             assert fast.startswith(b"HTTP/1.1 %d " % status), fast
             assert _TIME_DEPENDENT_PARTS.sub(b"", fast) == _TIME_DEPENDENT_PARTS.sub(b"", slow)
@@ -218,6 +222,19 @@ async def test_small_writes_of_the_library_take_the_fast_path(tmp_path: Path, cl
         await fs.write("/a/b", b"y", if_match=entry.revision)
         await fs.put(local, "/a/c")
         assert (both.counter.accepted, entry.metadata) == (3, {"s3:sums": "1 ö"})
+
+
+async def test_framed_puts_of_one_chunk_take_the_fast_path(tmp_path: Path) -> None:
+    data = b"x" * 200_000
+    async with server_pair(tmp_path) as both, GatewayClient(both.fast_url, direct=False) as fs:
+        while not both.counter.accepted:  # until the multiplexed connection is established
+            first = await fs.write("/f", data)
+        both.cluster.log.responses_to_drop = 1
+        second = await fs.write("/f", data + b"y", if_match=first.revision)
+        with pytest.raises(PreconditionFailed):
+            await fs.write("/f", data, if_match=first.revision)
+        assert (both.counter.accepted, second.revision) == (3, first.revision + 1)
+        assert await fs.read("/f") == data + b"y"
 
 
 async def test_small_requests_of_the_mount_take_the_fast_path(tmp_path: Path) -> None:
