@@ -73,6 +73,7 @@ class GroupCommit:
                 self._start_batch()
             await stored
             return
+        self.close_group()
         digests = sorted(chunks)
         starts = range(0, len(digests), limits.CHUNKS_SYNCED_TOGETHER)
         parts = ({d: chunks[d] for d in digests[at : at + limits.CHUNKS_SYNCED_TOGETHER]} for at in starts)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import struct
+from collections.abc import Mapping
 from typing import Final
 
 import msgspec
@@ -14,7 +16,10 @@ from raftfs.server.service.chunk_replication.fetch import PART_RANGE
 from raftfs.server.service.chunk_replication.group_commit import GroupCommit
 from raftfs.server.service.context import ServiceContext
 
-_chunks_decoder: Final = msgspec.msgpack.Decoder(dict[bytes, bytes])
+_MSGPACK_HEADER: Final = struct.Struct(">BI")  # a type and a length
+_MAP_32: Final = 0xDF
+_BIN_32: Final = 0xC6
+_chunks_decoder: Final = msgspec.msgpack.Decoder(dict[bytes, memoryview])  # without copying the chunks
 
 
 def parse_digests(payload: memoryview, count_max: int) -> list[bytes]:
@@ -22,6 +27,15 @@ def parse_digests(payload: memoryview, count_max: int) -> list[bytes]:
     if len(payload) % DIGEST_BYTES or len(payload) > DIGEST_BYTES * count_max:
         raise InvalidRequest(f"invalid request: expected at most {count_max} digests, got {len(payload)} bytes")
     return [bytes(payload[at : at + DIGEST_BYTES]) for at in range(0, len(payload), DIGEST_BYTES)]
+
+
+def encode_chunk_batch(chunks: Mapping[bytes, bytes | memoryview]) -> list[bytes | memoryview]:
+    """Return the parts of a MessagePack map from digests to chunks. An encoder would copy the chunks."""
+    parts: list[bytes | memoryview] = [_MSGPACK_HEADER.pack(_MAP_32, len(chunks))]
+    for digest, data in chunks.items():
+        parts.append(msgspec.msgpack.encode(digest) + _MSGPACK_HEADER.pack(_BIN_32, len(data)))
+        parts.append(data)
+    return parts
 
 
 class ChunkRequestHandlers:

@@ -18,7 +18,7 @@ from raftfs.net.stall_timeout import stall_timeout
 from raftfs.server.service.chunk_replication.counters import ReplicationCounters
 from raftfs.server.service.chunk_replication.group_commit import GroupCommit
 from raftfs.server.service.chunk_replication.peer_health import PeerHealth
-from raftfs.server.service.chunk_replication.peer_requests import parse_digests
+from raftfs.server.service.chunk_replication.peer_requests import encode_chunk_batch, parse_digests
 from raftfs.server.service.chunk_replication.write_quorum import QuorumGoal, WriteQuorum
 from raftfs.server.service.context import ServiceContext
 
@@ -283,7 +283,7 @@ class ChunkPusher:
                 return
             self._ungrouped_until_s[peer] = self._clock.monotonic() + limits.CHUNK_GROUPS_PAUSE_S
         if len(chunks) > 1:
-            packed = msgspec.msgpack.encode(chunks)
+            packed = encode_chunk_batch(chunks)
             with suppress(InvalidRequest):  # a peer of an older release accepts only single chunks
                 await self._transport.request(peer, "chunk.puts", packed, timeout_s=limits.CHUNK_PUT_S_MAX)
                 return

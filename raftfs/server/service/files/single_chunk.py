@@ -9,6 +9,7 @@ from raftfs import errors
 from raftfs.server.service.chunk_replication.push import ChunkPusher, PushResult
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.chunk_writer import ChunkSender
+from raftfs.server.service.files.push_batcher import PushBatcher
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state.commands import ChunkRef, CommitChunk, CommitFile, Result
@@ -20,6 +21,7 @@ class SingleChunkWriter:
 
     def __init__(self, context: ServiceContext, proposer: Proposer, sender: ChunkSender, pusher: ChunkPusher) -> None:
         self._proposer, self._sender, self._pusher, self._reader = proposer, sender, pusher, context.reader
+        self._batcher = PushBatcher(sender, proposer)
         self._is_supported = False
 
     @property
@@ -50,8 +52,6 @@ class SingleChunkWriter:
 
     async def _store_chunk(self, digest: bytes, data: bytes | memoryview, write: WriteOptions) -> PushResult:
         try:
-            copies = await self._sender.send({digest: data}, write)
+            return await self._batcher.push(digest, data, write)
         except errors.RaftfsError as error:
             raise self._sender.error_for_client(error) from None
-        await self._sender.wait_for_transfers(copies.in_flight)
-        return copies

@@ -535,6 +535,14 @@ class UploadService:
         """Hold one of the slots for writes that do not wait for their client. Raises Overloaded, and Unavailable if
         ``ack="all"`` cannot be met."""
         self._proposer.require_write_can_be_acked(write)
+        if not self.slots.try_acquire(1):
+            await self._wait_for_upload_slot(write)
+        try:
+            yield
+        finally:
+            self.slots.release(1)
+
+    async def _wait_for_upload_slot(self, write: WriteOptions) -> None:
         too_many = self._waiting >= limits.UPLOADS_WAITING_MAX
         timeout_s = 0.0 if too_many else self._proposer.timeout_s(write.timeout_s)
         self._waiting += 1
@@ -553,10 +561,6 @@ class UploadService:
             ) from None
         finally:
             self._waiting -= 1
-        try:
-            yield
-        finally:
-            self.slots.release(1)
 
 
 def is_permanent_error(error: BaseException) -> bool:
