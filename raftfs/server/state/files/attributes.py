@@ -42,6 +42,8 @@ def metadata_after_write(given: dict[str, str], content_type: str | None, old: V
     metadata = given | {MODE: attributes.mode_text(attributes.EXECUTABLE_MODE)} if wants_execution else given
     if old is None or old.metadata is None:
         return metadata
+    if not wants_execution and all(name in given for name in (UID, GID, MODE)):  # nothing is left to inherit
+        return metadata
     before = namespace.decode_record(old.metadata).metadata
     found = attributes.read_attributes(before)
     owners = ((UID, found.uid), (GID, found.gid))
