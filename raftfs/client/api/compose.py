@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from typing import TypeAlias, cast
 
 from raftfs import limits, paths
@@ -60,7 +60,14 @@ def to_file_part(part: Part) -> FilePart:
     if isinstance(part, Held):
         return build_model(FilePart, upload=part.upload)
     part = part if isinstance(part, Slice) else Slice(cast("StorePath", part))
-    return build_model(FilePart, **asdict(part) | {"path": paths.normalize(part.path)})
+    return build_model(
+        FilePart,
+        path=paths.normalize(part.path),
+        offset=part.offset,
+        length=part.length,
+        revision=part.revision,
+        version=part.version,
+    )
 
 
 def _find_new_bodies(parts: list[Part]) -> dict[int, SeekableBody]:
@@ -122,7 +129,11 @@ class ComposeMixin(BaseClientMixin):
                     file_parts[number] = FilePart(upload=await stager.send(target, body))
                 body.on_progress(body.size)  # the stager reports no progress for batched contents
 
-            await transfer.for_each(new_bodies, add_part, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+            if inline:  # nothing is uploaded, so tasks would only add latency
+                for number in new_bodies:
+                    await add_part(number)
+            else:
+                await transfer.for_each(new_bodies, add_part, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
             await stager.flush_last_batch()
             request = build_model(
                 ComposeRequest, path=target, parts=file_parts, content_type=content_type,
