@@ -7,8 +7,9 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from raftfs import AsyncClient, limits
+from raftfs import AsyncClient, Slice, limits
 from raftfs.http import HttpMetrics, HttpServer, Request, Response, json_response
+from raftfs.mount.store_client import MountClient
 from tests.support.scripted_server import ENTRY
 
 LONG = bytes(2 * limits.FRAMED_BODY_BYTES_MAX)
@@ -98,3 +99,16 @@ async def test_only_the_first_of_several_long_files_is_requested_twice(member: M
 async def test_write_with_chunks_is_not_multiplexed(member: Member, fs: AsyncClient) -> None:
     await fs.write("/f", bytes(limits.INLINE_BYTES_MAX + 1))
     assert member.multiplexed == [False]
+
+
+async def test_composition_of_a_mount_is_multiplexed_and_retried_with_its_key(member: Member) -> None:
+    async with MountClient([member.url, member.url.replace("127.0.0.1", "localhost")]) as store:
+        async with asyncio.timeout(10):
+            while True not in member.multiplexed:
+                await store.write("/f", b"x")
+        sent = len(member.keys)
+        member.will_disconnect = True
+        await store.compose("/f", [b"new", Slice("/f", 3)])
+    first_key, second_key = member.keys[sent:]
+    assert member.multiplexed[sent]
+    assert first_key == second_key is not None

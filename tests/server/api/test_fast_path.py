@@ -239,10 +239,12 @@ async def test_framed_puts_of_one_chunk_take_the_fast_path(tmp_path: Path) -> No
 
 async def test_small_requests_of_the_mount_take_the_fast_path(tmp_path: Path) -> None:
     async with server_pair(tmp_path) as both, MountClient(both.fast_url, direct=False) as store:
-        entry = await store.write("/f", b"data", if_absent=True)
+        created = await store.write("/f", b"", if_absent=True)
+        entry = await store.write("/f", b"data", if_match=created.revision, in_place=True)
+        assert entry.file_id == created.file_id
         assert await store.read_version(await store.read_entry("/f"), 1, 3) == b"at"
         assert await store.remove_entry("/f", entry.revision, is_directory=False, lease=None) == entry.revision + 1
-        assert both.counter.accepted == 4
+        assert both.counter.accepted == 5
 
 
 _NAMES = st.sampled_from(["a", "b", "a/b", ".", "..", "a/../b", "a//b", "a/", "", "%61", "A~=+,@-", "x" * 256, "a?b=c"])

@@ -90,6 +90,17 @@ async def test_fast_path_survives_leader_changes_and_lost_results(
                 cluster.log.responses_to_drop = 1  # the next write is applied, but reported as unknown
 
 
+async def test_write_in_place_keeps_the_identity_of_the_file(
+    cluster: InProcessCluster, http: aiohttp.ClientSession
+) -> None:
+    async with counting_frontend(cluster.urls) as (url, counter), AsyncClient(url, direct=False) as fs:
+        await warm_up_fast_path(http, url, counter)
+        created = await fs.write("/f", b"")
+        before = counter.accepted
+        modified = await fs.write("/f", b"data", in_place=True)
+        assert (modified.file_id, counter.accepted) == (created.file_id, before + 1)
+
+
 async def test_write_to_a_slow_leader_is_sent_only_once(http: aiohttp.ClientSession) -> None:
     node = SlowLeader()
     async with (

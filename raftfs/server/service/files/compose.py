@@ -14,11 +14,11 @@ import msgspec
 
 from raftfs import limits
 from raftfs.compatibility.formats import Since
-from raftfs.errors import Conflict, InvalidRequest, Pruned, TooLarge, UploadNotFound
+from raftfs.errors import Conflict, InvalidRequest, IsADirectory, Pruned, TooLarge, UploadNotFound
 from raftfs.server.chunks import hash_chunk
-from raftfs.server.service.authorization import require_role, require_version_access
+from raftfs.server.service.authorization import has_role, require_role, require_version_access
 from raftfs.server.service.files.copy_ranges import RangeCopier, SourceRange
-from raftfs.server.service.files.patch_compaction import PatchCompactor, patch_series_fill_ratio
+from raftfs.server.service.files.patch_compaction import PatchCompactor, may_be_due_after, patch_series_fill_ratio
 from raftfs.server.service.files.slices import Slice, open_slice, require_unambiguous
 from raftfs.server.service.files.uploads import UploadService
 from raftfs.server.service.options import WriteOptions
@@ -34,6 +34,7 @@ from raftfs.server.state import (
     UploadAbort,
 )
 from raftfs.server.state.commands import omit_unused_fields
+from raftfs.server.state.storage.patches import PatchedContent
 
 
 class StagedUpload(msgspec.Struct, frozen=True):
@@ -72,8 +73,49 @@ class FileComposer:
         ``UploadService.put``; NotFound or UploadNotFound for a missing part; InvalidRequest for a range outside its
         file; and Conflict if the source files keep changing, or if a slice may select the wrong version."""
         request_hash = _compose_fingerprint(command, parts) if write.key else b""
-        result = await self.propose([(command, parts)], lambda ready: ready[0], request_hash, write)
+        result = await self._try_patch_without_barrier(command, parts, request_hash, write)
+        if result is None:
+            result = await self.propose([(command, parts)], lambda ready: ready[0], request_hash, write)
         await self._proposer.await_ack_all_if_requested(write, result)
+        return result
+
+    async def _try_patch_without_barrier(
+        self, command: CommitFile, parts: Sequence[ComposePart], request_hash: bytes, write: WriteOptions
+    ) -> Result | None:
+        """Commit a small conditional overwrite in one round trip to the members. Return None, with nothing changed, if
+        the request is of another kind or its version is not current here.
+
+        This needs no read barrier: the state machine checks the version and the token again, and no error is derived
+        from this node's possibly outdated state.
+        """
+        if command.if_match is None or command.imported is not None:
+            return None
+        stored_parts = [part for part in parts if not isinstance(part, bytes)]
+        if not stored_parts or not all(_selects_current_version(part, command.path) for part in stored_parts):
+            return None
+        self._proposer.access.authorize(command)
+        if not has_role("get", command.path):
+            return None
+        with self._reader.transaction():
+            try:
+                version = self._reader.open(command.path)
+            except IsADirectory:
+                return None
+            if version is None or version.stat.revision != command.if_match:
+                return None
+            patched = self._reader.patched_content(version.content)
+        patch = _as_patch_command(command, parts, version)
+        if patch is None or not self._is_patchable(version, patched):
+            return None
+        self._proposer.require_write_can_be_acked(write)
+        try:
+            result = await self._proposer.propose(
+                patch, timeout_s=write.timeout_s, key=write.key, request_hash=request_hash
+            )
+        except Conflict:  # for example, a copy of the file has extended their common patch series
+            return None
+        if patched is None or may_be_due_after(patched, patch.patches):
+            self._compactor.on_patch(command.path)
         return result
 
     async def propose(
@@ -170,18 +212,15 @@ class FileComposer:
 
     async def _try_make_patchable(self, source: FileVersion, timeout_s: float) -> bool:
         """Return True if a version can be patched. If its existing patches prevent that, wait for their compaction."""
-        if self._reader.applied_position().format < Since.PATCHES:
-            return False
+        if self._is_patchable(source, self._reader.patched_content(source.content)):
+            return True
+        await self._compactor.compact(source.content, timeout_s)
+        return self._is_patchable(source, self._reader.patched_content(source.content))
 
-        def is_patchable() -> bool:
-            patched = self._reader.patched_content(source.content)
-            return patched is None or (
-                patched.accepts_more_patches(source.stat.size) and patch_series_fill_ratio(patched) < 2
-            )
-
-        if not is_patchable():
-            await self._compactor.compact(source.content, timeout_s)
-        return is_patchable()
+    def _is_patchable(self, source: FileVersion, patched: PatchedContent | None) -> bool:
+        if patched is None:
+            return self._reader.applied_position().format >= Since.PATCHES
+        return patched.accepts_more_patches(source.stat.size) and patch_series_fill_ratio(patched) < 2
 
     async def _compact_patched_sources(self, ranges: Sequence[SourceRange], timeout_s: float) -> None:
         """Compact the sources for which many patched chunks would have to be rewritten. Compaction does that work once
@@ -222,6 +261,31 @@ class FileComposer:
                 outcome="not_applied",
             )
         return SourceRange(version, part.offset, stop)
+
+
+def _selects_current_version(part: ComposePart, path: str) -> bool:
+    return isinstance(part, Slice) and part.path == path and part.revision is None and part.version is msgspec.UNSET
+
+
+def _as_patch_command(command: CommitFile, parts: Sequence[ComposePart], version: FileVersion) -> PatchFile | None:
+    """Return the command that stores ``parts`` as patches, or None if they are not a valid small overwrite. Each part
+    must be new bytes or a slice of ``version``."""
+    ranges = []
+    for part in parts:
+        if isinstance(part, bytes):
+            ranges.append(SourceRange.whole(0, len(part), part))
+            continue
+        assert isinstance(part, Slice)
+        stop = version.stat.size if part.length is None else part.offset + part.length
+        if not part.offset <= stop <= version.stat.size:
+            return None
+        ranges.append(SourceRange(version, part.offset, stop))
+    size = sum(one.stop - one.start for one in ranges)
+    patches = _as_patches(parts, ranges)
+    if size <= limits.INLINE_BYTES_MAX or not 0 < _patch_bytes(patches) <= limits.PATCH_BYTES_MAX:
+        return None
+    source = SourceFile(command.path, version.stat.revision)
+    return PatchFile(msgspec.structs.replace(command, size=size, sources=[source]), patches)
 
 
 def _as_patches(parts: Sequence[ComposePart], ranges: Sequence[SourceRange]) -> list[Patch]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import sys
+from collections.abc import Sequence
 from functools import partial
 
 from raftfs import limits, paths
@@ -17,7 +18,7 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.copy_ranges import RangeCopier, SourceRange
 from raftfs.server.service.files.uploads import UploadService
 from raftfs.server.service.options import WriteOptions
-from raftfs.server.state import CompactPatches, Reader
+from raftfs.server.state import CompactPatches, Patch, Reader
 from raftfs.server.state.storage.patches import PatchedContent
 
 _log = logging.getLogger(__name__)
@@ -36,6 +37,13 @@ def _is_compaction_due(patched: PatchedContent) -> bool:
     return patch_series_fill_ratio(patched) >= 1 or patched.bytes >= max(
         limits.SEALED_BYTES_MIN, written / limits.FOLD_COST_TIMES
     )
+
+
+def may_be_due_after(patched: PatchedContent, added: Sequence[Patch]) -> bool:
+    """Estimate whether more patches make a compaction due, which saves reading the series again after each write. They
+    count as one row each, in chunks that are already patched. If that is too low, the next patch corrects it."""
+    added_bytes = sum(len(patch.data) for patch in added)
+    return _is_compaction_due(patched._replace(bytes=patched.bytes + added_bytes, patches=patched.patches + len(added)))
 
 
 class PatchCompactor:

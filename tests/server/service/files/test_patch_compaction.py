@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import random
+from functools import partial
 
 import pytest
 from blake3 import blake3
@@ -19,10 +20,13 @@ CHUNK = limits.CHUNK_BYTES
 BIG = os.urandom(3 * CHUNK + 1000)
 
 
-async def overwrite(three: FakeCluster, data: bytearray, at: int, new: bytes, path: str = "/f", **write) -> int:
+async def overwrite(
+    three: FakeCluster, data: bytearray, at: int, new: bytes, path: str = "/f", *, conditional: bool = False, **write
+) -> int:
     """Overwrite bytes in both the file and ``data``, and return the revision."""
+    command = CommitFile(path, 0, if_match=three.leader.reader.stat(path).revision if conditional else None)
     parts = [Slice(path, 0, at), new, Slice(path, min(len(data), at + len(new)))]
-    done = await three.leader.composer.compose(CommitFile(path, 0), parts, WriteOptions(**write))
+    done = await three.leader.composer.compose(command, parts, WriteOptions(**write))
     data[at : at + len(new)] = new
     return done.revision
 
@@ -45,6 +49,45 @@ async def test_small_overwrite_takes_one_log_entry_and_no_chunk(three: FakeClust
         assert await three.read(name, "/f") == data
 
 
+async def test_conditional_overwrite_takes_one_log_entry_and_no_read_barrier(three: FakeCluster, data) -> None:
+    entries, barriers = len(three.log.entries), three.log.barriers
+    for at in (CHUNK - 100, 0, len(data) - 1):
+        await overwrite(three, data, at, os.urandom(4096), conditional=True)
+    assert (len(three.log.entries), three.log.barriers) == (entries + 3, barriers)
+    assert await three.read("n2", "/f") == data
+
+
+async def test_conditional_overwrite_is_applied_once_and_only_to_its_version(three: FakeCluster) -> None:
+    old = BIG[:100_000]
+    await three.put("/f", old)
+    command = CommitFile("/f", 0, if_match=three.leader.reader.stat("/f").revision)
+    compose = partial(three.leader.composer.compose, command)
+    with pytest.raises(errors.InvalidRequest, match="outside /f"):
+        await compose([b"new", Slice("/f", 3, len(old))], WriteOptions())
+    three.log.responses_to_drop = 1
+    with pytest.raises(errors.UnknownOutcome):
+        await compose([b"new", Slice("/f", 3)], WriteOptions(key="k"))
+    assert (await compose([b"new", Slice("/f", 3)], WriteOptions(key="k"))).replayed
+    with pytest.raises(errors.PreconditionFailed):
+        await compose([b"old", Slice("/f", 3)], WriteOptions())
+    assert await three.read("n2", "/f") == b"new" + old[3:]
+
+
+async def test_new_leader_with_an_outdated_state_decides_no_overwrite_by_it(three: FakeCluster) -> None:
+    data = bytearray(BIG[:100_000])
+    await three.put("/f", bytes(data))
+    outdated = three.leader.reader.stat("/f").revision
+    three.log.slow.add("n2")
+    await overwrite(three, data, 0, b"one")
+    three.log.slow.clear()
+    three.log.set_leader("n2")
+    assert three.leader.reader.stat("/f").revision == outdated
+    command = CommitFile("/f", 0, if_match=outdated)
+    with pytest.raises(errors.PreconditionFailed):
+        await three.leader.composer.compose(command, [b"two", Slice("/f", 3)], WriteOptions())
+    assert await three.read("n3", "/f") == data
+
+
 async def test_range_reads_and_zero_copy_reads_include_patches(three: FakeCluster, data) -> None:
     rng = random.Random(1)
     for at in (0, CHUNK - 1, 3 * CHUNK + 900, 5):
@@ -61,10 +104,14 @@ async def test_range_reads_and_zero_copy_reads_include_patches(three: FakeCluste
     assert at == len(data)
 
 
-async def test_accumulated_patches_are_compacted_and_only_patched_chunks_rewritten(three: FakeCluster, data) -> None:
+@pytest.mark.parametrize("conditional", [False, True])
+async def test_accumulated_patches_are_compacted_and_only_patched_chunks_rewritten(
+    three: FakeCluster, data, conditional: bool
+) -> None:
     chunks, versions = three.digests("n1"), {}
     for number in range(limits.SEALED_BYTES_MIN // limits.PATCH_BYTES_MAX):
-        revision = await overwrite(three, data, CHUNK + number * 1000, os.urandom(limits.PATCH_BYTES_MAX))
+        new = os.urandom(limits.PATCH_BYTES_MAX)
+        revision = await overwrite(three, data, CHUNK + number * 1000, new, conditional=conditional)
         versions[revision] = bytes(data)
     await until(lambda: patch_state(three) is None)
     assert three.digests("n1") - chunks == {blake3(data[CHUNK : 2 * CHUNK]).digest()}
@@ -82,7 +129,10 @@ async def test_few_patches_are_compacted_in_the_second_round(three: FakeCluster,
     assert await three.read("n3", "/f") == data
 
 
-async def test_patching_continues_during_compaction_and_waits_at_the_limit(three: FakeCluster, data) -> None:
+@pytest.mark.parametrize("conditional", [False, True])
+async def test_patching_continues_during_compaction_and_waits_at_the_limit(
+    three: FakeCluster, data, conditional: bool
+) -> None:
     for peer in ("n2", "n3"):
         three.network.block(peer, "chunk.put")
     for _ in range(2):  # compaction starts after the first iteration
@@ -90,24 +140,25 @@ async def test_patching_continues_during_compaction_and_waits_at_the_limit(three
         file = CommitFile("/f", len(data), sources=[SourceFile("/f", three.leader.reader.stat("/f").revision)])
         await three.leader.proposer.propose(PatchFile(file, patches))
         data[: 2 * len(patches) : 2] = b"".join(patch.data for patch in patches)
-        await overwrite(three, data, CHUNK, os.urandom(100))
+        await overwrite(three, data, CHUNK, os.urandom(100), conditional=conditional)
     with pytest.raises(errors.DeadlineExceeded) as rejected:
-        await overwrite(three, data, 0, b"never", timeout_s=0.05)
+        await overwrite(three, data, 0, b"never", conditional=conditional, timeout_s=0.05)
     assert rejected.value.outcome == "not_applied"
-    waiting = asyncio.create_task(overwrite(three, data, 0, b"later"))
+    waiting = asyncio.create_task(overwrite(three, data, 0, b"later", conditional=conditional))
     for peer in ("n2", "n3"):
         three.network.unblock(peer, "chunk.put")
     await waiting
     assert await three.read("n2", "/f") == data
 
 
-async def test_copy_and_original_are_patched_independently(three: FakeCluster, data) -> None:
+@pytest.mark.parametrize("conditional", [False, True])
+async def test_copy_and_original_are_patched_independently(three: FakeCluster, data, conditional: bool) -> None:
     await overwrite(three, data, 0, b"both")
     await three.leader.proposer.propose(Copy("/f", "/copy"))
     copy = bytearray(data)
     for _ in range(2):
-        await overwrite(three, data, 10, os.urandom(10))
-        await overwrite(three, copy, 15, os.urandom(10), "/copy")
+        await overwrite(three, data, 10, os.urandom(10), conditional=conditional)
+        await overwrite(three, copy, 15, os.urandom(10), "/copy", conditional=conditional)
     assert (await three.read("n2", "/f"), await three.read("n2", "/copy")) == (data, copy)
 
 
