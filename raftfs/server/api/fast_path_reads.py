@@ -1,8 +1,8 @@
 """GET and HEAD on the fast path of a node.
 
-Requests that arrive at about the same time share one read barrier. Their chunks are then read together, in one worker
-thread. A read that has to wait for the disk gets a thread of its own. A missing or corrupt chunk is left to the slow
-path, which continues with the version that was opened here.
+Requests that arrive at about the same time share one read barrier. Their chunks are then read together (see
+``chunk_read_queue``). A missing or corrupt chunk is left to the slow path, which
+continues with the version that was opened here.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import nullcontext, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from raftfs import limits
 from raftfs.errors import NotFound, RaftfsError
@@ -19,9 +19,10 @@ from raftfs.http.conditions import parse_range
 from raftfs.http.fast_path import FastPathCall, return_or_raise
 from raftfs.http.http11 import encode_response
 from raftfs.http.response import Response
-from raftfs.net.multiplexing_protocol import FramedEntry
 from raftfs.revisions import StoreRevision
 from raftfs.server.api.files.reading import exceeds_frame, file_response, head_response, may_exceed_frame
+from raftfs.server.service.files.chunk_read_queue import ChunkRead, ChunkReadQueue
+from raftfs.server.service.files.reads import framed_entry
 from raftfs.server.service.options import ReadInfo, ReadOptions
 
 if TYPE_CHECKING:
@@ -30,21 +31,10 @@ if TYPE_CHECKING:
     from raftfs.server.service.authorization import Caller
     from raftfs.server.service.files.reads import OpenFile
     from raftfs.server.service.service import Service
-    from raftfs.server.state import Stat
 
 _LOOKUPS_AT_ONCE: Final = 64  # before yielding to the event loop
-_CHUNK_READS_AT_ONCE: Final = 16  # in one call of a worker thread
 
 _QueuedRead = tuple[FastPathCall, "Caller | None"]
-
-
-class _ChunkRead(NamedTuple):
-    """A GET whose content is in chunks. ``read``: see ``prepare_local_read``. ``send`` responds with its result."""
-
-    call: FastPathCall
-    opened: OpenFile
-    read: Callable[[bool], bytes | None]
-    send: Callable[[bytes], None]
 
 
 class FastPathReads:
@@ -54,7 +44,7 @@ class FastPathReads:
         self._service = service
         self._queued: dict[Consistency, list[_QueuedRead]] = {}  # for the next barrier
         self._latest_batch: asyncio.Task[None] | None = None
-        self._chunk_reads: list[_ChunkRead] = []  # the first ones are in a worker thread
+        self._chunk_reads = ChunkReadQueue(service.context.workers, service.context.background)
 
     def __repr__(self) -> str:
         return f"<FastPathReads, {sum(map(len, self._queued.values()))} waiting>"
@@ -82,7 +72,7 @@ class FastPathReads:
             options = ReadOptions(consistency, timeout_s=timeout_s)
             age_ms = await self._service.read_gate.authorize_and_wait(None, options)
             async for some in _in_slices(reads):
-                self._queue_chunk_reads(self._look_up(some, consistency, age_ms))
+                self._chunk_reads.add(self._look_up(some, consistency, age_ms))
         except Exception:  # the slow path will hit the same error
             for call, _ in queued:
                 call.fall_back_to_slow_path()  # does nothing if the call already has its response
@@ -100,7 +90,7 @@ class FastPathReads:
                     remaining.append((call, caller))
         return remaining
 
-    def _look_up(self, reads: Sequence[_QueuedRead], consistency: Consistency, age_ms: int | None) -> list[_ChunkRead]:
+    def _look_up(self, reads: Sequence[_QueuedRead], consistency: Consistency, age_ms: int | None) -> list[ChunkRead]:
         """Respond from the current state, and return the reads that need chunks. The read gate has admitted them."""
         infos: dict[tuple[int, int | None], ReadInfo] = {}  # by the caller's token and the requested revision
         files, chunk_reads = self._service.files, []
@@ -134,41 +124,9 @@ class FastPathReads:
         if stat.is_directory:  # without a Content-Length, the framing depends on the kind of connection
             call.fall_back_to_slow_path(partial(return_or_raise, head_response(stat, info, call.request)))
         elif _wants_entry(call.request, info):
-            call.respond_with_entry(200, _framed_entry(stat, info, 0), b"")
+            call.respond_with_entry(200, framed_entry(stat, info.revision, info.bucket_stamp, 0), b"")
         else:
             _send(call, head_response(stat, info, call.request), b"")
-
-    def _queue_chunk_reads(self, reads: list[_ChunkRead]) -> None:
-        if reads and not self._chunk_reads:
-            self._service.context.background.spawn(self._read_chunks(), "fast-path chunk reads")
-        self._chunk_reads += reads
-
-    async def _read_chunks(self) -> None:
-        """Serve the queued chunk reads in one thread at a time. More threads would only compete for the GIL."""
-        queue = self._chunk_reads
-        try:
-            while reads := queue[:_CHUNK_READS_AT_ONCE]:
-                async with asyncio.timeout(limits.SLOW_S):  # if the disk has stalled, the slow path enforces deadlines
-                    found = await self._service.context.workers.run_brief(partial(_read_cached, reads))
-                for read, data in zip(reads, found, strict=True):
-                    if data is None:
-                        self._service.context.background.spawn(self._read_from_disk(read), "fast-path disk read")
-                    else:
-                        read.send(data)
-                del queue[: len(reads)]
-        finally:
-            for read in queue:
-                _continue_on_slow_path(read.call, read.opened)
-            queue.clear()
-
-    async def _read_from_disk(self, read: _ChunkRead) -> None:
-        try:
-            async with asyncio.timeout(limits.SLOW_S):
-                data = await self._service.context.workers.run(read.read, False)
-            if data is not None:
-                read.send(data)
-        finally:
-            _continue_on_slow_path(read.call, read.opened)  # does nothing if the call already has its response
 
 
 async def _in_slices(reads: Sequence[_QueuedRead]) -> AsyncIterator[Sequence[_QueuedRead]]:
@@ -178,14 +136,14 @@ async def _in_slices(reads: Sequence[_QueuedRead]) -> AsyncIterator[Sequence[_Qu
         yield reads[start : start + _LOOKUPS_AT_ONCE]
 
 
-def _start_get(call: FastPathCall, opened: OpenFile) -> _ChunkRead | None:
+def _start_get(call: FastPathCall, opened: OpenFile) -> ChunkRead | None:
     """Respond to a GET or pass it to the slow path, unless it has to read chunks first."""
     request, size = call.request, opened.stat.size
     with suppress(RaftfsError):  # the slow path reports a bad range or a failed condition, and repairs corruption
         send: Callable[[bytes], None]
         if _wants_entry(request, opened.info):
             part = parse_range(request.headers.get("Range"), size)
-            entry = _framed_entry(opened.stat, opened.info, part[0] if part else 0)
+            entry = framed_entry(opened.stat, opened.info.revision, opened.info.bucket_stamp, part[0] if part else 0)
             send = partial(call.respond_with_entry, 206 if part else 200, entry)
         else:
             response = file_response(opened, request)
@@ -199,7 +157,9 @@ def _start_get(call: FastPathCall, opened: OpenFile) -> _ChunkRead | None:
             send(data)
             return None
         if call.try_reserve_memory(stop - start):
-            return _ChunkRead(call, opened, opened.prepare_local_read(start, stop), send)
+            return ChunkRead(
+                opened.prepare_local_read(start, stop), send, partial(_continue_on_slow_path, call, opened)
+            )
     _continue_on_slow_path(call, opened)
     return None
 
@@ -211,22 +171,9 @@ def _wants_entry(request: Request, info: ReadInfo) -> bool:
     return is_possible and not any(name[:3].lower() == "if-" for name in request.headers)
 
 
-def _framed_entry(stat: Stat, info: ReadInfo, start: int) -> FramedEntry:
-    return FramedEntry(
-        stat.size, stat.revision, stat.contents_revision, stat.created_ms, stat.modified_ms, stat.inode,
-        stat.content_type or "application/octet-stream", stat.metadata, start, info.revision,
-        version_id=stat.version_id, bucket_stamp=info.bucket_stamp,
-        is_public=stat.is_public,
-    )  # fmt: skip
-
-
 def _send(call: FastPathCall, response: Response, body: bytes) -> None:
     response.body = body
     call.respond(response, encode_response(response))
-
-
-def _read_cached(reads: Sequence[_ChunkRead]) -> list[bytes | None]:
-    return [one.read(True) for one in reads]
 
 
 def _continue_on_slow_path(call: FastPathCall, opened: OpenFile) -> None:

@@ -5,15 +5,14 @@ deleted after a grace period. The store must never return bytes that do not matc
 or derive a file name from anything but a digest. Start reading at ``store``.
 """
 
+from raftfs.server.chunks.reader import FOLDERS, ChunkReader, hash_chunk
 from raftfs.server.chunks.store import (
     DIGEST_BYTES,
-    FOLDERS,
     ChunkCorrupt,
     ChunkMissing,
     ChunkStore,
     ChunkUnreadable,
     GarbageCollectionReport,
-    hash_chunk,
     is_whole,
 )
 
@@ -22,6 +21,7 @@ __all__ = [
     "FOLDERS",
     "ChunkCorrupt",
     "ChunkMissing",
+    "ChunkReader",
     "ChunkStore",
     "ChunkUnreadable",
     "GarbageCollectionReport",

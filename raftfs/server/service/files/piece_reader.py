@@ -6,7 +6,7 @@ import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, Callable
 from itertools import islice
-from typing import Final
+from typing import Final, Protocol
 
 import msgspec
 
@@ -15,10 +15,9 @@ from raftfs.errors import Overloaded
 from raftfs.net.client_pace import ClientPace
 from raftfs.net.file_parts import FilePart, LocalPart, MemoryPart
 from raftfs.net.semaphore import WeightedSemaphore
-from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.files.spilled_patches import SpilledPatches
 from raftfs.server.service.lru import lru_put
-from raftfs.server.state.commands import Patch
+from raftfs.server.state.commands import ChunkRef, Patch
 from raftfs.server.state.storage.patches import apply_patches
 from raftfs.server.state.storage.pieces import ContentPiece
 
@@ -47,6 +46,16 @@ class PieceRange(msgspec.Struct, frozen=True):
         if not self.piece.patches:
             return data
         return apply_patches(data, self.piece.offset + self.start, self.piece.patches)
+
+
+class ChunkSource(Protocol):
+    """Provides the verified bytes of chunks, as documented in ``Replicas``."""
+
+    async def get_range_or_chunk(self, ref: ChunkRef, start: int, stop: int) -> bytes: ...
+    async def read_block(self, ref: ChunkRef, start: int, stop: int) -> bytes: ...
+    async def try_fetch_range(self, ref: ChunkRef, start: int, stop: int) -> bytes | None: ...
+    async def read_local_into_buffer(self, ref: ChunkRef) -> memoryview | None: ...
+    async def open_local_range(self, ref: ChunkRef, start: int, stop: int) -> FilePart | None: ...
 
 
 class DownloadMemoryLimits:
@@ -84,7 +93,7 @@ class PieceReader:
     def __init__(
         self,
         parts: deque[PieceRange],
-        replicas: Replicas,
+        replicas: ChunkSource,
         memory: DownloadMemoryLimits,
         release_patch_memory: Callable[[], None],
     ) -> None:

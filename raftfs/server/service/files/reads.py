@@ -12,7 +12,8 @@ from typing import Final
 from raftfs import limits
 from raftfs.errors import InvalidRequest, Pruned, RangeNotSatisfiable, Unavailable
 from raftfs.net.file_parts import LocalPart
-from raftfs.server.chunks import ChunkStore
+from raftfs.net.multiplexing_protocol import FramedEntry
+from raftfs.server.chunks import ChunkReader
 from raftfs.server.service.authorization import AccessControl, require_role
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
@@ -76,7 +77,28 @@ class ReadGate:
         return ReadInfo(reader.revision(), stale, age_ms)
 
 
-def _read_local_pieces(store: ChunkStore, parts: list[PieceRange], cached_only: bool) -> bytes | None:
+def framed_entry(stat: Stat, revision: int, bucket_stamp: str, start: int) -> FramedEntry:
+    """Describe a file that was read at ``revision``, for a response whose body begins at offset ``start``."""
+    return FramedEntry(
+        stat.size, stat.revision, stat.contents_revision, stat.created_ms, stat.modified_ms, stat.inode,
+        stat.content_type or "application/octet-stream", stat.metadata, start, revision,
+        version_id=stat.version_id, bucket_stamp=bucket_stamp, is_public=stat.is_public,
+    )  # fmt: skip
+
+
+def find_piece_ranges(reader: Reader, version: FileVersion, start: int, stop: int) -> list[PieceRange]:
+    """Return the pieces that hold bytes [start, stop). Raises Pruned if the version was pruned since opening."""
+    pieces = reader.read_pieces(version.content, start, stop)
+    parts = [
+        PieceRange(piece, max(start - piece.offset, 0), min(stop - piece.offset, piece.length)) for piece in pieces
+    ]
+    if sum(part.stop - part.start for part in parts) != stop - start:
+        raise Pruned(f"revision {version.stat.revision} of {version.stat.path} is no longer retained")
+    return parts
+
+
+def read_local_pieces(store: ChunkReader, parts: list[PieceRange], cached_only: bool) -> bytes | None:
+    """Return the verified bytes, or None unless all are intact here (and in the page cache, if ``cached_only``)."""
     found = []
     for part in parts:
         piece = part.piece
@@ -141,7 +163,8 @@ class OpenFile:
         """Look up the non-empty range [start, stop), and return a blocking function that reads and verifies it. That
         function returns None unless all of it is intact on this node (in the page cache, if its argument is True).
         ``read`` handles every other case, including a chunk deleted meanwhile. Raises Pruned, CorruptContent."""
-        return partial(_read_local_pieces, self._replicas.store, self._look_up_piece_ranges(start, stop))
+        parts = find_piece_ranges(self._reader, self._version, start, stop)
+        return partial(read_local_pieces, self._replicas.store, parts)
 
     async def _stream_bytes(self, start: int, stop: int) -> AsyncGenerator[bytes, None]:
         if (data := self.read_inline(start, stop)) is not None:
@@ -192,14 +215,4 @@ class OpenFile:
                 await asyncio.sleep(0)
 
     async def _find_piece_ranges(self, start: int, stop: int) -> list[PieceRange]:
-        return self._look_up_piece_ranges(start, stop)
-
-    def _look_up_piece_ranges(self, start: int, stop: int) -> list[PieceRange]:
-        """Return the pieces that hold bytes [start, stop). Raises Pruned if the version was pruned since opening."""
-        pieces = self._reader.read_pieces(self._version.content, start, stop)
-        parts = [
-            PieceRange(piece, max(start - piece.offset, 0), min(stop - piece.offset, piece.length)) for piece in pieces
-        ]
-        if sum(part.stop - part.start for part in parts) != stop - start:
-            raise Pruned(f"revision {self.stat.revision} of {self.stat.path} is no longer retained")
-        return parts
+        return find_piece_ranges(self._reader, self._version, start, stop)
