@@ -84,7 +84,8 @@ def drop_page_cache(file: int, start: int = 0, size: int = 0) -> None:
         os.posix_fadvise(file, start, size, os.POSIX_FADV_DONTNEED)
 
 
-def prefetch_file(file: int) -> None:
-    """Ask the kernel to prefetch an open file into the page cache, without waiting. Does nothing on macOS."""
+def prefetch_file(file: int, start: int = 0, size: int = 0) -> None:
+    """Ask the kernel to prefetch a byte range of an open file into the page cache, without waiting. A ``size`` of 0
+    extends to the end of the file. Does nothing on macOS."""
     if sys.platform == "linux":
-        os.posix_fadvise(file, 0, 0, os.POSIX_FADV_WILLNEED)
+        os.posix_fadvise(file, start, size, os.POSIX_FADV_WILLNEED)

@@ -170,6 +170,7 @@ EXEMPT_CONSTANTS = {
     "storage/time_index": {"_MINUTE_MS"},  # never changes
     "files/snapshot_schedule": {"_DAY_S", "_LAST_DATE_S"},  # never change
     "object_lock/versions": {"_DAY_MS"},  # never changes
+    "storage/database_view": {"STATE_READER_CACHE_BYTES", "_BACKFILL_ATTEMPTED_OFFSET", "_PREFETCH_BYTES"},
     "storage/name_prefetch": {"BATCH_MAX"},
     "storage/batch_insert": {"_ROWS_PER_INSERT"},
     "storage/namespace": {"PRUNED_INODE", "PRUNED_REVISION", "_JOINED_NAMES_MAX", "_PATH_DIGEST_BYTES"},
@@ -195,6 +196,7 @@ EXEMPT_CONSTANTS = {
         "_STATEMENT_CACHE_SIZE",
     },
     "storage/timelines": {"_ID_BYTES", "_ENDED_TERM"},  # the layout of its table
+    "storage/wal_checksums": {"LOCAL_READ_FRAMES_MAX"},
     "files/tree": {"_DIRECTORIES_CACHED_MAX"},
 }  # fmt: skip
 """For each remaining module, the constants that affect only its reads, caches and file layout, but no result."""

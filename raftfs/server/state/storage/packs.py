@@ -16,7 +16,7 @@ from __future__ import annotations
 import os
 import sqlite3
 import struct
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -28,7 +28,7 @@ from raftfs.disk import fsync, portability
 from raftfs.errors import CorruptData
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES, sidecar_path
 from raftfs.server.state.storage.page_verifier import PageVerifier
-from raftfs.server.state.storage.read_hooks import FileHook
+from raftfs.server.state.storage.read_hooks import FileHook, VirtualFile
 from raftfs.server.state.storage.released_chunks import ReleasedChunks
 
 _CHECKSUM: Final = struct.Struct("<I")
@@ -117,7 +117,8 @@ class PackReader:
     """Reads the packs of one database, from one thread. A location stays valid for the read transaction that found it,
     because a pack is deleted or truncated only when no transaction can see a row that references the bytes."""
 
-    def __init__(self, database: Path) -> None:
+    def __init__(self, database: Path, pread: Callable[[int, int, int], bytes] = portability.read_at) -> None:
+        self._pread = pread
         self.directory = sidecar_path(database, "-packs")
         self._files: dict[int, tuple[int, Path]] = {}  # pack number → (descriptor, path)
         self._tolerated_errors: list[CorruptContent] | None = None
@@ -163,7 +164,7 @@ class PackReader:
         except FileNotFoundError as error:
             raise CorruptData(f"{error.filename} is missing (from offset 0 on)") from None
         with fsync.guard_read(path, location.offset):
-            record = os.pread(file, size, location.offset)
+            record = self._pread(file, size, location.offset)
         data = record[_CHECKSUM.size :]
         if len(record) < size or _CHECKSUM.unpack_from(record)[0] != _checksum(content, data):
             raise CorruptData(f"{path} is corrupt at offset {location.offset}")
@@ -235,7 +236,7 @@ class StateConnection(sqlite3.Connection):
     """Invariant: grows whenever this connection may have made a content use only the start of a chunk."""
     verifier: PageVerifier
     """Set only for the writer."""
-    hooks: tuple[FileHook, ...] = ()
+    hooks: tuple[FileHook | VirtualFile, ...] = ()
 
     @contextmanager
     def without_hooks(self) -> Iterator[None]:

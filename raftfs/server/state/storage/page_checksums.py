@@ -16,7 +16,7 @@ import os
 import struct
 import sys
 from array import array
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from itertools import product
 from pathlib import Path
@@ -365,6 +365,11 @@ def _read_checksums(file: BinaryIO, first: int, count: int) -> tuple[int, ...]:
     have preserved the header but not the file's new length, and the WAL still has these pages."""
     file.seek(_checksum_offset(first))
     return struct.unpack(f"<{count}I", file.read(count * _CHECKSUM.size).ljust(count * _CHECKSUM.size, b"\0"))
+
+
+def read_stored_checksum(fd: int, page: int, read_at: Callable[[int, int, int], bytes]) -> int:
+    """Return the checksum of a page from the open checksum file; 0 past its end. Raises OSError."""
+    return int.from_bytes(read_at(fd, _CHECKSUM.size, _checksum_offset(page)), "little")
 
 
 def _read_uncached(path: Path, fd: int, offset: int, size: int) -> bytes:

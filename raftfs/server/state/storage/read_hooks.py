@@ -33,6 +33,7 @@ _OPEN_WAL: Final = 0x80000
 
 _Open: Final = CFUNCTYPE(c_int, c_void_p, c_void_p, c_void_p, c_int, c_void_p)  # VFS, name, file, flags, flags out
 _Read: Final = CFUNCTYPE(c_int, c_void_p, c_void_p, c_int, c_int64)  # file, buffer, size, offset
+_FileSize: Final = CFUNCTYPE(c_int, c_void_p, c_void_p)  # file, size out
 _Page: Final = c_char * PAGE_BYTES
 
 
@@ -54,7 +55,14 @@ class _Vfs(ctypes.Structure):
 class _FileMethods(ctypes.Structure):
     """``sqlite3_io_methods``"""
 
-    _fields_ = (("version", c_int), ("close", c_void_p), ("read", c_void_p), ("other_methods", c_void_p * 16))
+    _fields_ = (
+        ("version", c_int),
+        ("close", c_void_p),
+        ("read", c_void_p),
+        ("writing_methods", c_void_p * 3),
+        ("file_size", c_void_p),
+        ("other_methods", c_void_p * 12),
+    )
 
 
 class HooksUnavailable(Exception):
@@ -82,6 +90,7 @@ class OpenedFiles:
 _recording: Final = threading.local()
 _install_lock: Final = threading.Lock()
 _hooks: Final[dict[int, FileHook]] = {}  # by the address of the file
+_virtual_files: Final[dict[int, VirtualFile]] = {}  # likewise
 
 
 def hookable_vfs() -> str:
@@ -173,6 +182,57 @@ def _hooked_methods(native: int) -> int:
     assert methods.version >= _STRUCT_VERSION
     methods.version = _STRUCT_VERSION
     methods.read = ctypes.cast(_never_free(_Read(_read_page)), c_void_p)
+    return ctypes.addressof(_never_free(methods))
+
+
+class VirtualFile:
+    """Replaces the contents of a database that was opened read-only and without locks. ``read_page`` returns the
+    page at an offset, or None to fail the query with SQLITE_IOERR. Call ``remove`` before closing the connection."""
+
+    def __init__(self, file: int, read_page: Callable[[int], bytes | None], count_pages: Callable[[], int]) -> None:
+        self.read_page = read_page
+        self.count_pages = count_pages
+        self._file = file
+        self._methods = c_void_p.from_address(file)
+        self._native_methods = self._methods.value
+        self.install()
+
+    def install(self) -> None:
+        _virtual_files[self._file] = self
+        self._methods.value = _virtual_methods(self._native_methods)
+
+    def remove(self) -> None:
+        self._methods.value = self._native_methods
+        del _virtual_files[self._file]
+
+
+def _read_virtual_file(file: int, buffer: int, size: int, offset: int, failed: int = sqlite3.SQLITE_IOERR) -> int:
+    try:
+        start = offset % PAGE_BYTES
+        page = _virtual_files[file].read_page(offset - start)
+        if page is None or start + size > len(page):
+            return failed
+        ctypes.memmove(buffer, page[start : start + size], size)
+    except BaseException:
+        return failed
+    return 0
+
+
+def _measure_virtual_file(file: int, size_out: int, failed: int = sqlite3.SQLITE_IOERR) -> int:
+    try:
+        c_int64.from_address(size_out).value = _virtual_files[file].count_pages() * PAGE_BYTES
+    except BaseException:
+        return failed
+    return 0
+
+
+@cache
+def _virtual_methods(native: int) -> int:
+    """Return the address of a copy of the method table at ``native``, with the methods of a ``VirtualFile``."""
+    methods = _FileMethods.from_buffer_copy(_FileMethods.from_address(native))
+    methods.version = 1  # without shared memory and memory mapping
+    methods.read = ctypes.cast(_never_free(_Read(_read_virtual_file)), c_void_p)
+    methods.file_size = ctypes.cast(_never_free(_FileSize(_measure_virtual_file)), c_void_p)
     return ctypes.addressof(_never_free(methods))
 
 

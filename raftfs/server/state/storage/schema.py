@@ -436,6 +436,7 @@ def checkpoint_wal(db: StateConnection, path: Path, *, wait: bool) -> bool:
         db.execute(f"PRAGMA busy_timeout = {round(_BUSY_TIMEOUT_S * 1000) if wait else 0}")
         if not db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]:
             db.packs.on_wal_emptied()
+            db.verifier.wal.update()  # for ``WalChecksums.position``, which must not wait for the next commit
     except SQLITE_ERRORS as error:
         raise translate_error_or_abort(path, error) from error
     return True

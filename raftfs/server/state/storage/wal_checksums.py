@@ -15,7 +15,9 @@ from pathlib import Path
 from typing import Final
 
 import google_crc32c
+import msgspec
 
+from raftfs import limits
 from raftfs.disk import fsync, portability
 from raftfs.errors import CorruptData
 from raftfs.server.state.storage.page_checksums import (
@@ -35,6 +37,20 @@ from raftfs.server.state.storage.page_checksums import (
 _FRAME: Final = struct.Struct(f"{FRAME_HEADER.format}{PAGE_BYTES}s")
 
 
+class WalPosition(msgspec.Struct, frozen=True, array_like=True):
+    """A commit of the database with this ``inode``: the first ``frame_count`` frames of the WAL with these ``salts``.
+    ``frames`` has (page, checksum) for those from ``first_frame`` on, and may end before ``frame_count``.
+    ``opened_mtime_ns``: the modification time of the database when the writer opened it."""
+
+    inode: int
+    opened_mtime_ns: int
+    salts: bytes
+    database_pages: int
+    frame_count: int
+    first_frame: int
+    frames: list[tuple[int, int]]
+
+
 class WalChecksums:
     """The checksums of one database's committed WAL frames. Thread-safe. The writer's connection must be open from
     before this object's creation until ``close``. ``database_pages``: the size of the database without the WAL.
@@ -46,6 +62,8 @@ class WalChecksums:
         self._lock = threading.RLock()
         self._salts = b""
         self._frames: list[tuple[int, int]] = []  # (page, checksum), in the order of the file
+        self._committed_frames = 0  # the length of ``_frames``, unless an ``update`` has failed halfway
+        self._opened = database.stat()
         self._versions: set[tuple[int, int]] = set()  # the first ``_indexed_frames`` of them, for lookups
         self._indexed_frames = 0
         self._verified_frames = 0  # see ``verify_new_frames``
@@ -76,17 +94,32 @@ class WalChecksums:
                 self._salts = salts
             frames = self._frames
             if count < len(frames):
-                raise CorruptData(f"{self._path} has lost its frames from offset {_page_offset(count)} on")
+                raise CorruptData(f"{self._path} has lost its frames from offset {frame_page_offset(count)} on")
             while (first := len(frames)) < count:
                 size = min(FRAMES_PER_READ, count - first) * FRAME_BYTES
                 block = os.pread(self._fd, size, WAL_HEADER_BYTES + first * FRAME_BYTES)
                 if len(block) < size:
-                    raise CorruptData(f"{self._path} is truncated after offset {_page_offset(first)}")
+                    raise CorruptData(f"{self._path} is truncated after offset {frame_page_offset(first)}")
                 for page, database_pages, data in _FRAME.iter_unpack(block):
                     frames.append((page, google_crc32c.value(data) ^ page))
                     if database_pages:  # the last frame of a commit
                         self.database_pages = database_pages
+            self._committed_frames = count
             return count
+
+    def position(self, known_salts: bytes | None, known_frames: int) -> WalPosition | None:
+        """Describe the last commit to a reader in another process that knows some frames already. Return None if the
+        WAL is corrupt."""
+        with self._lock:
+            count = len(self._frames)
+            if count != self._committed_frames:
+                return None
+            first = min(known_frames, count) if known_salts == self._salts else 0
+            frames = self._frames[first : first + limits.LOCAL_READ_FRAMES_MAX]
+            opened = self._opened
+            return WalPosition(
+                opened.st_ino, opened.st_mtime_ns, self._salts, self.database_pages, count, first, frames
+            )
 
     def state(self) -> WalState:
         """Return the WAL's salts and number of frames, after an ``update``. Only for the writer."""
@@ -165,7 +198,7 @@ class WalChecksums:
             if flip is None:
                 raise self._corrupt_frame_error(position)
             with fsync.guard_write(self._path):
-                os.pwrite(self._fd, flip.correct_byte, _page_offset(position) + flip.offset)
+                os.pwrite(self._fd, flip.correct_byte, frame_page_offset(position) + flip.offset)
             fsync.sync_data(self._fd, self._path)
             corrected.append(page)
         return corrected
@@ -177,12 +210,12 @@ class WalChecksums:
                 yield position
 
     def _read_page(self, position: int) -> bytes:
-        return os.pread(self._fd, PAGE_BYTES, _page_offset(position))
+        return os.pread(self._fd, PAGE_BYTES, frame_page_offset(position))
 
     def _corrupt_frame_error(self, position: int) -> CorruptPage:
         page, _ = self._frames[position]
-        return CorruptPage.at_offset(self._path, page, _page_offset(position))
+        return CorruptPage.at_offset(self._path, page, frame_page_offset(position))
 
 
-def _page_offset(position: int) -> int:
+def frame_page_offset(position: int) -> int:
     return WAL_HEADER_BYTES + position * FRAME_BYTES + FRAME_HEADER.size
