@@ -156,6 +156,7 @@ class StandaloneServer:
         # The gateway must get neither another client's credentials nor the right to speak to systemd.
         hidden = ("RAFTFS_", "NOTIFY_SOCKET", "WATCHDOG_")
         environment = {name: value for name, value in raftfs_environment().items() if not name.startswith(hidden)}
+        environment["RAFTFS_NODE_DATA_DIR"] = str(self._node.config.data_dir)
         self._gateway = await asyncio.create_subprocess_exec(
             *raftfs_command(), *arguments, *self._gateway_options, stdin=asyncio.subprocess.PIPE, env=environment,
             start_new_session=True,  # Ctrl-C reaches only this process, which then stops both in order

@@ -2,26 +2,38 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 from typing import ClassVar, Final, Literal, NamedTuple, TypeVar
 from urllib.parse import quote
 
+from multidict import CIMultiDict
+from yarl import URL
+
 from raftfs import limits, paths
 from raftfs.client.api.staging import try_delete_upload
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.http import encoding
 from raftfs.client.http.download import Download, open_download_with_entry
+from raftfs.client.http.endpoints import DirectRouter
+from raftfs.client.http.local_download import LocalDownload, parse_local_entry
 from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.pending_read import PendingRead, ResponseCallback
 from raftfs.client.http.pending_write import PendingWrite
 from raftfs.client.http.request import Request
-from raftfs.client.http.responses import parse_entry, parse_store_revision, read_response, read_response_as_model
+from raftfs.client.http.responses import (
+    parse_entry,
+    parse_error,
+    parse_store_revision,
+    read_response,
+    read_response_as_model,
+)
 from raftfs.client.http.upload_relay import relay_upload
 from raftfs.client.options import Options
-from raftfs.errors import BadAnswer, Forbidden, InvalidRequest, NotADirectory, NotFound, Unauthorized
+from raftfs.errors import BadAnswer, Forbidden, InvalidRequest, NotADirectory, NotFound, Unauthorized, Unavailable
 from raftfs.http import header_names
 from raftfs.http.conditions import ByteRange
 from raftfs.models import Entry, EntryList, S3Secret, UploadList, VersionList
@@ -29,7 +41,9 @@ from raftfs.net import key_listing
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.net.headers import BUCKET_STAMP, CHECKS_ACTIONS, VERSION_ID
 from raftfs.net.key_listing import KeyListingPage
-from raftfs.outgoing.sessions import NodeResponse, response_url
+from raftfs.net.local_reads import HEARTBEAT_TARGET, LocalResponse
+from raftfs.net.tokens import digest_of
+from raftfs.outgoing.sessions import ATTEMPT_ERRORS, NodeResponse, response_url
 from raftfs.paths import StorePath
 from raftfs.revisions import FileRevision, StoreRevision
 
@@ -79,6 +93,27 @@ class _GatewayTransport(MultiplexedTransport):
     _transfers_max = limits.HTTP_CONNECTIONS_MAX
     _read_buffer_bytes = limits.ANSWER_HELD_BYTES_MAX // 2
 
+    @property
+    def router(self) -> DirectRouter:
+        return self._router
+
+    async def get_from_member(self, url: str, target: str, timeout_s: float) -> bytes:
+        """Send one GET to a member, without retries, and return the body of a successful response."""
+        headers = CIMultiDict(self._with_session(self._build_headers(Request("GET", target)), url))
+
+        def send_http() -> Awaitable[NodeResponse]:
+            return self._send_http(url, "GET", URL(url + target, encoded=True), headers, None)
+
+        try:
+            async with asyncio.timeout(timeout_s):
+                response = await self._pool.send(url, self._tls_context(url), "GET", target, headers, b"", send_http)
+                body = await read_response(response)
+        except ATTEMPT_ERRORS as error:
+            raise Unavailable(f"no response from {url}: {str(error) or 'timed out'}") from None
+        if response.status != 200:
+            raise parse_error(response.status, response.headers, body, url)
+        return body
+
 
 class _AnonymousTransport(_GatewayTransport):
     async def send(self, request: Request, consume: Callable[[NodeResponse], Awaitable[T]]) -> T:
@@ -121,8 +156,42 @@ class GatewayClient(AsyncClient):
     has_seen_public_versions = False  # whether ``supports_public_versions`` has returned True
 
     @cached_property
-    def _transport(self) -> MultiplexedTransport:
+    def _transport(self) -> _GatewayTransport:
         return _GatewayTransport(self.options)
+
+    @cached_property
+    def token_digest(self) -> str:
+        """The digest by which nodes know the token of a key's client, in hex."""
+        digest = digest_of(self.options.token or "")
+        assert digest is not None, "the tokens of keys are given literally"
+        return digest.hex()
+
+    @property
+    def cached_leader_url(self) -> str | None:
+        """The member to which ``start_read`` would send a read."""
+        return self._transport.router.cached_leader_url
+
+    def refresh_leader_soon(self) -> None:
+        self._transport.router.refresh_soon()
+
+    async def find_member_url(self, cluster_id: str, member_id: str) -> str | None:
+        """Return the URL of a member of this client's cluster, or None unless it responds there."""
+        for endpoint in dict.fromkeys((self._transport.failover.url, *self.options.endpoints)):
+            if (url := await self._transport.router.find_member_url(endpoint, cluster_id, member_id)) is not None:
+                return url
+        return None
+
+    async def get_from_member(self, url: str, target: str, timeout_s: float) -> bytes:
+        return await self._transport.get_from_member(url, target, timeout_s)
+
+    async def report_local_reads(self, results: Mapping[str, int], size: int, revisions: Iterable[int]) -> None:
+        query = {
+            "results": ".".join(f"{result}-{count}" for result, count in results.items()),
+            "bytes": str(size),
+            "revisions": ".".join(map(str, revisions)),
+        }
+        request = Request("GET", HEARTBEAT_TARGET, _NO_CONTENT, query=query, timeout_s=limits.HOLD_GRACE_S / 3)
+        await self._transport.send(request, read_response)
 
     def track_members(self) -> None:
         """Start learning the cluster's members now, because the first request may come after the endpoints are gone."""
@@ -190,6 +259,16 @@ class GatewayClient(AsyncClient):
             await download.aclose()
         return await self.open_range_download(path, None, revision=revision)
 
+    async def open_local_download(
+        self, path: str, byte_range: ByteRange | None, local: LocalResponse, *, takes_sockets: bool
+    ) -> RangeDownload:
+        """Like ``open_range_download``, for a normalized path and range that were looked up by a local read."""
+        entry = parse_local_entry(path, local)
+        download = LocalDownload(self._transport, path, local)
+        if await download.try_start(takes_sockets=takes_sockets):
+            return RangeDownload(entry, download, byte_range)
+        return await self.open_range_download(path, byte_range)
+
     def start_read(
         self, method: str, target: str, byte_range: str | None, on_response: ResponseCallback
     ) -> PendingRead | None:
@@ -198,8 +277,10 @@ class GatewayClient(AsyncClient):
         ``open_file_download`` (GET) or ``await_pending_stat`` (HEAD)."""
         return self._transport.start_read(method, target, byte_range, on_response)
 
-    async def await_pending_stat(self, path: str, pending: PendingRead) -> Entry:
-        """Like ``stat``, for a normalized path whose HEAD was sent by ``start_read``."""
+    async def await_pending_stat(self, path: str, pending: PendingRead | LocalResponse) -> Entry:
+        """Like ``stat``, for a normalized path whose HEAD was sent by ``start_read`` or served locally."""
+        if isinstance(pending, LocalResponse):
+            return parse_local_entry(path, pending)
 
         async def consume(response: NodeResponse) -> Entry:
             return parse_entry(path, response.headers, str(response.url))
@@ -312,7 +393,7 @@ class AnonymousClient(GatewayClient):
     """A client that reads only public paths, even in a cluster without access control."""
 
     @cached_property
-    def _transport(self) -> MultiplexedTransport:
+    def _transport(self) -> _GatewayTransport:
         return _AnonymousTransport(self.options)
 
     async def has_public_acl(self, path: str, scope: AclScope) -> bool:
@@ -336,7 +417,7 @@ class AnonymousWriterClient(GatewayClient):
         self._bucket = bucket
 
     @cached_property
-    def _transport(self) -> MultiplexedTransport:
+    def _transport(self) -> _GatewayTransport:
         return _AnonymousWriterTransport(self.options, self._bucket)
 
 
@@ -345,7 +426,8 @@ class S3KeyClient(GatewayClient):
 
     def __init__(self, options: Options, key_digest: bytes) -> None:
         self.options, self._key_digest = options, key_digest
+        self.token_digest = key_digest.hex()
 
     @cached_property
-    def _transport(self) -> MultiplexedTransport:
+    def _transport(self) -> _GatewayTransport:
         return _S3KeyTransport(self.options, self._key_digest)

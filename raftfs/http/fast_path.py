@@ -67,6 +67,11 @@ class FastPathCall:
         state = "finished" if self._writer is None else "open"
         return f"<FastPathCall {self.request.method} {self.request.target}, {state}>"
 
+    @property
+    def is_open(self) -> bool:
+        """False once the request has its response, or has moved to the slow path."""
+        return self._writer is not None
+
     def begin(self, fast_path: FastPathHandler) -> bool:
         """Offer the request to the fast path. Return False if it is declined."""
         with suppress(RaftfsError):  # the slow path finds the same error, and rejects the request

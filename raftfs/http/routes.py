@@ -130,6 +130,8 @@ ROUTES: Final = {
     "backups": Route("/v1/backups", {"GET": RequiredAccess.ADMIN, "POST": RequiredAccess.PATHS}),
     "backups/secrets": Route("/v1/backups/secrets", _by_path("GET")),
     "configuration": Route("/v1/configuration", _by_path("GET", "POST")),
+    "local-reads/barrier": Route("/v1/local-reads/barrier", _by_path("GET")),  # not ADMIN, which has its own barrier
+    "local-reads/heartbeat": Route("/v1/local-reads/heartbeat", {"GET": RequiredAccess.ADMIN}),
     "counters": Route("/v1/counters", _POST_PATHS),
     "whoami": Route("/v1/whoami", _READ_AUTHENTICATED),
     "cluster": Route("/v1/cluster", _READ_AUTHENTICATED),

@@ -9,17 +9,20 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
 from datetime import UTC, datetime
-from functools import lru_cache, partial
+from functools import lru_cache
 from typing import Final, TypeAlias
 
 from raftfs import http, limits
+from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.encoding import file_url_path
-from raftfs.client.http.pending_read import PendingRead
+from raftfs.client.http.pending_read import StartedRead
 from raftfs.http import Response
 from raftfs.http.fast_path import Continuation, FastPathCall
 from raftfs.http.http11 import encode_response_head
 from raftfs.http.slow_call_timer import SlowCallTimer
+from raftfs.net.local_reads import LocalResponse
 from raftfs.net.multiplexing_protocol import FramedEntry, FramedResponse
 from raftfs.net.overload import AdaptiveTimeout
 from raftfs.s3.admin.routes import has_admin_path
@@ -29,12 +32,13 @@ from raftfs.s3.auth.signature_v4 import Signer
 from raftfs.s3.bucket_settings import BucketSettingsCache
 from raftfs.s3.call import bucket_path, object_path
 from raftfs.s3.conditions import evaluate_read_conditions
-from raftfs.s3.operations.objects import RequestedRange, apply_range_to_response, object_headers, parse_range
+from raftfs.s3.local_reads import LocalReads
+from raftfs.s3.operations.objects import apply_range_to_response, object_headers, parse_range
 from raftfs.s3.protocol import parameters
 from raftfs.s3.protocol.errors import S3Error
 from raftfs.s3.protocol.request import SESSION_TOKEN, S3Request, new_request_id
 
-SlowPath: TypeAlias = Callable[[http.Request, PendingRead], Awaitable[Response]]
+SlowPath: TypeAlias = Callable[[http.Request, StartedRead | None], Awaitable[Response]]
 _SLOW_PATH_HEADERS: Final = frozenset({"origin", "expect", "if-range"})
 _KNOWN_S3_HEADERS: Final = frozenset({"x-amz-date", "x-amz-content-sha256", "x-amz-checksum-mode", SESSION_TOKEN})
 _OPERATIONS: Final = {"GET": "GetObject", "HEAD": "HeadObject"}
@@ -44,9 +48,11 @@ class S3FastPath:
     """The fast path for GetObject and HeadObject requests whose access key and bucket settings are cached."""
 
     def __init__(
-        self, keys: AccessKeyCache, buckets: BucketSettingsCache, domains: Sequence[str], slow_path: SlowPath
-    ) -> None:
-        self._keys, self.bucket_cache, self._domains, self._slow_path = keys, buckets, domains, slow_path
+        self, keys: AccessKeyCache, buckets: BucketSettingsCache, domains: Sequence[str], slow_path: SlowPath,
+        local_reads: LocalReads | None,
+    ) -> None:  # fmt: skip
+        self._keys, self.bucket_cache, self._domains, self.slow_path = keys, buckets, domains, slow_path
+        self._local_reads = local_reads
         self.adaptive_timeout = AdaptiveTimeout(time.monotonic)
         self.slow_call_timer = SlowCallTimer(self.adaptive_timeout)
 
@@ -71,20 +77,16 @@ class S3FastPath:
             parameters.check_and_filter_request(request, operation)  # logs the ignored names
         except S3Error:  # the slow path reports it
             return None
-        part = parse_range(request)
-        get, client = (
-            _PendingGet(self, call, request, part, signer.secret),
-            self._keys.client_for_key(signer.access_key, signer.secret),
-        )
-        range_header = None if part.range is None else part.range.header
-        read = client.start_read(raw.method, file_url_path(path), range_header, get.on_response)
-        if read is None:
+        client = self._keys.client_for_key(signer.access_key, signer.secret)
+        get = _PendingGet(self, call, request, client, path, signer.secret)
+        # An older node would not check the key at the barrier.
+        local_reads = self._local_reads if self._keys.nodes_check_tokens else None
+        if not (get.try_read_locally(local_reads) or get.try_send_to_leader()):
             return None
-        get.sent_s = read.sent_s
         if not self._keys.nodes_check_tokens:
             get.secret_read = self._keys.start_secret_read(signer.access_key)
-        self.slow_call_timer.add(call, read.sent_s)
-        return partial(self._slow_path, raw, read)
+        self.slow_call_timer.add(call, get.sent_s)
+        return get.continuation
 
     def _authenticate(self, request: S3Request) -> Signer:
         """Raises S3Error if the signature is wrong, or if the key's secret is not cached."""
@@ -92,27 +94,79 @@ class S3FastPath:
         return claim.verify(request, self._keys.cached_secret(claim.credential.access_key))
 
 
-class _PendingGet:
-    """A fast-path GET or HEAD that is waiting for the leader's response."""
+@dataclass(slots=True)
+class _SlowPathContinuation:
+    """Continues a request with whatever ``read`` has been started for it by then."""
 
-    __slots__ = ("_call", "_fast_path", "_part", "_request", "_secret", "secret_read", "sent_s")
+    slow_path: SlowPath
+    request: http.Request
+    read: StartedRead | None = None
+
+    def __call__(self) -> Awaitable[Response]:
+        read, self.read = self.read, None  # the request refers to this object, and must not keep the body in memory
+        return self.slow_path(self.request, read)
+
+
+class _PendingGet:
+    """A fast-path GET or HEAD that is waiting for a local read or for the leader's response."""
+
+    __slots__ = (
+        "_call", "_client", "_fast_path", "_part", "_path", "_range_header", "_request", "_secret", "continuation",
+        "secret_read", "sent_s",
+    )  # fmt: skip
 
     def __init__(
-        self, fast_path: S3FastPath, call: FastPathCall, request: S3Request, part: RequestedRange, secret: str
-    ) -> None:
-        self._fast_path, self._call, self._request, self._part, self._secret = fast_path, call, request, part, secret
-        self.sent_s = 0.0  # event loop time
+        self, fast_path: S3FastPath, call: FastPathCall, request: S3Request, client: GatewayClient, path: str,
+        secret: str,
+    ) -> None:  # fmt: skip
+        self._fast_path = fast_path
+        self._call = call
+        self._request = request
+        self._client = client
+        self._path = path
+        self._secret = secret
+        self._part = parse_range(request)
+        self._range_header = None if self._part.range is None else self._part.range.header
+        self.continuation = _SlowPathContinuation(fast_path.slow_path, call.request)
+        self.sent_s = call.request.clock()  # event loop time
         self.secret_read: asyncio.Task[str | None] | None = None  # detects a revoked key if the nodes do not
+
+    def try_read_locally(self, local_reads: LocalReads | None) -> bool:
+        if local_reads is None:
+            return False
+        is_head = self._call.request.is_head
+        return local_reads.try_start(self._client, self._path, is_head, self._range_header, self._on_local_result)
+
+    def try_send_to_leader(self) -> bool:
+        method = self._call.request.method
+        read = self._client.start_read(method, file_url_path(self._path), self._range_header, self.on_response)
+        self.continuation.read = read
+        return read is not None
+
+    def _on_local_result(self, local: LocalResponse | None) -> None:
+        if not self._call.is_open:  # it took too long
+            return
+        self.continuation.read = local
+        if local is None:
+            if not self.try_send_to_leader():
+                self._finish(None)
+        elif local.entry is None or local.stream is not None:
+            self._finish(None)
+        else:
+            self._finish(self._build_response(local.entry, local.body))
 
     def on_response(self, result: FramedResponse | Exception) -> None:
         """Relay the leader's response to the client, or hand the request to the slow path."""
         if self.secret_read is not None and not self.secret_read.done():
             self.secret_read.add_done_callback(lambda _: self.on_response(result))
             return
-        self._fast_path.slow_call_timer.discard(self._call)
         response = None
         if not isinstance(result, Exception) and result.entry is not None and self._is_key_valid():
             response = self._build_response(result.entry, result.body)
+        self._finish(response)
+
+    def _finish(self, response: tuple[int, bytes] | None) -> None:
+        self._fast_path.slow_call_timer.discard(self._call)
         if response is None:
             self._call.fall_back_to_slow_path()
         else:

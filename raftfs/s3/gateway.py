@@ -13,7 +13,7 @@ from typing import Final, NamedTuple, TypeVar
 from raftfs import http
 from raftfs.client.gateway_client import GatewayClient
 from raftfs.client.http.bucket_stamps import collecting_stamps
-from raftfs.client.http.pending_read import PendingRead
+from raftfs.client.http.pending_read import StartedRead
 from raftfs.errors import RaftfsError
 from raftfs.http import HttpMetrics, Response
 from raftfs.http.fast_path import Continuation, FastPathCall
@@ -27,6 +27,7 @@ from raftfs.s3.bucket_settings import BucketSettings, BucketSettingsCache, read_
 from raftfs.s3.call import S3Call, S3GatewaySettings, bucket_path
 from raftfs.s3.fast_path import S3FastPath
 from raftfs.s3.fast_writes import S3FastWrites
+from raftfs.s3.local_reads import LocalReads
 from raftfs.s3.notify.position import DeliveryPositionFile
 from raftfs.s3.operations import authorization, buckets, policies, post_forms, sts
 from raftfs.s3.operations.table import find_operation
@@ -65,25 +66,26 @@ class S3Gateway:
         settings: S3GatewaySettings,
         deadline_s: float,
         receivers: Mapping[str, DeliveryPositionFile],
+        local_reads: LocalReads | None = None,
     ) -> None:
         self._receivers = receivers
         self.metrics, self.deadline_s = HttpMetrics(), deadline_s
         self._keys, self._settings = keys, settings
         self._bucket_cache = BucketSettingsCache(keys.gateway_store, settings.lifecycle_day_s)
         self.fast_path = _FastPathsByMethod(
-            S3FastPath(keys, self._bucket_cache, settings.domains, self.respond),
+            S3FastPath(keys, self._bucket_cache, settings.domains, self.respond, local_reads),
             S3FastWrites(keys, settings.domains, self._build_request_context, self._resume_write),
         )
         self._admin_api = AdminApi(keys.gateway_store)
         self._deferred_tasks: set[asyncio.Task[None]] = set()
 
-    async def respond(self, raw: http.Request, pending_read: PendingRead | None = None) -> Response:
+    async def respond(self, raw: http.Request, pending_read: StartedRead | None = None) -> Response:
         """Handle a request, turning every error except the client's ConnectionError into a response. ``pending_read``
         is the object read that the fast path has already started, if any."""
         with collecting_stamps():
             return await self._respond(raw, pending_read)
 
-    async def _respond(self, raw: http.Request, pending_read: PendingRead | None) -> Response:
+    async def _respond(self, raw: http.Request, pending_read: StartedRead | None) -> Response:
         request, id = None, new_request_id()
         try:
             request = S3Request(raw, self._settings.domains, pending_read)

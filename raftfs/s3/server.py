@@ -10,11 +10,13 @@ from typing import NamedTuple
 
 from raftfs.http.gateway_server import GatewayServer
 from raftfs.limits import REQUEST_DEADLINE_S_DEFAULT
+from raftfs.net.local_reads import ReplicaReader
 from raftfs.net.tls import Credentials
 from raftfs.outgoing.webhook import Webhook
 from raftfs.s3.auth.access_keys import AccessKeyCache
 from raftfs.s3.call import S3GatewaySettings
 from raftfs.s3.gateway import S3Gateway
+from raftfs.s3.local_reads import LocalReads
 from raftfs.s3.notify.events import RecordFormat
 from raftfs.s3.notify.notifier import Notifier
 
@@ -22,7 +24,7 @@ from raftfs.s3.notify.notifier import Notifier
 class S3Config(NamedTuple):
     """The configuration of an S3 server. ``listen`` is ``host:port``; port 0 picks a free port. ``deadline_s`` limits
     the duration of a request. ``receivers`` maps names to the webhooks that can receive bucket notifications, and
-    ``record_formats`` maps names to their formats, if not that of AWS."""
+    ``record_formats`` maps names to their formats, if not that of AWS. ``local_replica`` enables local reads."""
 
     listen: str
     settings: S3GatewaySettings = S3GatewaySettings()
@@ -30,6 +32,7 @@ class S3Config(NamedTuple):
     deadline_s: float = REQUEST_DEADLINE_S_DEFAULT
     receivers: Mapping[str, Webhook] = MappingProxyType({})
     record_formats: Mapping[str, RecordFormat] = MappingProxyType({})
+    local_replica: ReplicaReader | None = None
 
 
 class S3Server(GatewayServer):
@@ -52,8 +55,12 @@ class S3Server(GatewayServer):
         ]
         stack.push_async_callback(_cancel_tasks, [asyncio.create_task(each.run()) for each in notifiers])
         settings = config.settings._replace(uses_tls=config.tls is not None)
+        local_reads = None
+        if config.local_replica is not None:
+            local_reads = LocalReads(config.local_replica, store)
+            stack.push_async_callback(local_reads.close)
         gateway = S3Gateway(
-            self._keys, settings, config.deadline_s, {each.name: each.position_file for each in notifiers}
+            self._keys, settings, config.deadline_s, {each.name: each.position_file for each in notifiers}, local_reads
         )
         stack.push_async_callback(gateway.close)
         self.fast_path = gateway.fast_path

@@ -362,6 +362,8 @@ class LocalCluster:
             arguments += ["--s3-url", self._layout.s3_url]
         log = self._layout.log_file(name)
         variables = self._layout.worker_environment()
+        if name == S3:  # not an option, which an older release would reject
+            variables["RAFTFS_NODE_DATA_DIR"] = str(self._layout.data_dir("n1"))
         process = spawn(arguments, log=log, exit_pipe=self._exit_pipe, program=program, variables=variables)
         process.save(self._layout.pid_file(name))
 

@@ -115,15 +115,15 @@ def exchange(url: str, data: bytes) -> bytes:
     host, port = url.removeprefix("http://").split(":")
     with closing(socket.create_connection((host, int(port)), timeout=30)) as connection:
         connection.sendall(data)
-        received = b""
+        received = bytearray()
         while (end := received.find(b"\r\n\r\n") + 4) < 4 or len(received) < end + _body_length(received[:end], data):
             piece = connection.recv(1 << 20)
             assert piece, received
             received += piece
-    return VOLATILE_FIELDS.sub(rb"\1", received)
+    return VOLATILE_FIELDS.sub(rb"\1", bytes(received[:16384])) + received[16384:]
 
 
-def _body_length(head: bytes, request: bytes) -> int:
+def _body_length(head: bytearray, request: bytes) -> int:
     found = re.search(rb"\r\nContent-Length: (\d+)", head)
     return 0 if found is None or request.startswith(b"HEAD") else int(found[1])
 

@@ -15,6 +15,7 @@ from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, LogForm
 from raftfs_cli.process.startup import speed_up_server_imports
 
 if TYPE_CHECKING:
+    from raftfs.net.local_reads import ReplicaReader
     from raftfs.outgoing.webhook import Webhook
     from raftfs.s3.notify.events import RecordFormat
 
@@ -28,6 +29,14 @@ _NotifyToken = Annotated[
 _NotifyFormat = Annotated[
     list[str] | None,
     typer.Option(metavar="NAME=FORMAT", help="Format of a webhook's records: aws (the default) or minio; repeatable."),
+]
+_NodeDataDir = Annotated[
+    Path | None,
+    typer.Option(
+        metavar="DIR",
+        envvar="RAFTFS_NODE_DATA_DIR",
+        help="Data directory of a node on this machine, from which the gateway then reads objects directly.",
+    ),
 ]
 
 app = typer.Typer(help="Run an S3-compatible gateway.")
@@ -59,6 +68,7 @@ def run(
             help="Length of a day in lifecycle rules. For tests only: a shorter day deletes objects sooner.",
         ),
     ] = _DAY_S,
+    node_data_dir: _NodeDataDir = None,
     tls_cert: TlsCert = None,
     tls_key: TlsKey = None,
     insecure: Insecure = False,
@@ -81,6 +91,8 @@ def run(
         from raftfs_cli.process.serving import set_up_logging
         from raftfs_cli.process.workers import ProcessOptions
 
+        replica = None if node_data_dir is None else _local_replica(node_data_dir)
+
     tls = load_tls_credentials(listen, tls_cert, tls_key, insecure=insecure)
     receivers = _parse_webhooks(notify or [], notify_secret, notify_token or [])
     formats = _parse_record_formats(notify_format or [], receivers)
@@ -89,12 +101,19 @@ def run(
         logging.getLogger("raftfs.s3").warning("a day in lifecycle rules lasts only %d seconds", lifecycle_day)
     cluster = GatewayClient(**connection.client_kwargs()).options
     settings = S3GatewaySettings(region, tuple(name.lower() for name in domain or ["localhost"]), lifecycle_day)
-    config = S3Config(listen, settings, tls, receivers=receivers, record_formats=formats)
+    config = S3Config(listen, settings, tls, receivers=receivers, record_formats=formats, local_replica=replica)
 
     def create_server() -> S3Server:
         return S3Server(config, AccessKeyCache(cluster))
 
     serve_gateway(create_server, cluster.endpoints, ProcessOptions("s3", listen, workers, log_format, exit_with_stdin))
+
+
+def _local_replica(data_dir: Path) -> ReplicaReader:
+    """Only a gateway with local reads imports the server. The result opens nothing yet, so workers can inherit it."""
+    from raftfs.server.local_replica import LocalReplica
+
+    return LocalReplica(data_dir)
 
 
 def _parse_webhooks(pairs: list[str], secret: Path | None, token_pairs: list[str]) -> dict[str, Webhook]:

@@ -28,7 +28,7 @@ from raftfs.disk.file_attributes import MODE, is_executable
 from raftfs.errors import BadAnswer, Conflict, DeadlineExceeded, IsADirectory, RangeNotSatisfiable, Unavailable
 from raftfs.models import Entry
 from raftfs.net.buffers import new_bytes_writer
-from raftfs.net.file_parts import SocketPart
+from raftfs.net.file_parts import LocalPart, SocketPart
 from raftfs.outgoing.sessions import NodeResponse, detach_socket, read_next_body_bytes, response_url
 from raftfs.paths import StorePath
 from raftfs.revisions import StoreRevision
@@ -134,7 +134,9 @@ class Download:
                 result.write(chunk)
             return result.getvalue()
 
-    def as_bytes_or_stream(self, *, takes_sockets: bool) -> bytes | AsyncGenerator[bytes | SocketPart, None]:
+    def as_bytes_or_stream(
+        self, *, takes_sockets: bool
+    ) -> bytes | AsyncGenerator[bytes | LocalPart | SocketPart, None]:
         """Return the data as the body of a server's response: as bytes if all of it has arrived, otherwise as an
         iterator. ``takes_sockets``: allow ``SocketPart`` items, as in ``zero_copy_parts``."""
         if (data := self._take_if_complete()) is not None:

@@ -8,6 +8,7 @@ cluster identity before it is used, because on the client's network its address 
 from __future__ import annotations
 
 import asyncio
+import math
 import re
 import time
 from collections.abc import Awaitable, Callable
@@ -104,6 +105,21 @@ class DirectRouter:
         if self._leader_url is None or (self._routes_are_stale() and not self._is_discovering):
             return None
         return self._leader_url
+
+    def refresh_soon(self) -> None:
+        """Discover the members again with the next request, unless that has just been done."""
+        if asyncio.get_running_loop().time() - self._discovered_s > limits.CLIENT_SHORTCUT_REST_S_MIN:
+            self._discovered_s = -math.inf
+
+    async def find_member_url(self, endpoint: str, cluster_id: str, member_id: str) -> str | None:
+        """Return the URL of a member of the endpoint's cluster, if it is usable."""
+        status = await self._query_leader(endpoint)
+        if status is None or status.cluster_id != cluster_id:
+            return None
+        for member in status.members:
+            if member.id == member_id and await self._is_member_url_usable(status, member, must_lead=False):
+                return member.url.rstrip("/")
+        return None
 
     def record_latency(self, request: Request, member_url: str, latency_s: float) -> None:
         """Record the duration of a direct attempt, whatever its result."""

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from raftfs.client.http.encoding import content_headers
 from raftfs.net.headers import BUCKET_STAMP, ENTRY_HEADERS, PUBLIC, VERSION_ID
+from raftfs.net.local_reads import LocalResponse
 from raftfs.net.multiplexing_protocol import FramedEntry, FramedResponse
 from raftfs.outgoing.buffered_response import BufferedResponse
 from raftfs.outgoing.multiplexing import MultiplexedConnection, ResponseDeadline
@@ -68,15 +69,19 @@ class PendingRead:
         if isinstance(result, Exception):
             raise result
         if result.entry is not None:
-            result = replace(result, headers=_entry_headers(result.entry, result))
+            result = replace(result, headers=_response_headers(result.entry, result))
         return BufferedResponse.from_frame(self._connection.node, self._method, self._target, result)
 
 
-def _entry_headers(entry: FramedEntry, response: FramedResponse) -> list[tuple[str, str]]:
-    """Return the headers of the HTTP response that ``entry`` replaces, as far as the client reads them."""
+StartedRead: TypeAlias = PendingRead | LocalResponse
+"""A read that a gateway's fast path hands to its slow path."""
+
+
+def entry_headers(entry: FramedEntry) -> dict[str, str]:
+    """Return the headers of the response to a HEAD that ``entry`` replaces, as far as the client reads them."""
     headers = content_headers(None, entry.metadata) | {
         "Content-Type": entry.content_type,
-        "Content-Length": str(len(response.body) or entry.size),  # a HEAD has no body
+        "Content-Length": str(entry.size),
         "ETag": f'"r{entry.revision}"',
         "Raftfs-Revision": str(entry.read_revision),
         **{name: str(getattr(entry, field)) for field, name in ENTRY_HEADERS.items()},
@@ -87,6 +92,13 @@ def _entry_headers(entry: FramedEntry, response: FramedResponse) -> list[tuple[s
         headers[VERSION_ID] = entry.version_id
     if entry.bucket_stamp:
         headers[BUCKET_STAMP] = entry.bucket_stamp
+    return headers
+
+
+def _response_headers(entry: FramedEntry, response: FramedResponse) -> list[tuple[str, str]]:
+    headers = entry_headers(entry)
+    if response.body:
+        headers["Content-Length"] = str(len(response.body))
     if response.status == 206:
         headers["Content-Range"] = f"bytes {entry.start}-{entry.start + len(response.body) - 1}/{entry.size}"
     return list(headers.items())

@@ -13,6 +13,7 @@ from raftfs.errors import RaftfsError
 from raftfs.http.conditions import ByteRange, if_range_matches
 from raftfs.limits import VERSION_ID_CHARACTERS_MAX
 from raftfs.models import Entry, Version
+from raftfs.net.local_reads import LocalResponse
 from raftfs.s3.bucket_settings import BucketSettings
 from raftfs.s3.call import S3Call
 from raftfs.s3.operations import format5_versions
@@ -118,13 +119,17 @@ async def start_version_download(
     version = None
     if "versionId" in call.request.query and isinstance(found := await stat_version(call), Version):
         version = found
+    pending = call.request.pending_read
     try:
+        if isinstance(pending, LocalResponse):
+            takes_sockets = call.request.takes_sockets
+            return await call.store.open_local_download(call.path, byte_range, pending, takes_sockets=takes_sockets)
         opened = await call.store.open_range_download(
             call.path,
             byte_range,
             if_range=is_unchanged if if_range else None,
             revision=None if version is None else version.at,
-            pending=call.request.pending_read,
+            pending=pending,
         )
     except (errors.NotFound, errors.NotADirectory, errors.IsADirectory):
         raise await _missing_key_error(call, call.path, call.bucket) from None

@@ -16,7 +16,7 @@ from urllib.parse import unquote_to_bytes
 from multidict import CIMultiDict
 
 from raftfs import http
-from raftfs.client.http.pending_read import PendingRead
+from raftfs.client.http.pending_read import StartedRead
 from raftfs.limits import QUERY_PARAMETERS_MAX
 from raftfs.s3.protocol import checksums
 from raftfs.s3.protocol.errors import S3Error
@@ -81,7 +81,7 @@ class S3Request:
     host ``BUCKET.DOMAIN`` with one of ``domains`` names the bucket; otherwise the request ``is_path_style``.
     ``pending_read`` is the object read that the fast path has already started, if any."""
 
-    def __init__(self, raw: http.Request, domains: Sequence[str], pending_read: PendingRead | None = None) -> None:
+    def __init__(self, raw: http.Request, domains: Sequence[str], pending_read: StartedRead | None = None) -> None:
         self.pending_read = pending_read
         self.method, self.headers, self.body = raw.method, raw.headers, raw.body
         self.takes_sockets = raw.peer.supports_zero_copy

@@ -257,12 +257,7 @@ class AccessControl:
             _caller.reset(before)
 
     def _count_request(self, caller: Caller) -> None:
-        """Apply the caller's own rate limit, and those that it shares with its ancestors."""
-        rates = {(caller.name, caller.requests_per_s): None} if caller.requests_per_s else {}
-        for ancestor in () if caller.record is None else caller.record.lineage:
-            if ancestor.requests_per_s:
-                rates[ancestor.id, ancestor.requests_per_s] = None
-        for name, per_s in rates:
+        for name, per_s in caller.rate_limits():
             self._rates.take((name, per_s), name, per_s, self._clock.monotonic())
 
     def note_use(self, caller: Caller | None) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 import msgspec
 
@@ -38,6 +38,15 @@ class Caller(msgspec.Struct):
     def record_path_for_audit(self, path: str) -> None:
         if len(self.touched) < limits.AUDIT_PATHS_MAX:
             self.touched[path] = None
+
+    def rate_limits(self) -> Collection[tuple[str, int]]:
+        """Return (name, requests per second) of the caller's own rate limit, and of those that it shares with its
+        ancestors."""
+        rates = {(self.name, self.requests_per_s): None} if self.requests_per_s else {}
+        for ancestor in () if self.record is None else self.record.lineage:
+            if ancestor.requests_per_s:
+                rates[ancestor.id, ancestor.requests_per_s] = None
+        return rates
 
     def has_role(self, role: Need, path: str, *, is_directory: bool = False) -> bool:
         grants = self.grants if self.write_policy is None else anonymous_writers.exact_grants(self.write_policy, path)

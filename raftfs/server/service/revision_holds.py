@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Literal, TypeAlias
 
-from raftfs.limits import HELD_REVISIONS_MAX, LIST_HOLD_S, LIST_HOLDS_MAX
+from raftfs.limits import HELD_REVISIONS_MAX, HOLD_GRACE_S, LIST_HOLD_S, LIST_HOLDS_MAX
 
 DownloadKind: TypeAlias = Literal["archive", "file"]
 
@@ -24,6 +24,7 @@ class RevisionHolds:
     def __init__(self) -> None:
         self._downloads: dict[DownloadKind, Counter[int]] = {"archive": Counter(), "file": Counter()}
         self._listings: dict[int, float] = {}  # revision → expiry of its hold, in event loop time
+        self._gateways: dict[int, float] = {}  # likewise, for the local reads of gateways
 
     def __repr__(self) -> str:
         return f"<RevisionHolds of {self._downloads} and lists of {list(self._listings)}>"
@@ -39,19 +40,24 @@ class RevisionHolds:
             if not counts[revision]:
                 del counts[revision]
 
+    def hold_for_gateway(self, revision: int) -> None:
+        """Protect the revision of a download that a gateway serves itself. The gateway renews the hold."""
+        if revision in self._gateways or len(self._gateways) < HELD_REVISIONS_MAX:
+            self._gateways[revision] = asyncio.get_running_loop().time() + HOLD_GRACE_S
+
     def renew_or_release_listing_hold(self, revision: int, *, is_last: bool) -> None:
-        self._expire_listing_holds()
+        self._listings = _unexpired(self._listings)
         if is_last:
             self._listings.pop(revision, None)
         elif revision in self._listings or len(self._listings) < LIST_HOLDS_MAX:
             self._listings[revision] = asyncio.get_running_loop().time() + LIST_HOLD_S
 
     def revisions(self) -> tuple[int, ...]:
-        self._expire_listing_holds()
-        held = dict.fromkeys([*self._downloads["archive"], *self._downloads["file"], *self._listings])
+        self._listings = _unexpired(self._listings)
+        self._gateways = _unexpired(self._gateways)
+        held = dict.fromkeys([*self._downloads["archive"], *self._downloads["file"], *self._gateways, *self._listings])
         return tuple(held)[:HELD_REVISIONS_MAX]
 
-    def _expire_listing_holds(self) -> None:
-        if self._listings:
-            now_s = asyncio.get_running_loop().time()
-            self._listings = {revision: ends_s for revision, ends_s in self._listings.items() if ends_s > now_s}
+
+def _unexpired(holds: dict[int, float]) -> dict[int, float]:
+    return {revision: ends_s for revision, ends_s in holds.items() if ends_s > asyncio.get_running_loop().time()}

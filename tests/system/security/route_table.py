@@ -163,6 +163,8 @@ TABLE: Mapping[tuple[str, str], Sequence[Row]] = {
         Row("/v1/export/ranges?paths=/team/f//vault/zqMovedTo&ranges=<revision>-0-1.<revision>-0-1", READ_ALL),
         Row("/v1/export/ranges?paths=/public/f&ranges=<revision>-0-1", READ_ALL),
     ],
+    ("local-reads/barrier", "GET"): [Row("/v1/local-reads/barrier?keys=<n><n>", ADMIN)],
+    ("local-reads/heartbeat", "GET"): [Row("/v1/local-reads/heartbeat?results=local-0", ADMIN, 204)],
     ("export/versions", "GET"): [
         Row("/v1/export/versions?path=/team&all_files&chunks&data_since=0", READ),
         Row("/v1/export/versions?paths=/team/f//vault/zqMovedTo&all_files", READ_ALL),

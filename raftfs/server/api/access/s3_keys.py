@@ -68,6 +68,11 @@ def restriction_of(token: Token) -> KeyRestriction | None:
     return None
 
 
+def as_key_caller(caller: Caller) -> Caller:
+    """Return the caller with the permissions and limits that ``run_with_key`` applies."""
+    return caller if _is_restricted(caller) else _unrestricted(caller)
+
+
 def _is_restricted(caller: Caller) -> bool:
     return caller.record is not None and restriction_of(caller.record) is not None
 

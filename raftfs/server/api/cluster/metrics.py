@@ -57,6 +57,11 @@ class NodeMetrics(Collector):
         text = "1 if the latest scrub takes longer than scrub_period_days"
         yield GaugeMetricFamily("raftfs_scrub_behind_schedule", text, value=report.behind_schedule)
         yield _fsync_latency_histogram()
+        text = "Reads of S3 gateways with --node-data-dir that were reported to this node: local, or the reason why not"
+        local_reads = CounterMetricFamily("raftfs_local_reads", text, labels=["result"])
+        for result, count in self._service.local_read_counts.items():
+            local_reads.add_metric([result], count)
+        yield local_reads
 
 
 def _node_metrics(status: models.ClusterStatus) -> Iterator[Metric]:

@@ -1,0 +1,232 @@
+"""Local reads: the gateway serves HEAD and GET from the files of a node on its machine (docs/design/local-reads.md).
+
+This module collects reads, gets a read barrier for each batch, and reports to the cluster. ``ReplicaReader`` reads.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+from collections import Counter
+from collections.abc import AsyncGenerator, Callable, Collection
+from contextlib import aclosing, suppress
+from functools import partial
+from typing import TypeAlias
+
+import msgspec
+
+from raftfs import limits
+from raftfs.client.gateway_client import GatewayClient
+from raftfs.errors import ChunkUnavailable, RaftfsError
+from raftfs.net.file_parts import LocalPart
+from raftfs.net.local_reads import (
+    BARRIER_TARGET,
+    FallbackReason,
+    LocalResponse,
+    LocalStream,
+    ReplicaReader,
+    ReplicaUnusable,
+)
+
+log = logging.getLogger(__name__)
+
+ResultCallback: TypeAlias = Callable[[LocalResponse | None], None]
+"""Receives the response to a read, or None if the read must be sent to the leader."""
+
+
+class _Read(msgspec.Struct):
+    """A ``LocalRead``."""
+
+    owner: LocalReads
+    client: GatewayClient
+    key: str
+    leader_url: str
+    path: str
+    is_head: bool
+    byte_range: str | None
+    on_result: ResultCallback
+
+    def respond(self, response: LocalResponse) -> None:
+        self.owner.on_response(self, response)
+
+    def fall_back(self, reason: FallbackReason) -> None:
+        self.owner.on_fallback(self, reason)
+
+
+class LocalReads:
+    """The local reads of one gateway process. ``store`` is a client with the gateway's own token."""
+
+    def __init__(self, replica: ReplicaReader, store: GatewayClient) -> None:
+        self._replica = replica
+        self._store = store
+        self._loop = asyncio.get_running_loop()
+        self._queued: list[_Read] = []  # Invariant: no barrier that was already sent is used for these.
+        self._server: asyncio.Task[None] | None = None  # serves ``_queued``
+        self._reporter: asyncio.Task[None] | None = None
+        self._member_url: str | None = None
+        self._paused_until_s = -math.inf
+        self._problem: ReplicaUnusable | None = None  # the reason for the pause, until a batch succeeds
+        self._next_warning_s = -math.inf
+        self._has_warned = False  # since the last success
+        self._skipped_keys: set[str] = set()  # the node has declined them since the last heartbeat
+        self._downloads = Counter[int]()  # by revision
+        self._results = Counter[str]()  # since the last heartbeat
+        self._bytes = 0  # likewise
+
+    def __repr__(self) -> str:
+        return f"<LocalReads of {self._replica!r}, {len(self._queued)} waiting>"
+
+    async def close(self) -> None:
+        tasks = [task for task in (self._server, self._reporter) if task is not None]
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        await self._replica.close()
+
+    def try_start(
+        self, client: GatewayClient, path: str, is_head: bool, byte_range: str | None, on_result: ResultCallback
+    ) -> bool:
+        """Start a read with the token of ``client``, or return False if it must be sent to the leader."""
+        if self._reporter is None:
+            self._reporter = asyncio.create_task(self._report_until_idle())
+        key = client.token_digest
+        leader_url = client.cached_leader_url
+        if self._problem is not None and self._loop.time() < self._paused_until_s:
+            self._results[self._problem.reason] += 1
+            return False
+        if leader_url is None or key in self._skipped_keys:
+            self._results["leader" if leader_url is None else "key"] += 1
+            return False
+        self._queued.append(_Read(self, client, key, leader_url, path, is_head, byte_range, on_result))
+        if self._server is None:
+            self._server = asyncio.create_task(self._serve_queued())
+        return True
+
+    async def _serve_queued(self) -> None:
+        try:
+            while self._queued:
+                batch, keys = self._take_batch()
+                try:
+                    url = self._member_url or await self._find_member_url()
+                    self._replica.serve(await self._request_barrier(url, keys), batch)
+                except ReplicaUnusable as problem:
+                    self._pause(problem, batch)
+                except Exception as error:
+                    log.exception("internal error in local reads")
+                    self._replica.release_files()
+                    self._pause(ReplicaUnusable("state", repr(error)), batch)
+                else:
+                    self._record_success()
+        finally:
+            self._server = None
+
+    def _take_batch(self) -> tuple[list[_Read], set[str]]:
+        batch = []
+        keys = set()
+        for read in self._queued[: limits.LOCAL_READS_PER_BARRIER_MAX]:
+            batch.append(read)
+            keys.add(read.key)
+            if len(keys) == limits.LOCAL_READ_KEYS_MAX:
+                break
+        del self._queued[: len(batch)]
+        return batch, keys
+
+    async def _find_member_url(self) -> str:
+        try:
+            async with asyncio.timeout(limits.READ_TRY_S):
+                member = await self._replica.identify_member()
+                self._member_url = await self._store.find_member_url(member.cluster_id, member.id)
+        except TimeoutError:
+            raise ReplicaUnusable("node", "timed out looking for the node") from None
+        if self._member_url is None:
+            detail = f"{member.id} of cluster {member.cluster_id} is not a member that this gateway can reach"
+            raise ReplicaUnusable("node", detail)
+        return self._member_url
+
+    async def _request_barrier(self, url: str, keys: Collection[str]) -> bytes:
+        target = f"{BARRIER_TARGET}?keys={'.'.join(keys)}&{self._replica.barrier_query()}"
+        try:
+            return await self._store.get_from_member(url, target, limits.SLOW_S)
+        except RaftfsError as error:
+            raise ReplicaUnusable("node", error.detail) from None
+
+    def _pause(self, problem: ReplicaUnusable, batch: list[_Read]) -> None:
+        now_s = self._loop.time()
+        self._problem = problem.with_traceback(None)
+        self._paused_until_s = now_s + limits.LOCAL_READ_PAUSE_S
+        self._member_url = None  # the member may have moved, or have been replaced
+        if now_s >= self._next_warning_s:
+            log.warning("local reads are paused, and reads go to the leader: %s", problem)
+            self._next_warning_s = now_s + limits.LOCAL_READ_WARNING_S
+            self._has_warned = True
+        waiting, self._queued = self._queued, []
+        for read in (*batch, *waiting):
+            read.fall_back(problem.reason)
+
+    def _record_success(self) -> None:
+        self._problem = None
+        if self._has_warned:
+            log.info("local reads have resumed")
+            self._has_warned = False
+
+    def on_response(self, read: _Read, response: LocalResponse) -> None:
+        if response.stream is not None and response.entry is not None:
+            revision = response.entry.read_revision
+            if len(self._downloads) >= limits.LOCAL_READ_REVISIONS_MAX:
+                self.on_fallback(read, "unsupported")
+                return
+            response = msgspec.structs.replace(response, stream=partial(self._download, response.stream, revision))
+        else:
+            self._results["local"] += 1
+            self._bytes += response.length
+        read.on_result(response)
+
+    def on_fallback(self, read: _Read, reason: FallbackReason) -> None:
+        self._results[reason] += 1
+        if reason == "key":
+            self._skipped_keys.add(read.key)
+        elif reason == "leader":
+            read.client.refresh_leader_soon()
+        read.on_result(None)
+
+    async def _download(
+        self, stream: LocalStream, revision: int, zero_copy: bool
+    ) -> AsyncGenerator[bytes | LocalPart, None]:
+        """Count a download, and have the heartbeats protect its revision from pruning while it lasts."""
+        result = "local"
+        self._downloads[revision] += 1
+        try:
+            async with aclosing(stream(zero_copy)) as pieces:
+                async for piece in pieces:
+                    yield piece
+                    self._bytes += len(piece) if isinstance(piece, bytes) else piece.sent_bytes
+        except ChunkUnavailable:
+            result = "chunk"
+            raise
+        finally:
+            self._results[result] += 1
+            self._downloads[revision] -= 1
+            if not self._downloads[revision]:
+                del self._downloads[revision]
+            if self._reporter is None:
+                self._reporter = asyncio.create_task(self._report_until_idle())
+
+    async def _report_until_idle(self) -> None:
+        """Send heartbeats. In the end, close the database, so that no deleted file or erased data stays in use."""
+        active_s = self._loop.time()
+        while self._server is not None or self._loop.time() - active_s < limits.LOCAL_READ_IDLE_S or self._results:
+            await asyncio.sleep(limits.LOCAL_READ_HEARTBEAT_S)
+            self._skipped_keys.clear()
+            if self._results or self._downloads:
+                active_s = self._loop.time()
+                await self._send_heartbeat()
+        self._replica.release_files()
+        self._reporter = None
+
+    async def _send_heartbeat(self) -> None:
+        results, self._results = self._results, Counter()
+        size, self._bytes = self._bytes, 0
+        revisions = list(self._downloads)[: limits.LOCAL_READ_REVISIONS_MAX]
+        with suppress(RaftfsError):  # the cluster is down, or of an older release; the counts are lost
+            await self._store.report_local_reads(results, size, revisions)
