@@ -19,6 +19,7 @@ from raftfs.s3.gateway import S3Gateway
 from raftfs.s3.local_reads import LocalReads
 from raftfs.s3.notify.events import RecordFormat
 from raftfs.s3.notify.notifier import Notifier
+from raftfs.workers import worker_index
 
 
 class S3Config(NamedTuple):
@@ -53,7 +54,8 @@ class S3Server(GatewayServer):
             Notifier(store, name, hook, config.settings.region, config.record_formats.get(name, "aws"))
             for name, hook in config.receivers.items()
         ]
-        stack.push_async_callback(_cancel_tasks, [asyncio.create_task(each.run()) for each in notifiers])
+        if worker_index() == 0:  # each notifier that waits for the lease would add a log entry per second
+            stack.push_async_callback(_cancel_tasks, [asyncio.create_task(each.run()) for each in notifiers])
         settings = config.settings._replace(uses_tls=config.tls is not None)
         local_reads = None
         if config.local_replica is not None:
