@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from enum import IntEnum, auto
 from typing import Final, NamedTuple
 
-from raftfs.limits import ADDRESSES_COUNTED_MAX
+from raftfs.limits import ACCEPTED_CALLERS_MAX, ADDRESSES_COUNTED_MAX
 from raftfs.workers.counters import SharedCounters
 from raftfs.workers.shared_memory import shared_integers
 from raftfs.workers.time_table import SharedTimeTable
@@ -45,6 +45,7 @@ class WorkerGroup:
         """Each worker's metric counters. Its replacement continues them."""
         self.restarts = shared_integers(count)
         self.address_rates = SharedTimeTable(ADDRESSES_COUNTED_MAX)
+        self.accepted_callers = SharedTimeTable(ACCEPTED_CALLERS_MAX)
 
     def reset_gauges(self, index: int) -> None:
         """Return the budgets of a worker that has exited."""

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections import deque
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING, Final, Self
 
 from msgspec.structs import replace
@@ -13,6 +12,7 @@ from raftfs.dashboard.routes import page_response
 from raftfs.errors import Unavailable
 from raftfs.http import HttpMetrics, HttpServer, Request, Response, ReverseProxies
 from raftfs.http.host_names import AllowedHosts
+from raftfs.http.monitoring.accepted_callers import AcceptedCallers
 from raftfs.http.rate_limits import AddressRateLimiter
 from raftfs.http.request import FLAG_SCHEMA
 from raftfs.http.response import health_response
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
     from raftfs.config import FrontendConfig
 
 _AUTH_CHECK_S_MAX: Final = 2.0
-_CACHED_CALLERS_MAX: Final = 100
 _HEALTH_QUERY: Final = {"verbose": FLAG_SCHEMA}
 _READINESS_QUERY: Final = _HEALTH_QUERY | {"complete": FLAG_SCHEMA}  # a frontend has no data, so it lacks none
 _LOCAL_ROUTES: Final = {"livez": _HEALTH_QUERY, "readyz": _READINESS_QUERY, "metrics": {}, "page": {}}
@@ -48,8 +47,7 @@ class FrontendApp:
         self._rate_limiter = AddressRateLimiter(requests_per_s)
         self._hosts = hosts
         self.fast_path = FrontendFastPath(forwarder, self._rate_limiter, hosts)
-        # (Authorization header, certificate) of the callers that nodes accepted most recently.
-        self._accepted_callers: deque[tuple[str | None, str | None]] = deque(maxlen=_CACHED_CALLERS_MAX)
+        self._accepted_callers = AcceptedCallers()
 
     async def respond(self, request: Request) -> Response:
         if request.required_access is not RequiredAccess.NOTHING:
@@ -88,7 +86,7 @@ class FrontendApp:
     async def _authenticate_via_node(self, request: Request) -> Response | None:
         """Have a node authenticate the caller. Return the node's error response, or None if the caller is accepted.
         While no node responds, recently accepted callers are still accepted, and others get Unavailable."""
-        credentials = request.headers.get("Authorization"), request.client.certificate
+        credentials = repr((request.headers.get("Authorization"), request.client.certificate))
         whoami = replace(
             request, method="GET", target="/v1/whoami", route="whoami",
             deadline=min(request.deadline, asyncio.get_running_loop().time() + _AUTH_CHECK_S_MAX),
@@ -101,11 +99,10 @@ class FrontendApp:
             raise
         if response.status == 401 and request.route == "page":
             return None  # the dashboard prompts for a token itself
-        with suppress(ValueError):
-            self._accepted_callers.remove(credentials)
         if response.status != 200:
+            self._accepted_callers.discard(credentials)
             return response
-        self._accepted_callers.append(credentials)
+        self._accepted_callers.add(credentials)
         return None
 
 
