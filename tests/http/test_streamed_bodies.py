@@ -3,14 +3,26 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
+import math
 import os
 from collections.abc import AsyncIterator
+from contextlib import closing
+from typing import cast
 from urllib.parse import urlsplit
 
 import pytest
 
 from raftfs.http import HttpMetrics, HttpServer, Request, Response
-from raftfs.limits import PLAIN_WAIT_S_MAX
+from raftfs.http.connections import socket_reader
+from raftfs.http.connections.socket_reader import SocketReader
+from raftfs.limits import (
+    BODY_PIECE_BYTES_MAX,
+    BODY_READ_AHEAD_BYTES_MAX,
+    LARGE_PIECE_BODIES_MAX,
+    PLAIN_WAIT_S_MAX,
+    WRITE_SLICE_BYTES,
+)
 from tests.support.raw_http import read_response, request, send_raw
 
 BODY = os.urandom(3_000_000)
@@ -26,6 +38,8 @@ class _EchoApp:
     async def respond(self, request: Request) -> Response:
         if request.target.endswith("/unread"):
             return Response(b"unread")
+        if request.target.endswith("/digest"):
+            return Response(hashlib.sha256(b"".join([piece async for piece in request.body])).digest())
         return Response(await request.body.read_all(len(BODY)))
 
 
@@ -86,3 +100,39 @@ async def test_body_that_is_cut_off_is_an_error(url: str, size: int) -> None:
     response = await send_raw(url, request("PUT", "/v1/files/a", BODY[:size])[:-1], close=True)
     assert response is not None
     assert response.problem["code"] == "incomplete_body"
+
+
+async def test_long_bodies_of_concurrent_clients_arrive_intact(url: str) -> None:
+    """There are more clients than may get large pieces, and a request follows each body immediately."""
+
+    async def upload(body: bytes) -> None:
+        reader, writer = await asyncio.open_connection(urlsplit(url).hostname, urlsplit(url).port)
+        with closing(writer):
+            writer.write(request("PUT", "/v1/files/digest", body) + request("PUT", "/v1/files/a", b"next"))
+            for expected in hashlib.sha256(body).digest(), b"next":
+                response = await read_response(reader)
+                assert response is not None
+                assert response.body == expected
+
+    await asyncio.gather(*(upload(BODY[start:] * 4) for start in range(LARGE_PIECE_BODIES_MAX + 2)))
+
+
+async def test_few_bodies_get_large_pieces(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    def grow(reader: SocketReader) -> int:
+        for _ in range(8):
+            reader.adapt_piece_size()
+        return reader.piece_bytes
+
+    monkeypatch.setattr(socket_reader, "_QUICK_HANDLER_S", math.inf)
+    monkeypatch.setattr(socket_reader, "_readers_with_large_pieces", set())  # other servers may run in this process
+    transport = cast(asyncio.Transport, connection[1].transport)
+    readers = [SocketReader(transport) for _ in range(LARGE_PIECE_BODIES_MAX)]
+    late = SocketReader(transport)
+    assert {grow(reader) for reader in readers} == {BODY_PIECE_BYTES_MAX}
+    assert grow(late) == BODY_READ_AHEAD_BYTES_MAX
+    readers[0].record_delivery(1500, is_last=False)  # its client has become slow
+    assert grow(late) == BODY_PIECE_BYTES_MAX
+    assert grow(readers[0]) == BODY_READ_AHEAD_BYTES_MAX
+
+    monkeypatch.setattr(socket_reader, "_QUICK_HANDLER_S", 0.0)
+    assert grow(late) == WRITE_SLICE_BYTES, "a slow handler must see progress often"

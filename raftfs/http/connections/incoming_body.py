@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from contextlib import suppress
+from typing import Final
 
 from raftfs.errors import IncompleteBody
+from raftfs.http.connections.socket_reader import SocketReader
 from raftfs.http.http11 import CONTINUE_RESPONSE
 from raftfs.limits import (
     BODY_READ_AHEAD_BYTES_MAX,
@@ -18,17 +20,22 @@ from raftfs.limits import (
     TRICKLE_PIECES_MIN,
 )
 
+_LONG_PIECE_BYTES: Final = 128 * 1024  # suggests that more bytes are waiting in the socket
+
 
 class IncomingBody:
     """A ``BodySource`` that passes on the pieces as they were received, without copying them.
 
     It reads ahead no further than the handler has already read, so a request that waits for its turn holds little
     memory. The packets of a body that trickles in are joined, because each piece costs CPU time on every server that
-    it passes. ``missing_bytes`` have not been received yet.
+    it passes. While a long body arrives quickly and without TLS, a ``SocketReader`` replaces the transport.
+    ``missing_bytes`` have not been received yet.
     """
 
     def __init__(self, transport: asyncio.Transport, size: int) -> None:
         self._transport, self.missing_bytes = transport, size
+        self._socket = SocketReader(transport)
+        self._reads_socket = False  # implies that the transport is paused
         self._pieces = deque[bytes]()
         self._queued_bytes = self._read_bytes = 0
         self._short_pieces = 0  # consecutive ones
@@ -58,11 +65,33 @@ class IncomingBody:
         self._queued_bytes += len(piece)
         ahead_bytes_max = min(max(self._read_bytes, PLAIN_BODY_BYTES_MAX), BODY_READ_AHEAD_BYTES_MAX)
         is_full = self._queued_bytes >= ahead_bytes_max or len(self._pieces) >= BODY_READ_AHEAD_PIECES_MAX
-        self._set_paused(is_full and self.missing_bytes > 0)
+        self._reads_socket = self._should_read_socket_after(piece)
+        self._set_paused(self._reads_socket or (is_full and self.missing_bytes > 0))
+
+    def _should_read_socket_after(self, piece: bytes) -> bool:
+        if not self.missing_bytes or self._read_bytes < BODY_READ_AHEAD_BYTES_MAX or len(piece) < _LONG_PIECE_BYTES:
+            return False
+        return self._transport.get_extra_info("sslcontext") is None
+
+    async def _read_socket(self) -> None:
+        """Take the bytes that have arrived. If there are none, let the transport wait for more."""
+        self._socket.adapt_piece_size()
+        await asyncio.sleep(0)  # yield to other tasks, however fast the client is
+        if not self._reads_socket:  # the response has been sent meanwhile
+            return
+        if piece := self._socket.read(self.missing_bytes):
+            self.feed(piece)
+        else:
+            self._resume_transport()
+
+    def _resume_transport(self) -> None:
+        self._reads_socket = False
+        self._set_paused(False)
 
     def cut_off(self) -> None:
         """Record that the client will send nothing more."""
         self._is_cut_off = True
+        self._socket.close()
         self._changed.set()
 
     async def send_continue(self) -> None:
@@ -75,12 +104,15 @@ class IncomingBody:
         piece = self._pieces.popleft()
         self._queued_bytes -= len(piece)
         self._read_bytes += len(piece)
-        if not self._pieces:
+        self._socket.record_delivery(len(piece), is_last=not self.missing_bytes)
+        if not self._pieces and not self._reads_socket:
             self._set_paused(False)
         return piece
 
     async def read(self) -> bytes:
         """Return the next piece of the body, or empty bytes at its end. Raises IncompleteBody."""
+        if self._reads_socket and not self._pieces:
+            await self._read_socket()
         await self._wait_for_piece_or_end()
         if self._is_discarding:
             raise IncompleteBody("the response has already been sent")
@@ -90,7 +122,8 @@ class IncomingBody:
         """Read briefly after the response, so that a TCP reset does not discard it. Return True if the body ended."""
         self._is_discarding = True
         self._pieces.clear()
-        self._set_paused(False)
+        self._socket.close()
+        self._resume_transport()
         if self.missing_bytes:
             with suppress(TimeoutError, IncompleteBody):
                 async with asyncio.timeout(LINGER_S_MAX):
