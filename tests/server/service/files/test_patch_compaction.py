@@ -12,8 +12,9 @@ from blake3 import blake3
 
 from raftfs import errors, limits
 from raftfs.server.service import ReadOptions, WriteOptions
+from raftfs.server.service.authorization import Caller
 from raftfs.server.service.files.slices import Slice
-from raftfs.server.state import CommitFile, Copy, Patch, PatchFile, SourceFile, Transaction
+from raftfs.server.state import CommitFile, Copy, Grant, Patch, PatchFile, SourceFile, Transaction
 from tests.support.three_services import LINEAR, FakeCluster, until
 
 CHUNK = limits.CHUNK_BYTES
@@ -71,6 +72,16 @@ async def test_conditional_overwrite_is_applied_once_and_only_to_its_version(thr
     with pytest.raises(errors.PreconditionFailed):
         await compose([b"old", Slice("/f", 3)], WriteOptions())
     assert await three.read("n2", "/f") == b"new" + old[3:]
+
+
+@pytest.mark.parametrize("actions", ["get", "put"])
+async def test_conditional_overwrite_requires_permission_to_read_and_write(three: FakeCluster, actions: str) -> None:
+    data = bytearray(BIG[:100_000])
+    await three.put("/f", bytes(data))
+    with three.leader.access.acting_as(Caller("limited", [Grant(actions, "/")], 0)), pytest.raises(errors.Forbidden):
+        await overwrite(three, data, 0, b"new", conditional=True)
+    with three.leader.access.acting_as(Caller("limited", [Grant("get,put", "/")], 0)):
+        await overwrite(three, data, 0, b"new", conditional=True)
 
 
 async def test_new_leader_with_an_outdated_state_decides_no_overwrite_by_it(three: FakeCluster) -> None:
