@@ -48,9 +48,9 @@ class CacheDirectory:
 
     def create(self) -> None:
         """Create the directory if it is missing. Raise PermissionError if it is not private."""
-        self.path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with suppress(FileExistsError):
-            self.path.mkdir(mode=0o700)
+        for directory in (self.path.parent, self.path):
+            with suppress(FileExistsError):
+                directory.mkdir(mode=0o700, parents=True)
         with self._opened():
             pass
 

@@ -16,6 +16,7 @@ from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.mount.content.readahead import FileVersionReader
 from raftfs.mount.disk_cache.cached_version import CachedVersion
 from raftfs.mount.store_client import MountClient
+from raftfs.server.state.queries import export
 from tests.mount.conftest import MountProcess, SharedDirectory
 from tests.mount.disk_cache.test_cache import running_cache
 from tests.support.host_resources import MIB
@@ -44,10 +45,14 @@ def _patient_cache(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(limits, name, 60.0)
 
 
-async def test_sequential_read_caches_unaligned_chunks_for_copies_too(client: MountClient, tmp_path: Path) -> None:
+async def test_sequential_read_caches_unaligned_chunks_for_copies_too(
+    client: MountClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(export, "_CHUNK_REF_BYTES", limits.PAGE_BYTES_MAX)  # one chunk per page of the chunk list
     await client.write("/file", DATA[:MIB])
     await client.append("/file", DATA[MIB:])
     assert await _read_sequentially(client, "/file", tmp_path / "cache") == DATA
+    assert (await client.export_page("/file")).entries[0].more
     await client.copy("/file", "/copy")
     async with running_cache(tmp_path / "cache") as cache:
         version = CachedVersion(cache, client, await client.read_entry("/copy"))
